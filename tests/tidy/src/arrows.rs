@@ -113,6 +113,12 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("kontiki-kafka", &["kontiki-broker", "kontiki-gateway", "kontiki-records", "kontiki-storage"]),
+    ("kontiki-sqs", &["kontiki-broker", "kontiki-gateway", "kontiki-storage"]),
+    ("kontiki-amqp", &["kontiki-broker", "kontiki-gateway", "kontiki-storage"]),
+    (
+        "kontiki-management",
+        &["kontiki-amqp", "kontiki-broker", "kontiki-gateway", "kontiki-storage"],
+    ),
     ("kontiki-pages", &["kontiki-broker", "kontiki-gateway"]),
     ("kontiki-client", &["kontiki-proto", "kontiki-records"]),
     ("kontiki-archive", &["kontiki-client", "kontiki-proto"]),
@@ -121,6 +127,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kontiki",
         &[
+            "kontiki-amqp",
             "kontiki-archive",
             "kontiki-broker",
             "kontiki-client",
@@ -129,9 +136,11 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-gateway",
             "kontiki-grpc",
             "kontiki-kafka",
+            "kontiki-management",
             "kontiki-pages",
             "kontiki-peers",
             "kontiki-raft",
+            "kontiki-sqs",
             "kontiki-storage",
             "kontiki-storage-rocks",
         ],
@@ -158,7 +167,9 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
 pub const FOR_TESTS: &[(&str, &[&str])] = &[
     // To start a node in memory.
     ("kontiki-kafka", &["kontiki-domain", "kontiki-raft"]),
-    // A node in memory.
+    ("kontiki-sqs", &["kontiki-domain", "kontiki-raft"]),
+    ("kontiki-amqp", &["kontiki-domain", "kontiki-raft"]),
+    ("kontiki-management", &["kontiki-domain", "kontiki-raft"]),
     ("kontiki-pages", &["kontiki-domain", "kontiki-raft", "kontiki-storage"]),
 ];
 

@@ -1,0 +1,1 @@
+//! The gateway for clients of AMQP 0-9-1.
