@@ -52,10 +52,14 @@ pub enum Protocol {
     Kafka,
     /// The console.
     Http,
+    /// The protocols of SQS and SNS.
+    Sqs,
+    /// AMQP 0-9-1, and the management API that goes with it.
+    Amqp,
 }
 
 impl Protocol {
-    pub(crate) const ALL: [Self; 3] = [Self::Grpc, Self::Kafka, Self::Http];
+    pub(crate) const ALL: [Self; 5] = [Self::Grpc, Self::Kafka, Self::Http, Self::Sqs, Self::Amqp];
 
     /// Its name in metrics and logs.
     #[must_use]
@@ -64,6 +68,8 @@ impl Protocol {
             Self::Grpc => "grpc",
             Self::Kafka => "kafka",
             Self::Http => "http",
+            Self::Sqs => "sqs",
+            Self::Amqp => "amqp",
         }
     }
 }
@@ -92,6 +98,8 @@ impl Listener {
         match self.protocol {
             Protocol::Grpc | Protocol::Http => Some(node.client_address_at(name).to_owned()),
             Protocol::Kafka => node.kafka_address_at(name).map(str::to_owned),
+            // Their clients stay with the address that they were given.
+            Protocol::Sqs | Protocol::Amqp => None,
         }
     }
 }

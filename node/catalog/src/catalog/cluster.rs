@@ -42,8 +42,10 @@ impl FeatureLevel {
     pub const RESTORE: Self = Self(4);
     /// From this level on, there are consumer groups.
     pub const GROUPS: Self = Self(5);
+    /// From this level on, queues and exchanges have what clients of SQS and AMQP need of them.
+    pub const SQS_AMQP: Self = Self(6);
     /// The newest level that this release speaks.
-    pub const NEWEST: Self = Self::GROUPS;
+    pub const NEWEST: Self = Self::SQS_AMQP;
 }
 
 impl fmt::Display for FeatureLevel {
