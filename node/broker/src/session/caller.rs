@@ -61,11 +61,11 @@ impl Caller {
     /// A request begins that names many things, or none.
     pub(super) fn begin(&self) -> Result<(), Error> {
         match self.protocol {
-            Protocol::Grpc | Protocol::Http => {
+            Protocol::Grpc | Protocol::Http | Protocol::Sqs => {
                 self.client.usage().map_or(Ok(()), |usage| usage.request())
             }
             // Its clients are told to pause: see `Session::pace`.
-            Protocol::Kafka => Ok(()),
+            Protocol::Kafka | Protocol::Amqp => Ok(()),
         }
     }
 
