@@ -1,0 +1,99 @@
+//! The connections of a node, with their channels and consumers: for the management API.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use amq_protocol::types::FieldTable;
+use tokio::sync::watch;
+
+/// A connection that has opened a virtual host.
+#[derive(Debug, Clone, Default)]
+pub struct ConnectionInfo {
+    /// Unique in the cluster.
+    pub name: String,
+    /// Where it comes from.
+    pub from: Option<SocketAddr>,
+    /// Who has logged in.
+    pub user: String,
+    /// The login mechanism.
+    pub mechanism: String,
+    /// The virtual host.
+    pub vhost: String,
+    /// When it was opened, in milliseconds since 1970.
+    pub connected_ms: i64,
+    /// The agreed heartbeat in seconds; 0: none.
+    pub heartbeat_s: u16,
+    /// The agreed size of frames.
+    pub frame_max: u32,
+    /// The agreed number of channels.
+    pub channel_max: u16,
+    /// What the client has said about itself.
+    pub client_properties: FieldTable,
+    /// Its publishing waits for memory or disk space.
+    pub blocked: bool,
+    /// Its channels, by number.
+    pub channels: BTreeMap<u16, ChannelInfo>,
+}
+
+/// An open channel.
+#[derive(Debug, Clone, Default)]
+pub struct ChannelInfo {
+    /// It is in confirm mode.
+    pub confirm: bool,
+    /// It is in transaction mode.
+    pub transactional: bool,
+    /// The limit of each consumer; 0: none.
+    pub prefetch: u16,
+    /// The limit of all consumers together; 0: none.
+    pub global_prefetch: u16,
+    /// Messages that are delivered and not acknowledged.
+    pub unacknowledged: usize,
+    /// Messages that are published and not stored yet.
+    pub unconfirmed: usize,
+    /// Its consumers, by tag.
+    pub consumers: BTreeMap<String, ConsumerInfo>,
+}
+
+/// A consumer, as its client has asked for it.
+#[derive(Debug, Clone, Default)]
+pub struct ConsumerInfo {
+    /// The queue's name in the virtual host.
+    pub queue: String,
+    /// The client acknowledges messages.
+    pub ack_required: bool,
+    /// No other consumer may use the queue.
+    pub exclusive: bool,
+    /// The arguments of `basic.consume`.
+    pub arguments: FieldTable,
+}
+
+/// See the module. Cheap to clone; all listeners of a node share one.
+#[derive(Debug, Clone, Default)]
+pub struct Registry(Arc<Mutex<BTreeMap<String, Arc<Entry>>>>);
+
+#[derive(Debug)]
+struct Entry {
+    info: Mutex<ConnectionInfo>,
+    /// Why an operator has closed it.
+    closed: watch::Sender<Option<String>>,
+}
+
+impl Registry {
+    /// All connections, by name.
+    #[must_use]
+    pub fn connections(&self) -> Vec<ConnectionInfo> {
+        let entries: Vec<_> = lock(&self.0).values().cloned().collect();
+        entries.iter().map(|entry| lock(&entry.info).clone()).collect()
+    }
+
+    /// Closes a connection with 320 CONNECTION_FORCED. False: there is none of this name.
+    pub fn close(&self, name: &str, reason: &str) -> bool {
+        let entry = lock(&self.0).get(name).cloned();
+        entry.map(|entry| entry.closed.send_replace(Some(reason.to_owned()))).is_some()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("nothing panics under this lock")
+}
