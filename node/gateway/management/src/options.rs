@@ -1,0 +1,53 @@
+//! Every limit of the listeners of the management API.
+
+use serde::{Deserialize, Serialize};
+
+/// Settings of the listeners of the management API. Milliseconds and bytes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Options {
+    /// The largest body of a request, such as definitions. 64 KiB ..= 64 MiB; default 8 MiB.
+    pub request_bytes_max: usize,
+    /// Time to send the headers of a request, and again to send its body. An idle connection is
+    /// closed after it. 1,000 ..= 600,000; default 60,000.
+    pub read_timeout_ms: u64,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { request_bytes_max: 8 << 20, read_timeout_ms: 60_000 }
+    }
+}
+
+/// A setting that can't work.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("management.{field} = {value}: must be {low} to {high}")]
+pub struct InvalidOption {
+    /// Name of the setting.
+    pub field: &'static str,
+    /// What it is set to.
+    pub value: u64,
+    /// The smallest value.
+    pub low: u64,
+    /// The largest value.
+    pub high: u64,
+}
+
+impl Options {
+    /// Checks every setting against its documented range.
+    ///
+    /// # Errors
+    /// The first one that is out of it.
+    pub fn validate(&self) -> Result<(), InvalidOption> {
+        let rows: [(&'static str, u64, u64, u64); 2] = [
+            ("request_bytes_max", self.request_bytes_max as u64, 64 << 10, 64 << 20),
+            ("read_timeout_ms", self.read_timeout_ms, 1_000, 600_000),
+        ];
+        for (field, value, low, high) in rows {
+            if value < low || value > high {
+                return Err(InvalidOption { field, value, low, high });
+            }
+        }
+        Ok(())
+    }
+}
