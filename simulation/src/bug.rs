@@ -38,6 +38,7 @@ impl Bug {
             // Found only where power fails often.
             Self::Raft(OfRaft::AckBeforeSync) => Profile::Disk,
             Self::Raft(bug) if of_leases.contains(&bug) => Profile::Leases,
+            Self::Queues(bug) if bug.name().starts_with("group-") => Profile::Groups,
             Self::Raft(_) | Self::Queues(_) => Profile::Nemesis,
         }
     }

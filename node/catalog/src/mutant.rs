@@ -1,4 +1,4 @@
-//! Deliberate bugs of queues, and of what leads to and from them, for the simulation to find: it
+//! Deliberate bugs of queues, exchanges, subscriptions and groups, for the simulation to find: it
 //! proves that its checks can fail.
 //! Compiled with the feature `mutants` only, which no server has; and none is there before it is
 //! armed. All replicas have the same bug, so that only what clients see can show it.
@@ -34,6 +34,16 @@ pub enum Mutant {
     ManyActive,
     /// Now and then, a subscription leaves records out.
     SubscriptionSkips,
+    /// A member of a consumer group gets a partition that another one still has.
+    GroupGrantsEarly,
+    /// A new coordinator doesn't know the members of its group.
+    GroupForgetsMembers,
+    /// The session of a member never ends.
+    GroupKeepsSilent,
+    /// Now and then, a committed offset is confirmed and not stored.
+    GroupLosesCommit,
+    /// The stored offset is one more than the committed one.
+    GroupCommitsAhead,
 }
 
 /// Whether this process has the bug.
@@ -49,7 +59,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 19] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -64,6 +74,11 @@ impl Mutant {
         Self::RedriveDrops,
         Self::ManyActive,
         Self::SubscriptionSkips,
+        Self::GroupGrantsEarly,
+        Self::GroupForgetsMembers,
+        Self::GroupKeepsSilent,
+        Self::GroupLosesCommit,
+        Self::GroupCommitsAhead,
     ];
 
     /// Its name on a command line.
@@ -84,6 +99,11 @@ impl Mutant {
             Self::RedriveDrops => "queue-redrive-drops",
             Self::ManyActive => "queue-many-active",
             Self::SubscriptionSkips => "subscription-skips",
+            Self::GroupGrantsEarly => "group-grants-early",
+            Self::GroupForgetsMembers => "group-forgets-members",
+            Self::GroupKeepsSilent => "group-keeps-silent",
+            Self::GroupLosesCommit => "group-loses-commit",
+            Self::GroupCommitsAhead => "group-commits-ahead",
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use kontiki_domain::codec::Undecodable;
 use kontiki_domain::group::Kind;
+use kontiki_domain::mutant::{self, Mutant};
 
 use crate::ask::{Answer, Ask, Committer, Description, Refusal, State};
 use crate::classic::Classic;
@@ -70,6 +71,7 @@ impl Coordinator {
         now_ms: u64,
     ) -> Result<Self, Undecodable> {
         let members = match Stored::decode(state)? {
+            _ if mutant::is(Mutant::GroupForgetsMembers) => Members::Nobody,
             Stored::Nobody => Members::Nobody,
             Stored::Classic(stored) => Members::Classic(Classic::load(stored, now_ms)),
             Stored::Consumer(stored) => Members::Consumer(Consumer::load(stored, now_ms)),

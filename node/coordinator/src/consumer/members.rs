@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_domain::group::TopicPartition;
+use kontiki_domain::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
 
 use super::Consumer;
@@ -43,7 +44,8 @@ impl Member {
     }
 
     pub(super) fn heard(&mut self, now: u64) {
-        self.heard_until = now + u64::from(self.row.session_ms);
+        let endless = mutant::is(Mutant::GroupKeepsSilent);
+        self.heard_until = now + u64::from(if endless { u32::MAX } else { self.row.session_ms });
     }
 
     /// It was silent, or has read on what it was to give up.

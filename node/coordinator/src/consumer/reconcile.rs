@@ -1,6 +1,7 @@
 //! A member on its way to its target.
 
 use kontiki_domain::group::TopicPartition;
+use kontiki_domain::mutant::{self, Mutant};
 
 use super::Consumer;
 use crate::context::Context;
@@ -72,5 +73,6 @@ impl Consumer {
             row.held.0.contains_key(at) || row.revoked.0.contains_key(at)
         };
         self.members.iter().any(|(other, member)| other != id && has(&member.row))
+            && !mutant::is(Mutant::GroupGrantsEarly)
     }
 }

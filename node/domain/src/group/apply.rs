@@ -5,6 +5,7 @@ use kontiki_storage::key::group as keys;
 use kontiki_storage::{Error, Family, WriteBatch};
 
 use super::{Command, Commit, Committed, Head, NAME_BYTES_MAX, OFFSETS_MAX, Reply, Save};
+use crate::mutant::{self, Mutant};
 use crate::partition::{Context, overlay};
 use crate::rejection::Rejection;
 
@@ -34,8 +35,11 @@ pub(crate) fn apply(
         }
         Command::Commit { offsets, .. } => {
             for Commit { at, offset, leader_epoch, metadata } in offsets {
+                if mutant::is(Mutant::GroupLosesCommit) && offset % 3 == 2 {
+                    continue;
+                }
                 let committed = Committed {
-                    offset: *offset,
+                    offset: offset + u64::from(mutant::is(Mutant::GroupCommitsAhead)),
                     leader_epoch: *leader_epoch,
                     metadata: metadata.clone(),
                     committed_ms: stamp.time_ms,
