@@ -41,7 +41,8 @@ pub async fn run(args: &BenchArgs, own: &ConsumeArgs) -> anyhow::Result<Report> 
     Ok(report)
 }
 
-async fn read_all(consumer: &mut Consumer, records: u64) -> anyhow::Result<u64> {
+/// Reads so many records, and checks their offsets.
+pub async fn read_all(consumer: &mut Consumer, records: u64) -> anyhow::Result<u64> {
     let mut read = 0;
     while read < records {
         let fetched = consumer.next().await?;

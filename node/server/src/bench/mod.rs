@@ -12,6 +12,8 @@ mod consume;
 mod disk;
 mod e2e;
 mod failover;
+#[cfg(feature = "kafka-bench")]
+mod kafka;
 mod partitions;
 #[cfg(feature = "peers")]
 mod peers;
@@ -93,6 +95,9 @@ enum Workload {
     /// table with ratios. Not part of `all`.
     #[cfg(feature = "peers")]
     Peers(kontiki_peers::PeersArgs),
+    /// Kafka's protocol through librdkafka, beside gRPC on the same cluster. Not part of `all`.
+    #[cfg(feature = "kafka-bench")]
+    Kafka(kafka::KafkaArgs),
     /// All of these, and one table.
     All,
 }
@@ -149,6 +154,8 @@ async fn once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         Workload::Partitions(own) => vec![partitions::run(args, own).await?],
         #[cfg(feature = "peers")]
         Workload::Peers(_) => unreachable!("it is not one of ours"),
+        #[cfg(feature = "kafka-bench")]
+        Workload::Kafka(own) => kafka::run(args, own).await?,
         Workload::All => all(args).await?,
     })
 }

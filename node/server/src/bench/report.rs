@@ -61,6 +61,15 @@ pub struct Report {
     /// Records found more than once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duplicated: Option<u64>,
+    /// CPU of the nodes, divided by that for the same work over gRPC.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpu_of_grpc: Option<f64>,
+    /// Partitions that members of a group had to give up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revoked: Option<f64>,
+    /// Resident memory for each idle connection or group, 2^10 bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kib_each: Option<f64>,
     /// What the disk alone does, append and fdatasync of 256 KiB, 10^6 bytes per second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub raw_disk_mb_per_s: Option<f64>,
@@ -152,6 +161,14 @@ const COLUMNS: [Column; 11] = [
     ("RSS MiB", 0, |report| report.rss_mb_max),
 ];
 
+/// Figures of few workloads, with the text that follows them.
+const NOTES: [Column; 4] = [
+    ("% of one core", 1, |report| report.cluster_cpu_share.map(|share| share * 100.0)),
+    ("x the CPU of gRPC", 2, |report| report.cpu_of_grpc),
+    (" partitions revoked", 0, |report| report.revoked),
+    (" KiB each", 1, |report| report.kib_each),
+];
+
 /// One table, in Markdown: a row for each workload; for all that it is compared with, a row and one
 /// with the ratios.
 pub fn table(runs: &[Run]) -> String {
@@ -208,9 +225,10 @@ fn row(label: &str, reports: &[&Report]) -> Vec<String> {
         let duplicated = sum(|report| report.duplicated).unwrap_or(0);
         notes.push(format!("{lost} lost, {duplicated} doubled"));
     }
-    if reports.iter().any(|report| report.cluster_cpu_share.is_some()) {
-        let share = cell(1, &|report| report.cluster_cpu_share.map(|share| share * 100.0));
-        notes.push(format!("{share}% of one core"));
+    for (text, digits, figure) in NOTES {
+        if reports.iter().any(|report| figure(report).is_some()) {
+            notes.push(cell(digits, &figure) + text);
+        }
     }
     cells.push(notes.join("; "));
     cells

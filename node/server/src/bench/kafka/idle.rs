@@ -1,0 +1,78 @@
+//! What groups and connections cost while they do nothing.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use kontiki_client::v1;
+use kontiki_figures::Latencies;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+
+use super::Bench;
+use crate::bench::produce::{Load, TOPIC};
+use crate::bench::report::Report;
+
+/// Groups or connections that are made at a time.
+const AT_ONCE: usize = 64;
+/// Coordinators of groups without members have ended by then.
+const SETTLE: Duration = Duration::from_secs(6);
+/// A frame with `ApiVersions` in version 0, without a client id.
+const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
+
+/// The same cluster without groups, and with them. Each group is behind, at an offset of its own.
+pub(super) async fn groups(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
+    let (client, count) = (bench.cluster.client()?, bench.own.idle);
+    bench.cluster.topic(&client, TOPIC, 1).await?;
+    let mut load = Load::start(&client, 1, bench.args.record_bytes, None).await?;
+    load.send(count.into(), 1_024, &mut Latencies::default()).await?;
+    let without = watch(bench, "no groups".to_owned(), None).await;
+    let (admin, before) = (&client.admin(), bench.cluster.cost().rss_bytes);
+    let create = |number: u32| async move {
+        let (group, topic) = (format!("group-{number}"), TOPIC.to_owned());
+        let offsets = vec![v1::GroupOffset { topic, offset: number.into(), ..Default::default() }];
+        let request = v1::ResetOffsetsRequest { group, offsets, ..Default::default() };
+        let failures = admin.reset_offsets(request).await?.failures;
+        anyhow::ensure!(failures.is_empty(), "not committed: {failures:?}");
+        Ok(())
+    };
+    stream::iter(0..count).map(create).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+    Ok(vec![without, watch(bench, format!("{count} groups, idle"), Some(before)).await])
+}
+
+/// All of them to one node.
+pub(super) async fn connections(bench: &Bench<'_>) -> anyhow::Result<Report> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    let (addresses, count) = (bench.cluster.kafka_addresses(), bench.own.idle);
+    let before = bench.cluster.cost().rss_bytes;
+    let opened = stream::iter(0..count).map(|_| connect(&addresses[0])).buffer_unordered(AT_ONCE);
+    let failed = || format!("opening {count} connections: lower --idle, or raise `ulimit -n`");
+    let _open: Vec<TcpStream> = opened.try_collect().await.with_context(failed)?;
+    Ok(watch(bench, format!("{count} connections, idle"), Some(before)).await)
+}
+
+async fn connect(address: &str) -> std::io::Result<TcpStream> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.write_all(&API_VERSIONS).await?;
+    let mut answer = vec![0; stream.read_u32().await? as usize];
+    stream.read_exact(&mut answer).await?;
+    Ok(stream)
+}
+
+async fn watch(bench: &Bench<'_>, workload: String, rss_before: Option<u64>) -> Report {
+    let time = Duration::from_secs(if bench.args.short { 20 } else { 60 });
+    sleep(SETTLE).await;
+    let before = bench.cluster.cost();
+    sleep(time).await;
+    let spent = bench.cluster.cost().since(before);
+    let grown = rss_before.map(|before| spent.rss_bytes.saturating_sub(before));
+    Report {
+        cluster_cpu_share: Some(spent.cpu_s / time.as_secs_f64()),
+        rss_mb_max: Some(spent.rss_bytes as f64 / f64::from(1 << 20)),
+        kib_each: grown.map(|bytes| bytes as f64 / 1_024.0 / f64::from(bench.own.idle)),
+        ..Report::new(workload, bench.args.nodes, 0)
+    }
+}

@@ -1,0 +1,161 @@
+//! A member of a group that reads in the background and counts what happens to it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::time::Duration;
+
+use kontiki_client::{Client, GroupEvent, GroupOptions, v1};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerContext, Rebalance};
+use rdkafka::{ClientConfig, ClientContext, Offset};
+use tokio::task::JoinHandle;
+
+use super::Bench;
+use crate::bench::produce::TOPIC;
+
+/// How long a member waits for records before it looks at its flags.
+const POLL: Duration = Duration::from_millis(20);
+/// The first release of librdkafka in which KIP-848 is complete: 2.12.
+const KIP_848_SINCE: i32 = 0x020c_0000;
+
+/// How members talk to their coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Grpc,
+    Classic,
+    Kip848,
+}
+
+impl Protocol {
+    /// Those that the installed librdkafka has, after gRPC.
+    pub(super) fn available() -> Vec<Self> {
+        let is_recent = rdkafka::util::get_rdkafka_version().0 >= KIP_848_SINCE;
+        [Self::Grpc, Self::Classic].into_iter().chain(is_recent.then_some(Self::Kip848)).collect()
+    }
+
+    /// In tables, and as the name of its group.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Grpc => "gRPC",
+            Self::Classic => "Kafka classic",
+            Self::Kip848 => "Kafka KIP-848",
+        }
+    }
+}
+
+/// What a member and the benchmark tell each other.
+#[derive(Default)]
+pub(super) struct Counts {
+    pub(super) records: AtomicUsize,
+    pub(super) partitions: AtomicUsize,
+    pub(super) revoked: AtomicUsize,
+    /// Set by the benchmark, and cleared by the member when a commit has succeeded.
+    pub(super) must_commit: AtomicBool,
+    must_leave: AtomicBool,
+}
+
+impl Counts {
+    fn assign(&self, partitions: usize) {
+        self.partitions.fetch_add(partitions, Relaxed);
+    }
+
+    fn revoke(&self, partitions: usize) {
+        self.partitions.fetch_sub(partitions, Relaxed);
+        self.revoked.fetch_add(partitions, Relaxed);
+    }
+}
+
+/// See the module.
+pub(super) struct Member {
+    pub(super) counts: Arc<Counts>,
+    task: JoinHandle<anyhow::Result<()>>,
+}
+
+impl Member {
+    pub(super) fn join(bench: &Bench<'_>, protocol: Protocol) -> anyhow::Result<Self> {
+        let counts = Arc::new(Counts::default());
+        let shared = Arc::clone(&counts);
+        if protocol == Protocol::Grpc {
+            let task = tokio::spawn(over_grpc(bench.cluster.client()?, shared));
+            return Ok(Self { counts, task });
+        }
+        let mut config = bench.consumer_config(protocol.name());
+        if protocol == Protocol::Kip848 {
+            // The coordinator decides these, and librdkafka refuses them.
+            config.remove("heartbeat.interval.ms").remove("session.timeout.ms");
+            config.remove("partition.assignment.strategy").set("group.protocol", "consumer");
+        }
+        Ok(Self { counts, task: tokio::task::spawn_blocking(move || over_kafka(&config, &shared)) })
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.task.is_finished()
+    }
+
+    /// Leaves the group, or says why it has failed.
+    pub(super) async fn leave(mut self) -> anyhow::Result<()> {
+        self.counts.must_leave.store(true, Relaxed);
+        (&mut self.task).await?
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.counts.must_leave.store(true, Relaxed);
+    }
+}
+
+async fn over_grpc(client: Client, counts: Arc<Counts>) -> anyhow::Result<()> {
+    let mut consumer =
+        client.join_group(GroupOptions::new(Protocol::Grpc.name(), &[TOPIC])).await?;
+    while !counts.must_leave.load(Relaxed) {
+        match tokio::time::timeout(POLL, consumer.next_event()).await.ok().transpose()? {
+            Some(GroupEvent::Records(fetched)) => {
+                counts.records.fetch_add(fetched.records.len(), Relaxed);
+            }
+            Some(GroupEvent::Assigned(some)) => counts.assign(some.len()),
+            Some(GroupEvent::Revoked(some) | GroupEvent::Lost(some)) => counts.revoke(some.len()),
+            Some(_) | None => {}
+        }
+        if counts.must_commit.load(Relaxed) {
+            let offsets = consumer.assignment().map(|(topic, partition, _)| v1::GroupOffset {
+                topic: topic.to_owned(),
+                partition,
+                ..Default::default()
+            });
+            let offsets = offsets.collect();
+            counts.must_commit.store(consumer.commit_offsets(offsets).await.is_err(), Relaxed);
+        }
+    }
+    Ok(consumer.close().await?)
+}
+
+struct Rebalances(Arc<Counts>);
+
+impl ClientContext for Rebalances {}
+
+impl ConsumerContext for Rebalances {
+    fn post_rebalance(&self, rebalance: &Rebalance<'_>) {
+        match rebalance {
+            Rebalance::Assign(some) => self.0.assign(some.count()),
+            Rebalance::Revoke(some) => self.0.revoke(some.count()),
+            Rebalance::Error(_) => {}
+        }
+    }
+}
+
+fn over_kafka(config: &ClientConfig, counts: &Arc<Counts>) -> anyhow::Result<()> {
+    let consumer: BaseConsumer<_> = config.create_with_context(Rebalances(Arc::clone(counts)))?;
+    consumer.subscribe(&[TOPIC])?;
+    while !counts.must_leave.load(Relaxed) {
+        if consumer.poll(POLL).transpose()?.is_some() {
+            counts.records.fetch_add(1, Relaxed);
+        }
+        if counts.must_commit.load(Relaxed) {
+            let mut offsets = consumer.assignment()?;
+            offsets.set_all_offsets(Offset::Offset(0))?;
+            counts.must_commit.store(consumer.commit(&offsets, CommitMode::Sync).is_err(), Relaxed);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,63 @@
+//! librdkafka's producer, with a bounded number of records without an acknowledgement.
+
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::time::Instant;
+
+use anyhow::Context as _;
+use kontiki_figures::Latencies;
+use rdkafka::error::KafkaResult;
+use rdkafka::producer::{BaseRecord, DeliveryResult, ProducerContext, ThreadedProducer};
+use rdkafka::{ClientConfig, ClientContext};
+
+use super::PATIENCE;
+use crate::bench::produce::{TOPIC, noise};
+
+/// A producer and what it sends.
+pub(super) struct KafkaLoad {
+    /// When each acknowledged record was sent.
+    delivered: Receiver<KafkaResult<Instant>>,
+    producer: ThreadedProducer<Deliveries>,
+    window: usize,
+    value: Vec<u8>,
+}
+
+struct Deliveries(SyncSender<KafkaResult<Instant>>);
+
+impl ClientContext for Deliveries {}
+
+impl ProducerContext for Deliveries {
+    type DeliveryOpaque = Box<Instant>;
+
+    fn delivery(&self, result: &DeliveryResult<'_>, sent: Self::DeliveryOpaque) {
+        // Nobody listens after a failure.
+        let _ = self.0.send(result.as_ref().map(|_| *sent).map_err(|(error, _)| error.clone()));
+    }
+}
+
+impl KafkaLoad {
+    pub(super) fn start(config: &ClientConfig, window: usize, bytes: usize) -> KafkaResult<Self> {
+        let (deliveries, delivered) = mpsc::sync_channel(window);
+        let producer = config.create_with_context(Deliveries(deliveries))?;
+        Ok(Self { delivered, producer, window, value: noise(bytes) })
+    }
+
+    /// Sends records, and blocks until all of them are acknowledged.
+    pub(super) fn send(&self, records: u64, latencies: &mut Latencies) -> anyhow::Result<()> {
+        let (mut unsent, mut in_flight) = (records, 0);
+        while unsent > 0 || in_flight > 0 {
+            if unsent > 0 && in_flight < self.window {
+                let record: BaseRecord<'_, (), _, _> =
+                    BaseRecord::with_opaque_to(TOPIC, Box::new(Instant::now()));
+                let record = record.partition(0).payload(&self.value);
+                self.producer.send(record).map_err(|(error, _)| error)?;
+                (unsent, in_flight) = (unsent - 1, in_flight + 1);
+            } else {
+                let sent =
+                    self.delivered.recv_timeout(PATIENCE).context("no acknowledgement")??;
+                latencies.note(sent.elapsed());
+                in_flight -= 1;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! Producing and reading a backlog. Both clients take turns, so that a machine that is slower for a
+//! while slows both.
+
+use anyhow::Context as _;
+use kontiki_client::{ConsumerOptions, Position};
+use kontiki_figures::Latencies;
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::{Message as _, Offset, TopicPartitionList};
+use tokio::task::block_in_place;
+
+use super::producer::KafkaLoad;
+use super::{Bench, PATIENCE, Spent, compared};
+use crate::bench::consume::read_all;
+use crate::bench::produce::{Load, TOPIC};
+use crate::bench::report::Report;
+
+const ROUNDS: u64 = 5;
+
+pub(super) async fn produce(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
+    let (client, bytes) = (bench.cluster.client()?, bench.args.record_bytes);
+    bench.cluster.topic(&client, TOPIC, 1).await?;
+    let config = bench.config(&[("enable.idempotence", "true")]);
+    let records = bench.records().div_ceil(ROUNDS);
+    let mut reports = Vec::new();
+    for window in bench.own.in_flight.iter().map(|window| *window as usize) {
+        let mut ours = Load::start(&client, 1, bytes, None).await?;
+        let theirs = KafkaLoad::start(&config, window, bytes)?;
+        ours.send(records / 2, window, &mut Latencies::default()).await?;
+        block_in_place(|| theirs.send(records / 2, &mut Latencies::default()))?;
+        let [mut grpc, mut kafka]: [(Spent, Latencies); 2] = Default::default();
+        for _ in 0..ROUNDS {
+            bench.measure(&mut grpc.0, ours.send(records, window, &mut grpc.1)).await?;
+            let send = async { block_in_place(|| theirs.send(records, &mut kafka.1)) };
+            bench.measure(&mut kafka.0, send).await?;
+        }
+        let both = [("produce, gRPC", grpc), ("produce, Kafka", kafka)];
+        let both = both.map(|(workload, (spent, latencies))| {
+            let mut report = bench.report(workload, records * ROUNDS, &spent);
+            report.latencies(&latencies);
+            Report { in_flight: Some(window), ..report }
+        });
+        reports.extend(compared(both.into()));
+    }
+    Ok(reports)
+}
+
+pub(super) async fn consume(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
+    let (client, records) = (bench.cluster.client()?, bench.records());
+    bench.cluster.topic(&client, TOPIC, 1).await?;
+    backlog(bench, 1).await?;
+    let over_grpc = async || {
+        let mut consumer = client.consumer(ConsumerOptions::default())?;
+        consumer.assign(TOPIC, 0, Position::Earliest).await?;
+        read_all(&mut consumer, records).await
+    };
+    // The first reader would pay for filling the page cache.
+    over_grpc().await?;
+    let (mut grpc, mut kafka) = (Spent::default(), Spent::default());
+    for _ in 0..ROUNDS {
+        bench.measure(&mut grpc, over_grpc()).await?;
+        // It is closed after the measurement.
+        let consumer = bench.consumer_config("bench").create()?;
+        bench.measure(&mut kafka, async { block_in_place(|| read(&consumer, records)) }).await?;
+    }
+    Ok(compared(vec![
+        bench.report("consume, gRPC", records * ROUNDS, &grpc),
+        bench.report("consume, Kafka", records * ROUNDS, &kafka),
+    ]))
+}
+
+/// Writes the records of a run to so many partitions.
+pub(super) async fn backlog(bench: &Bench<'_>, partitions: u32) -> anyhow::Result<()> {
+    let client = bench.cluster.client()?;
+    let mut load = Load::start(&client, partitions, bench.args.record_bytes, None).await?;
+    load.send(bench.records(), 8_192, &mut Latencies::default()).await
+}
+
+fn read(consumer: &BaseConsumer, records: u64) -> anyhow::Result<()> {
+    let mut partitions = TopicPartitionList::new();
+    partitions.add_partition_offset(TOPIC, 0, Offset::Offset(0))?;
+    consumer.assign(&partitions)?;
+    for expected in 0..records.cast_signed() {
+        let offset = consumer.poll(PATIENCE).context("no record in time")??.offset();
+        anyhow::ensure!(offset == expected, "offset {offset} in place of {expected}");
+    }
+    Ok(())
+}
