@@ -114,7 +114,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("kontiki-kafka", &["kontiki-broker", "kontiki-gateway", "kontiki-records", "kontiki-storage"]),
     ("kontiki-sqs", &["kontiki-broker", "kontiki-gateway", "kontiki-storage"]),
-    ("kontiki-amqp", &["kontiki-broker", "kontiki-gateway", "kontiki-storage"]),
+    ("kontiki-amqp", &["kontiki-broker", "kontiki-gateway", "kontiki-records", "kontiki-storage"]),
     (
         "kontiki-management",
         &["kontiki-amqp", "kontiki-broker", "kontiki-gateway", "kontiki-storage"],

@@ -5,6 +5,7 @@
 //! | `topics` | topics and metadata |
 //! | `log` | records and subscriptions |
 //! | `queues` | queues, their messages, requests and replies |
+//! | `replies` | addresses that take many replies |
 //! | `groups` | consumer groups and their offsets |
 //! | `exchanges` | exchanges, bindings, and what is published |
 //! | `cluster` | nodes and shards |
@@ -24,6 +25,7 @@ mod exchanges;
 mod groups;
 mod log;
 mod queues;
+mod replies;
 mod topics;
 
 use std::sync::Arc;

@@ -7,6 +7,7 @@
 
 mod address;
 mod asked;
+mod mailbox;
 pub(crate) mod waiting;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 use crate::message::{EXPIRES_AT, Outgoing};
 use crate::requests::address::Address;
 use crate::requests::asked::Asked;
+pub use crate::requests::mailbox::Mailbox;
 pub use crate::requests::waiting::Answer;
 use crate::send::Send;
 use crate::state::Queues;

@@ -1,13 +1,14 @@
 //! Who waits on this node for a reply. In memory only: a caller is gone with its node.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_records::Header;
+use kontiki_shards::memory::{Memory, Purpose, Share};
 use kontiki_shards::{Code, Error, Kind};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 /// What a caller gets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,13 +23,43 @@ pub struct Answer {
     pub correlation_id: String,
 }
 
-type Token = [u8; 16];
+pub(super) type Token = [u8; 16];
+
+/// A reply with this header only asks whether somebody waits. Clients can't set it.
+pub(super) const PROBE: &str = "kontiki.probe";
+/// Replies that wait in one mailbox.
+const MAILBOX_REPLIES_MAX: usize = 65_536;
+/// What a reply in a mailbox takes beside its body and headers.
+const REPLY_BYTES: usize = 256;
+
+/// The way into a mailbox.
+#[derive(Debug, Clone)]
+struct Slot {
+    replies: mpsc::Sender<(Answer, Share)>,
+    memory: Arc<Memory>,
+}
+
+impl Slot {
+    fn put(&self, answer: Answer) -> Result<(), Error> {
+        let headers: usize = answer.headers.iter().map(super::header_bytes).sum();
+        let bytes = REPLY_BYTES + answer.body.len() + headers;
+        let share = self.memory.take(bytes, Purpose::Open);
+        let share = share.ok_or_else(|| self.memory.refusal(bytes, Purpose::Open))?;
+        self.replies.try_send((answer, share)).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => {
+                Error::throttled("unread replies of one caller", MAILBOX_REPLIES_MAX, 100)
+            }
+            mpsc::error::TrySendError::Closed(_) => nobody_waits(),
+        })
+    }
+}
 
 /// See the module. Memory: some 200 bytes for each who waits, of whom there are at most
 /// `broker.requests.waiting_max`, and a reply until it is on its way to its caller.
 #[derive(Debug)]
 pub(crate) struct Callers {
     callers: Mutex<HashMap<Token, oneshot::Sender<Answer>>>,
+    mailboxes: Mutex<HashMap<Token, Slot>>,
     limit: usize,
 }
 
@@ -41,7 +72,23 @@ pub(super) struct Place<'a> {
 
 impl Callers {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { callers: Mutex::default(), limit }
+        Self { callers: Mutex::default(), mailboxes: Mutex::default(), limit }
+    }
+
+    /// Takes any number of replies under a token, until it is closed.
+    pub(super) fn open(
+        &self,
+        token: Token,
+        memory: Arc<Memory>,
+    ) -> mpsc::Receiver<(Answer, Share)> {
+        let (replies, receiver) = mpsc::channel(MAILBOX_REPLIES_MAX);
+        let slot = Slot { replies, memory };
+        self.mailboxes.lock().expect("nothing panics under this lock").insert(token, slot);
+        receiver
+    }
+
+    pub(super) fn close(&self, token: Token) {
+        self.mailboxes.lock().expect("nothing panics under this lock").remove(&token);
     }
 
     /// # Errors
@@ -57,11 +104,20 @@ impl Callers {
         Ok(Place { waiting: self, token, reply })
     }
 
-    /// Hands a reply to its caller. The first one counts.
+    /// Hands a reply to its caller. The first one counts, except in a mailbox.
     ///
     /// # Errors
     /// Nobody waits for it (any more).
     pub(super) fn complete(&self, token: Token, answer: Answer) -> Result<(), Error> {
+        let slot = self.mailboxes.lock().expect("nothing panics under it").get(&token).cloned();
+        if answer.headers.first().is_some_and(|header| header.name == PROBE.as_bytes()) {
+            let callers = self.callers.lock().expect("nothing panics under this lock");
+            let waits = slot.is_some() || callers.contains_key(&token);
+            return if waits { Ok(()) } else { Err(nobody_waits()) };
+        }
+        if let Some(slot) = slot {
+            return slot.put(answer);
+        }
         let sender = self.callers.lock().expect("nothing panics under this lock").remove(&token);
         let handed = sender.is_some_and(|sender| sender.send(answer).is_ok());
         if handed { Ok(()) } else { Err(nobody_waits()) }

@@ -1,0 +1,55 @@
+//! An address that takes any number of replies from any node, for a client that sends its requests
+//! itself (AMQP's direct reply-to). Replies are in memory only.
+
+use std::sync::Arc;
+
+use kontiki_records::Header;
+use kontiki_shards::memory::Share;
+use tokio::sync::mpsc;
+
+use crate::requests::address::Address;
+use crate::requests::waiting::{Answer, PROBE, Token};
+use crate::state::Queues;
+
+/// See the module. The address is valid until this is dropped.
+pub struct Mailbox {
+    queues: Arc<Queues>,
+    token: Token,
+    replies: mpsc::Receiver<(Answer, Share)>,
+}
+
+impl Mailbox {
+    /// The `reply_to` of replies for it.
+    #[must_use]
+    pub fn address(&self) -> String {
+        Address::Caller { node: self.queues.node.id, token: self.token }.to_string()
+    }
+
+    /// Waits for the next reply. Dropping this future loses none.
+    pub async fn next(&mut self) -> Answer {
+        self.replies.recv().await.expect("the sender is kept until the mailbox is dropped").0
+    }
+}
+
+impl Drop for Mailbox {
+    fn drop(&mut self) {
+        self.queues.callers.close(self.token);
+    }
+}
+
+impl Queues {
+    /// Opens a mailbox on this node. The caller bounds their number.
+    #[must_use]
+    pub fn mailbox(self: &Arc<Self>) -> Mailbox {
+        let token = self.node.random();
+        let replies = self.callers.open(token, Arc::clone(&self.node.memory));
+        Mailbox { queues: Arc::clone(self), token, replies }
+    }
+
+    /// Whether a caller or a mailbox can be reached at this address.
+    pub async fn is_awaited(&self, reply_to: &str) -> bool {
+        let Ok(Address::Caller { node, token }) = Address::parse(reply_to) else { return false };
+        let probe = Answer { headers: vec![Header::new(PROBE, "")], ..Answer::default() };
+        self.answer(node, token, probe).await.is_ok()
+    }
+}
