@@ -106,6 +106,15 @@ pub struct SettingArgs {
     /// Where Kafka clients connect, or off [node.kafka_listen].
     #[arg(long, env = "KONTIKI_KAFKA_LISTEN", value_name = "HOST:PORT")]
     pub kafka_listen: Option<String>,
+    /// Where clients of SQS and SNS connect, or off [node.sqs_listen].
+    #[arg(long, env = "KONTIKI_SQS_LISTEN", value_name = "HOST:PORT")]
+    pub sqs_listen: Option<String>,
+    /// Where AMQP clients connect, or off [node.amqp_listen].
+    #[arg(long, env = "KONTIKI_AMQP_LISTEN", value_name = "HOST:PORT")]
+    pub amqp_listen: Option<String>,
+    /// Where RabbitMQ's management API is, or off [node.management_listen].
+    #[arg(long, env = "KONTIKI_MANAGEMENT_LISTEN", value_name = "HOST:PORT")]
+    pub management_listen: Option<String>,
     /// Where the other nodes connect [node.peer_listen].
     #[arg(long, env = "KONTIKI_PEER_LISTEN", value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
@@ -160,6 +169,9 @@ impl SettingArgs {
             ("--data-dir", "node.data_dir", &data_dir),
             ("--client-listen", "node.client_listen", &self.client_listen),
             ("--kafka-listen", "node.kafka_listen", &self.kafka_listen),
+            ("--sqs-listen", "node.sqs_listen", &self.sqs_listen),
+            ("--amqp-listen", "node.amqp_listen", &self.amqp_listen),
+            ("--management-listen", "node.management_listen", &self.management_listen),
             ("--peer-listen", "node.peer_listen", &self.peer_listen),
             ("--http-listen", "node.http_listen", &self.http_listen),
             ("--client-advertise", "node.client_advertise", &self.client_advertise),

@@ -4,18 +4,18 @@
 mod bench;
 mod cli;
 mod commands;
-mod config;
 mod dev;
 mod exit;
 mod net;
 mod server;
 mod telemetry;
-mod text;
 
 use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use kontiki_config as config;
+use kontiki_text as text;
 
 /// Does what the command line says.
 #[must_use]

@@ -41,6 +41,14 @@ pub struct NodeSpec {
     pub peer: SocketAddrV4,
     /// Its pages.
     pub http: SocketAddrV4,
+    /// Where Kafka clients reach it.
+    pub kafka: SocketAddrV4,
+    /// Where clients of SQS reach it.
+    pub sqs: SocketAddrV4,
+    /// Where AMQP clients reach it.
+    pub amqp: SocketAddrV4,
+    /// Where its management API is.
+    pub management: SocketAddrV4,
     /// Its data.
     pub data: PathBuf,
     /// What it writes to standard output and error, of all its lives.
@@ -58,6 +66,10 @@ impl NodeSpec {
             client: ports::free(),
             peer: ports::free(),
             http: ports::free(),
+            kafka: ports::free(),
+            sqs: ports::free(),
+            amqp: ports::free(),
+            management: ports::free(),
             data: folder.join(format!("node-{id}")),
             log: folder.join(format!("node-{id}.log")),
             disk_bytes: None,
@@ -88,6 +100,10 @@ impl Node {
             format!("--client-listen={}", spec.client),
             format!("--peer-listen={}", spec.peer),
             format!("--http-listen={}", spec.http),
+            format!("--kafka-listen={}", spec.kafka),
+            format!("--sqs-listen={}", spec.sqs),
+            format!("--amqp-listen={}", spec.amqp),
+            format!("--management-listen={}", spec.management),
             format!("--initial-members={members}"),
         ];
         if let Some(config) = config {

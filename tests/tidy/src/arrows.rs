@@ -124,6 +124,24 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-archive", &["kontiki-client", "kontiki-proto"]),
     ("kontiki-figures", &[]),
     ("kontiki-peers", &["kontiki-client", "kontiki-figures"]),
+    ("kontiki-text", &[]),
+    (
+        "kontiki-config",
+        &[
+            "kontiki-amqp",
+            "kontiki-broker",
+            "kontiki-domain",
+            "kontiki-gateway",
+            "kontiki-grpc",
+            "kontiki-kafka",
+            "kontiki-management",
+            "kontiki-raft",
+            "kontiki-sqs",
+            "kontiki-storage",
+            "kontiki-storage-rocks",
+            "kontiki-text",
+        ],
+    ),
     (
         "kontiki",
         &[
@@ -131,6 +149,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-archive",
             "kontiki-broker",
             "kontiki-client",
+            "kontiki-config",
             "kontiki-domain",
             "kontiki-figures",
             "kontiki-gateway",
@@ -143,6 +162,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-sqs",
             "kontiki-storage",
             "kontiki-storage-rocks",
+            "kontiki-text",
         ],
     ),
     // All but the server and RocksDB: no process is both a node and a simulation.

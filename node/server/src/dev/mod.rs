@@ -3,6 +3,7 @@
 
 pub(crate) mod authority;
 mod node;
+mod ports;
 pub mod ready;
 
 use std::fmt::Write as _;
@@ -20,15 +21,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
 use self::node::{Node, Running};
+use self::ports::{PortArgs, Ports};
+use crate::cli::SettingArgs;
 use crate::commands;
+use crate::config::{Config, OFF};
 use crate::exit::{Exit, Failure};
-
-/// Ports of one node: clients, nodes, pages. The next node's are ten further.
-const PORTS_STEP: u16 = 10;
-/// The first node's port for clients where nobody says.
-const BASE_PORT: u16 = 9640;
-/// The first node's port for Kafka clients then, which is where they look for it.
-const KAFKA_PORT: u16 = 9092;
 
 /// A cluster of several nodes on this machine, for development.
 #[derive(Debug, clap::Args)]
@@ -39,16 +36,11 @@ pub struct Args {
     /// The folder for the data and the logs of all nodes. It is kept, and used again.
     #[arg(long, default_value = "data", value_name = "FOLDER")]
     pub data_dir: PathBuf,
-    /// The first node's port for clients; 1 more is for nodes, 2 more for pages. The next node's
-    /// are 10 more.
-    #[arg(long, default_value_t = BASE_PORT, value_name = "PORT")]
-    pub base_port: u16,
-    /// The first node's port for Kafka clients, 1 more for each further node. Default: 9092; with
-    /// another --base-port, 3 more than each node's port for clients.
-    #[arg(long, value_name = "PORT")]
-    pub kafka_port: Option<u16>,
+    /// Where the nodes listen.
+    #[command(flatten)]
+    pub ports: PortArgs,
     /// A configuration file for all nodes.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, env = "KONTIKI_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// A setting for all nodes, such as raft.heartbeat_ms=100; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
@@ -58,20 +50,31 @@ pub struct Args {
     pub tls: bool,
 }
 
+impl Args {
+    /// What all nodes are told. Settings that can't work are left to the nodes to report.
+    fn settings(&self) -> Config {
+        let (config, set) = (self.config.clone(), self.set.clone());
+        SettingArgs { config, set, ..SettingArgs::default() }.load().unwrap_or_default()
+    }
+}
+
 /// Runs the cluster until it is asked to stop.
 ///
 /// # Errors
 /// A node doesn't start, or all of them have ended.
 pub fn run(args: Args) -> Result<(), Failure> {
-    let mut nodes = plan(&args)?;
-    check_ports(&nodes)?;
+    let config = args.settings();
+    let is_encrypted = args.tls || config.tls.is_required();
+    let probe = |port| TcpListener::bind(("127.0.0.1", port)).map(drop);
+    let ports = args.ports.plan(args.nodes, &config, is_encrypted, probe)?;
+    let mut nodes = plan(&args, &ports)?;
     let security = if args.tls { Some(Security::begin(&args.data_dir.join("tls"))?) } else { None };
     for node in &mut nodes {
         node.arguments.extend(security.iter().flat_map(|security| security.settings.clone()));
     }
     // One thread, which is this one: children are told when the *thread* that made them ends.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("no runtime")?.block_on(cluster(nodes, security))
+    runtime.context("no runtime")?.block_on(cluster(nodes, security, &gateways(&ports, &config)))
 }
 
 /// What makes a cluster on this machine speak TLS.
@@ -107,71 +110,55 @@ impl Security {
     }
 }
 
-fn plan(args: &Args) -> Result<Vec<Node>, Failure> {
-    let last = u32::from(args.base_port) + u32::from(args.nodes - 1) * u32::from(PORTS_STEP) + 3;
-    let kafka = u32::from(args.kafka_port.unwrap_or(KAFKA_PORT)) + u32::from(args.nodes - 1);
-    if kafka > u32::from(u16::MAX) {
-        let why = anyhow!(
-            "--kafka-port {}: the last port would be {kafka}",
-            kafka + 1 - u32::from(args.nodes)
-        );
-        return Err(Failure::new(Exit::Usage, why));
-    }
-    if last > u32::from(u16::MAX) {
-        let why = anyhow!("--base-port {}: the last port would be {last}", args.base_port);
-        return Err(Failure::new(Exit::Usage, why));
-    }
-    let port = |id: u16| args.base_port + (id - 1) * PORTS_STEP;
-    let kafka = |id: u16| match args.kafka_port {
-        None if args.base_port != BASE_PORT => port(id) + 3,
-        first => first.unwrap_or(KAFKA_PORT) + id - 1,
-    };
-    let ids = 1..=args.nodes;
+fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
+    let numbered = || (1..=args.nodes).zip(ports.clients.iter().copied());
     let members: Vec<String> =
-        ids.clone().map(|id| format!("{id}=127.0.0.1:{}", port(id) + 1)).collect();
+        numbered().map(|(id, port)| format!("{id}={}", local(port + 1))).collect();
     let members = members.join(",");
     let binary = std::env::current_exe().context("the path of this program is not known")?;
-    Ok(ids
-        .map(|id| {
-            let mut arguments = vec![
-                "server".to_owned(),
-                format!("--node-id={id}"),
-                format!("--data-dir={}", args.data_dir.join(format!("node-{id}")).display()),
-                format!("--client-listen=127.0.0.1:{}", port(id)),
-                format!("--kafka-listen=127.0.0.1:{}", kafka(id)),
-                format!("--peer-listen=127.0.0.1:{}", port(id) + 1),
-                format!("--http-listen=127.0.0.1:{}", port(id) + 2),
-                format!("--initial-members={members}"),
-            ];
-            arguments.extend(args.config.iter().map(|path| format!("--config={}", path.display())));
-            arguments.extend(args.set.iter().map(|setting| format!("--set={setting}")));
-            Node {
-                id,
-                port: port(id),
-                kafka: kafka(id),
-                binary: binary.clone(),
-                arguments,
-                log: args.data_dir.join(format!("node-{id}.log")),
-            }
-        })
-        .collect())
+    let node = |(id, port): (u16, u16)| {
+        let mut arguments = vec![
+            "server".to_owned(),
+            format!("--node-id={id}"),
+            format!("--data-dir={}", args.data_dir.join(format!("node-{id}")).display()),
+            format!("--client-listen={}", local(port)),
+            format!("--peer-listen={}", local(port + 1)),
+            format!("--http-listen={}", local(port + 2)),
+            format!("--initial-members={members}"),
+        ];
+        for (gateway, ports) in &ports.gateways {
+            let address = ports.get(usize::from(id - 1)).copied().map(local);
+            let address = address.as_deref().unwrap_or(OFF);
+            arguments.push(format!("--{}-listen={address}", gateway.name));
+        }
+        arguments.extend(args.config.iter().map(|path| format!("--config={}", path.display())));
+        arguments.extend(args.set.iter().map(|setting| format!("--set={setting}")));
+        let log = args.data_dir.join(format!("node-{id}.log"));
+        Node { id, port, binary: binary.clone(), arguments, log }
+    };
+    Ok(numbered().map(node).collect())
 }
 
-/// Every port can be listened on. Otherwise some nodes would end at once, and the cluster that has
-/// their ports would answer for them.
-fn check_ports(nodes: &[Node]) -> Result<(), Failure> {
-    let ports = |node: &Node| (node.port..=node.port + 2).chain([node.kafka]);
-    for port in nodes.iter().flat_map(ports) {
-        if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
-            let why = anyhow!(
-                "127.0.0.1:{port} can't be listened on: {error}. Is another `kontiki dev` running, \
-                 or Kafka? Stop it, or start this one with another --base-port and --data-dir, or \
-                 another --kafka-port"
-            );
-            return Err(Failure::new(Exit::Address, why));
+fn local(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
+
+/// Where the gateways are, and what they don't check.
+fn gateways(ports: &Ports, config: &Config) -> String {
+    let mut lines = Vec::new();
+    for (gateway, ports) in &ports.gateways {
+        let addresses: Vec<String> = ports.iter().copied().map(local).collect();
+        let addresses = if ports.is_empty() { OFF.to_owned() } else { addresses.join(",") };
+        lines.push(format!("{:<14} {addresses}", gateway.name));
+    }
+    lines.extend(ports.notes.iter().map(|note| format!("note: {note}")));
+    if !config.access.enabled {
+        lines.push("\nLogins are not checked: any name and password will do.".to_owned());
+        if config.sqs.auth != kontiki_sqs::Auth::Sigv4 {
+            lines.push("SQS signatures are not checked (auth = \"off\"): any key will do.".into());
         }
     }
-    Ok(())
+    format!("\n{}\n", lines.join("\n"))
 }
 
 /// The cluster goes on where nobody reads what it says, as with `| head`.
@@ -184,7 +171,11 @@ fn complain(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }
 
-async fn cluster(nodes: Vec<Node>, security: Option<Security>) -> Result<(), Failure> {
+async fn cluster(
+    nodes: Vec<Node>,
+    security: Option<Security>,
+    gateways: &str,
+) -> Result<(), Failure> {
     let listen = |kind| signal(kind).context("signals can't be heard");
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
@@ -193,6 +184,7 @@ async fn cluster(nodes: Vec<Node>, security: Option<Security>) -> Result<(), Fai
         running.push(node.start()?);
     }
     say(table(&running, if security.is_some() { "https" } else { "http" }));
+    say(gateways);
     say(format!("\nexport KONTIKI_BOOTSTRAP={}\n", bootstrap(&nodes)));
     if let Some(Security { authority, .. }) = &security {
         let path = std::path::absolute(authority).unwrap_or_else(|_| authority.clone());
@@ -234,22 +226,20 @@ async fn cluster(nodes: Vec<Node>, security: Option<Security>) -> Result<(), Fai
 
 fn table(nodes: &[Running], scheme: &str) -> String {
     let mut text = String::new();
-    let row = |text: &mut String, cells: [&str; 7]| {
-        let [id, pid, clients, kafka, peers, pages, log] = cells;
-        let line =
-            format!("{id:<5} {pid:<8} {clients:<16} {kafka:<16} {peers:<16} {pages:<24} {log}");
+    let row = |text: &mut String, cells: [&str; 6]| {
+        let [id, pid, clients, peers, pages, log] = cells;
+        let line = format!("{id:<5} {pid:<8} {clients:<16} {peers:<16} {pages:<24} {log}");
         writeln!(text, "{}", line.trim_end()).expect("a string takes everything");
     };
-    row(&mut text, ["node", "process", "clients", "kafka", "nodes", "pages", "log"]);
+    row(&mut text, ["node", "process", "clients", "nodes", "pages", "log"]);
     for node in nodes {
         row(
             &mut text,
             [
                 &node.id.to_string(),
                 &node.pid.to_string(),
-                &format!("127.0.0.1:{}", node.port),
-                &format!("127.0.0.1:{}", node.kafka),
-                &format!("127.0.0.1:{}", node.port + 1),
+                &local(node.port),
+                &local(node.port + 1),
                 &format!("{scheme}://127.0.0.1:{}", node.port + 2),
                 &node.log.display().to_string(),
             ],
@@ -259,8 +249,7 @@ fn table(nodes: &[Running], scheme: &str) -> String {
 }
 
 fn bootstrap(nodes: &[Node]) -> String {
-    let addresses: Vec<String> =
-        nodes.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect();
+    let addresses: Vec<String> = nodes.iter().map(|node| local(node.port)).collect();
     addresses.join(",")
 }
 
@@ -286,24 +275,26 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use clap::Parser as _;
 
-    fn args(nodes: u16, base_port: u16) -> Args {
-        let data_dir = PathBuf::from("my data");
-        Args {
-            nodes,
-            data_dir,
-            base_port,
-            kafka_port: None,
-            config: None,
-            set: vec!["raft.heartbeat_ms=99".into()],
-            tls: false,
-        }
+    use super::*;
+    use crate::cli::{Cli, Command};
+
+    fn planned(setting: &str) -> (Args, Ports) {
+        let words = ["kontiki", "dev", "--data-dir=my data", "--set=raft.heartbeat_ms=99", setting];
+        let Command::Dev(args) = Cli::parse_from(words).command else { panic!("another command") };
+        let ports = args.ports.plan(args.nodes, &args.settings(), false, |_| Ok(())).unwrap();
+        (args, ports)
+    }
+
+    fn nodes() -> Vec<Node> {
+        let (args, ports) = planned("--set=node.sqs_listen=off");
+        plan(&args, &ports).unwrap()
     }
 
     #[test]
     fn ports_and_members_follow_from_the_base() {
-        let nodes = plan(&args(3, 9640)).expect("there are ports");
+        let nodes = nodes();
         assert_eq!(bootstrap(&nodes), "127.0.0.1:9640,127.0.0.1:9650,127.0.0.1:9660");
         let second = nodes[1].command_line();
         for part in [
@@ -311,43 +302,31 @@ mod tests {
             " --node-id=2 ",
             " '--data-dir=my data/node-2' ",
             " --peer-listen=127.0.0.1:9651 ",
+            " --amqp-listen=127.0.0.1:5673 ",
+            " --sqs-listen=off ",
             " --http-listen=127.0.0.1:9652 ",
             "--initial-members=1=127.0.0.1:9641,2=127.0.0.1:9651,3=127.0.0.1:9661",
             " --set=raft.heartbeat_ms=99",
         ] {
             assert!(second.contains(part), "{part} in {second}");
         }
-        let failure = plan(&args(3, 65_520)).expect_err("there are too few ports");
-        assert!(failure.to_string().contains("65543"), "{failure}");
     }
 
     #[test]
-    fn kafka_clients_look_at_9092_and_further_clusters_keep_out_of_the_way() {
-        let ports = |args: &Args| {
-            let nodes = plan(args).expect("there are ports");
-            nodes.iter().map(|node| node.kafka).collect::<Vec<_>>()
+    fn a_cluster_without_users_says_what_it_does_not_check() {
+        let unchecked = |setting| {
+            let (args, ports) = planned(setting);
+            let text = gateways(&ports, &args.settings());
+            ["Logins are not", "SQS signatures are not"].map(|words| text.contains(words))
         };
-        assert_eq!(ports(&args(3, 9640)), [9092, 9093, 9094]);
-        assert_eq!(ports(&args(2, 12_000)), [12_003, 12_013]);
-        let chosen = Args { kafka_port: Some(19_092), ..args(2, 12_000) };
-        assert_eq!(ports(&chosen), [19_092, 19_093]);
-    }
-
-    #[test]
-    fn a_port_that_is_taken_is_named() {
-        let other = TcpListener::bind("127.0.0.1:0").expect("there is a port");
-        let taken = other.local_addr().expect("it is bound").port();
-        let node = |port| Node { port, ..plan(&args(1, 9640)).expect("there are ports").remove(0) };
-        let failure = check_ports(&[node(taken)]).expect_err("it is taken");
-        assert_eq!(failure.status, Exit::Address.code());
-        let text = failure.to_string();
-        assert!(text.starts_with(&format!("127.0.0.1:{taken} can't be listened on: ")), "{text}");
+        assert_eq!(unchecked("--set=access.enabled=false"), [true, true]);
+        assert_eq!(unchecked("--set=access.enabled=true"), [false, false]);
     }
 
     #[test]
     fn a_node_that_has_ended_is_named_with_what_to_do() {
         use std::os::unix::process::ExitStatusExt as _;
-        let nodes = plan(&args(3, 9640)).expect("there are ports");
+        let nodes = nodes();
         let text = obituary(&nodes[2], &ExitStatus::from_raw(9), 2);
         assert!(text.starts_with("node 3 has ended: signal: 9"), "{text}");
         assert!(text.contains("my data/node-3.log") && text.contains("other 2 go on"), "{text}");

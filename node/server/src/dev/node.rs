@@ -20,8 +20,6 @@ pub struct Node {
     pub id: u16,
     /// For clients; the next two are for nodes and for pages.
     pub port: u16,
-    /// For Kafka clients.
-    pub kafka: u16,
     /// This program.
     pub binary: PathBuf,
     /// What it is told.
@@ -39,8 +37,6 @@ pub struct Running {
     pub pid: u32,
     /// For clients.
     pub port: u16,
-    /// For Kafka clients.
-    pub kafka: u16,
     /// Where its output goes.
     pub log: PathBuf,
     child: Child,
@@ -65,8 +61,7 @@ impl Node {
             .spawn()
             .with_context(|| format!("node {} can't be started", self.id))?;
         let pid = child.id().context("the node has ended at once")?;
-        let (port, kafka, log) = (self.port, self.kafka, self.log.clone());
-        Ok(Running { id: self.id, pid, port, kafka, log, child })
+        Ok(Running { id: self.id, pid, port: self.port, log: self.log.clone(), child })
     }
 
     /// Where its pages are.

@@ -50,13 +50,11 @@ impl Guards {
 
     /// What a further listener for clients asks for.
     #[must_use]
-    pub fn of(&self, options: &TlsOptions) -> Guard {
+    pub fn of(&self, options: &TlsOptions, purpose: Purpose) -> Guard {
         let other = self.others.iter().find(|(known, _)| known == options);
         match other {
-            Some((_, tls)) => {
-                Guard { tls: Some((Arc::clone(tls), Purpose::Clients)), secret: None }
-            }
-            None => self.own(Purpose::Clients),
+            Some((_, tls)) => Guard { tls: Some((Arc::clone(tls), purpose)), secret: None },
+            None => self.own(purpose),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The gRPC listeners, for clients and for the other nodes.
+//! The servers behind the listeners: gRPC for clients and for the other nodes, and the pages.
 
 use std::time::Duration;
 
@@ -8,31 +8,12 @@ use tonic::transport::Server;
 
 use crate::config::{ClientOptions, PageOptions, PeerOptions};
 use crate::telemetry;
-use kontiki_gateway::accept::{AcceptOptions, Acceptor};
+use kontiki_gateway::accept::Acceptor;
 
-impl From<&ClientOptions> for AcceptOptions {
-    fn from(options: &ClientOptions) -> Self {
-        Self::new(options.connections_max, options.first_byte_ms)
-    }
-}
-
-impl From<&PeerOptions> for AcceptOptions {
-    fn from(options: &PeerOptions) -> Self {
-        Self::new(options.connections_max, options.first_byte_ms)
-    }
-}
-
-impl From<&PageOptions> for AcceptOptions {
-    fn from(options: &PageOptions) -> Self {
-        Self::new(options.connections_max, options.header_timeout_ms)
-    }
-}
-
-impl From<&PageOptions> for kontiki_pages::Limits {
-    fn from(options: &PageOptions) -> Self {
-        let header_timeout = Duration::from_millis(options.header_timeout_ms);
-        Self { header_timeout, header_bytes_max: options.header_bytes_max }
-    }
+/// The limits of the pages.
+pub fn for_pages(options: &PageOptions) -> kontiki_pages::Limits {
+    let header_timeout = Duration::from_millis(options.header_timeout_ms);
+    kontiki_pages::Limits { header_timeout, header_bytes_max: options.header_bytes_max }
 }
 
 /// A server for clients.

@@ -1,8 +1,9 @@
 //! `kontiki server`: one node, composed of its storage, its broker and its listeners.
 //!
-//! `folder` is the data directory, `parts` what is opened and bound, `running` the life of the node
-//! until it has stopped.
+//! `folder` is the data directory, `bind` the ports, `parts` what is opened, `running` the life of
+//! the node until it has stopped.
 
+mod bind;
 mod folder;
 mod limit;
 mod listeners;

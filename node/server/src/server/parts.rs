@@ -1,4 +1,4 @@
-//! What a node is made of: opened and bound in the order in which a failure says most.
+//! What a node is made of: opened in the order in which a failure says most.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -20,12 +20,9 @@ use kontiki_storage::payload::Payloads;
 use kontiki_storage_rocks::RocksEngine;
 
 use super::folder::{Folder, FolderError};
-use crate::config::{Config, ListenOptions, ListenProtocol};
+use crate::config::{Config, ListenOptions};
 use crate::exit::{Exit, Failure};
 use crate::net::{Guards, Peers};
-use crate::telemetry::Metrics;
-use kontiki_gateway::accept::{AcceptOptions, Acceptor};
-use kontiki_gateway::connections::Connections;
 use kontiki_gateway::tls::Purpose;
 
 impl From<FolderError> for Failure {
@@ -73,111 +70,6 @@ fn remedy(error: &kontiki_storage::Error) -> Option<&'static str> {
     full.then_some("The disk is full: free some space, and start this node again. Nothing is lost")
 }
 
-/// The listeners of a node.
-pub struct Listeners {
-    /// For clients.
-    pub clients: Vec<ForClients>,
-    /// For the other nodes.
-    pub peer: Acceptor,
-    /// For operators.
-    pub http: Acceptor,
-}
-
-/// A listener for clients.
-pub struct ForClients {
-    /// Its name, where it is not one of the node's own.
-    pub name: Option<String>,
-    /// What its clients speak.
-    pub protocol: ListenProtocol,
-    /// Takes their connections.
-    pub acceptor: Acceptor,
-}
-
-/// Binds listeners, whose connections are counted together.
-struct Binder(Connections);
-
-impl Binder {
-    async fn bind(
-        &self,
-        name: &str,
-        key: &str,
-        address: &str,
-        options: AcceptOptions,
-    ) -> Result<Acceptor, Failure> {
-        let bound = Acceptor::bind(name, address, options, self.0.clone()).await;
-        bound
-            .with_context(|| format!("{key} = {address} can't be listened on"))
-            .map_err(|error| Failure::new(Exit::Address, error))
-    }
-
-    /// Where somebody else has the default port, and nobody has asked for it, the node does without
-    /// it: what has run beside another program still does.
-    async fn kafka(&self, config: &Config) -> Result<Option<Acceptor>, Failure> {
-        let Some(address) = config.node.kafka_listen() else { return Ok(None) };
-        let options = AcceptOptions::from(&config.server.client);
-        match self.bind("kafka", "node.kafka_listen", &address, options).await {
-            Ok(bound) => Ok(Some(bound)),
-            Err(failure) if config.node.kafka_listen.is_some() => Err(failure),
-            Err(failure) => {
-                tracing::warn!(
-                    error = %failure,
-                    "Kafka clients are not served: set node.kafka_listen to another address, or off"
-                );
-                Ok(None)
-            }
-        }
-    }
-}
-
-impl Listeners {
-    /// Binds all of them.
-    ///
-    /// # Errors
-    /// The one that can't be bound.
-    pub async fn bind(
-        config: &Config,
-        metrics: &Metrics,
-        guards: &Guards,
-    ) -> Result<Self, Failure> {
-        let connections = Connections::default();
-        metrics.register(|registry| connections.register(registry));
-        let binder = Binder(connections);
-        let (node, server) = (&config.node, &config.server);
-        let (client, peer, http) = (&server.client, &server.peer, &server.http);
-        let http = binder.bind("http", "node.http_listen", &node.http_listen, http.into()).await?;
-        let peer = binder.bind("peer", "node.peer_listen", &node.peer_listen, peer.into()).await?;
-        let address = &node.client_listen;
-        let own = binder.bind("client", "node.client_listen", address, client.into()).await?;
-        let own = own.guarded(guards.own(Purpose::Clients));
-        let mut clients =
-            vec![ForClients { name: None, protocol: ListenProtocol::Grpc, acceptor: own }];
-        for (name, listener) in &config.listen {
-            let key = format!("listen.{name}.address");
-            let bound = binder.bind(name, &key, &listener.address, client.into()).await?;
-            clients.push(ForClients {
-                name: Some(name.clone()),
-                protocol: listener.protocol,
-                acceptor: bound.guarded(guards.of(&listener.tls(&config.tls))),
-            });
-        }
-        if let Some(kafka) = binder.kafka(config).await? {
-            let acceptor = kafka.guarded(guards.own(Purpose::Clients));
-            clients.push(ForClients { name: None, protocol: ListenProtocol::Kafka, acceptor });
-        }
-        Ok(Self {
-            clients,
-            peer: peer.guarded(guards.own(Purpose::Nodes)),
-            http: http.guarded(guards.own(Purpose::Pages)),
-        })
-    }
-
-    /// Whether the node has a listener of its own for Kafka clients.
-    pub fn has_kafka(&self) -> bool {
-        let mut own = self.clients.iter().filter(|listener| listener.name.is_none());
-        own.any(|listener| listener.protocol == ListenProtocol::Kafka)
-    }
-}
-
 /// Where a node keeps everything.
 pub struct Storage {
     /// Rows.
@@ -213,13 +105,13 @@ pub async fn broker(
     config: &Config,
     storage: &Storage,
     guards: &Guards,
-    has_kafka: bool,
+    kafka_listen: Option<&str>,
 ) -> Result<(Broker, Committer), Failure> {
     let members = config.node.initial_members.0.iter();
     let initial_members: BTreeMap<NodeId, String> =
         members.map(|(node, address)| (NodeId(*node), address.clone())).collect();
     let started = Broker::start(kontiki_broker::Start {
-        spec: spec(config, has_kafka),
+        spec: spec(config, kafka_listen),
         engine: Arc::clone(&storage.engine),
         payloads: Arc::clone(&storage.payloads),
         dialer: Arc::new(Peers::new(config.server.dial.clone(), guards.own(Purpose::Nodes))),
@@ -237,11 +129,11 @@ pub async fn broker(
     Ok(started.await?)
 }
 
-fn spec(config: &Config, has_kafka: bool) -> NodeSpec {
+fn spec(config: &Config, kafka_listen: Option<&str>) -> NodeSpec {
     let node = &config.node;
     let advertised =
         |(name, listener): (&String, &ListenOptions)| (name.clone(), listener.advertised(node));
-    let kafka = node.kafka_address().filter(|_| has_kafka);
+    let kafka = kafka_listen.map(|listen| node.kafka_address(listen));
     let kafka = kafka.map(|address| (KAFKA_LISTENER.to_owned(), address));
     NodeSpec {
         node: NodeId(node.id),
@@ -338,8 +230,6 @@ pub fn announce(config: &Config, path: &Path) {
         data = %path.display(),
         client = node.client_listen,
         client_advertised = node.client_address(),
-        kafka = node.kafka_listen().unwrap_or_default(),
-        kafka_advertised = node.kafka_address().unwrap_or_default(),
         peer = node.peer_listen,
         peer_advertised = node.peer_address(),
         http = node.http_listen,

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::anyhow;
-use futures_util::future::BoxFuture;
+use kontiki_amqp::Registry;
 use kontiki_broker::Broker;
 use kontiki_pages::Pages;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -12,9 +12,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::service::Routes;
 
+use super::bind::{ForClients, Listeners};
 use super::folder::Folder;
 use super::listeners;
-use super::parts::{self, ForClients, Listeners, Storage};
+use super::parts::{self, Storage};
 use crate::config::{Config, ListenProtocol};
 use crate::exit::{Exit, Failure};
 use crate::net::Guards;
@@ -54,7 +55,7 @@ impl State {
 pub async fn run(config: Config) -> Result<(), Failure> {
     let telemetry = Telemetry::install(&config.telemetry, config.node.id)
         .map_err(|error| Failure::new(Exit::Usage, error))?;
-    let ended = live(config).await;
+    let ended = live(Arc::new(config)).await;
     match &ended {
         Ok(()) => tracing::info!("the node has stopped"),
         Err(failure) => {
@@ -66,7 +67,7 @@ pub async fn run(config: Config) -> Result<(), Failure> {
     ended
 }
 
-async fn live(config: Config) -> Result<(), Failure> {
+async fn live(config: Arc<Config>) -> Result<(), Failure> {
     let mut signals = Signals::new()?;
     let folder = Folder::take(&config.node.data_dir)?;
     parts::announce(&config, &config.node.data_dir);
@@ -76,14 +77,14 @@ async fn live(config: Config) -> Result<(), Failure> {
         Guards::load(&config).map_err(|why| Failure::new(Exit::Usage, anyhow!("{why}")))?;
     metrics.register(|registry| guards.register(registry));
     let listeners = Listeners::bind(&config, &metrics, &guards).await?;
-    let has_kafka = listeners.has_kafka();
+    let kafka = listeners.kafka.as_deref();
     // Ends when it is dropped.
     let mut background = JoinSet::new();
     background.spawn(guards.clone().follow());
     let (stop, stopped) = watch::channel(false);
     let mut tasks = JoinSet::new();
     let pages = pages(&config, &metrics, &state);
-    let limits = (&config.server.http).into();
+    let limits = listeners::for_pages(&config.server.http);
     let serving = kontiki_pages::serve(listeners.http, pages, limits, stopped.clone());
     tasks.spawn(async move {
         serving.await;
@@ -95,7 +96,7 @@ async fn live(config: Config) -> Result<(), Failure> {
         () = signals.any() => return Ok(()),
     };
     metrics.storage(Arc::clone(&storage.engine), Arc::clone(&storage.payloads));
-    let (broker, committer) = parts::broker(&config, &storage, &guards, has_kafka).await?;
+    let (broker, committer) = parts::broker(&config, &storage, &guards, kafka).await?;
     metrics.register(|registry| broker.register_metrics(registry));
     let committed = parts::committer(committer)
         .map_err(|error| Failure::new(Exit::Failed, anyhow!("no thread to commit: {error}")))?;
@@ -106,8 +107,15 @@ async fn live(config: Config) -> Result<(), Failure> {
     let peers = listeners::for_peers(&server.peer);
     let peers = listeners::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
+    let registry = Registry::default();
     for listener in listeners.clients {
-        let clients = for_clients(&config, &broker, listener, stopped.clone());
+        let clients = for_clients(
+            Arc::clone(&config),
+            broker.clone(),
+            registry.clone(),
+            listener,
+            stopped.clone(),
+        );
         tasks.spawn(async move { ("a listener for clients", clients.await) });
     }
     let membership = broker.clone();
@@ -129,29 +137,38 @@ async fn live(config: Config) -> Result<(), Failure> {
     failed.map_or(ended, Err)
 }
 
-/// Serves the clients of a listener until `stop` is true.
-fn for_clients(
-    config: &Config,
-    broker: &Broker,
+/// Serves the clients of a listener until `stop` is true. The management API shows the connections
+/// that the listeners for AMQP put into the `registry`.
+async fn for_clients(
+    config: Arc<Config>,
+    broker: Broker,
+    registry: Registry,
     listener: ForClients,
     stop: watch::Receiver<bool>,
-) -> BoxFuture<'static, Result<(), String>> {
+) -> Result<(), String> {
     let ForClients { name, protocol, acceptor } = listener;
-    let (broker, accepted) = (broker.clone(), acceptor.counted(broker.memory()));
+    let (name, acceptor) = (name.as_deref(), acceptor.counted(broker.memory()));
     match protocol {
         ListenProtocol::Grpc => {
             let clients = listeners::for_clients(&config.server.client, &config.grpc);
-            let routes = kontiki_grpc::routes(broker, &config.grpc, name.as_deref());
-            Box::pin(listeners::serve(clients, accepted, routes, stop))
+            let routes = kontiki_grpc::routes(broker, &config.grpc, name);
+            listeners::serve(clients, acceptor, routes, stop).await?;
         }
         ListenProtocol::Kafka => {
-            let options = config.kafka.clone();
-            Box::pin(async move {
-                kontiki_kafka::serve(broker, &options, name.as_deref(), accepted, stop).await;
-                Ok(())
-            })
+            kontiki_kafka::serve(broker, &config.kafka, name, acceptor, stop).await;
+        }
+        ListenProtocol::Sqs => {
+            kontiki_sqs::serve(broker, &config.sqs, name, acceptor, stop).await;
+        }
+        ListenProtocol::Amqp => {
+            kontiki_amqp::serve(broker, &config.amqp, name, acceptor, registry, stop).await;
+        }
+        ListenProtocol::Management => {
+            kontiki_management::serve(broker, &config.management, name, acceptor, registry, stop)
+                .await;
         }
     }
+    Ok(())
 }
 
 fn pages(config: &Config, metrics: &Metrics, state: &State) -> Pages {

@@ -4,13 +4,13 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use opentelemetry_sdk::trace::SdkTracerProvider;
-use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use super::options::{LogFormat, TelemetryOptions};
 use super::traces;
+use crate::config::log_filter::{FilterError, filter};
+use crate::config::{LogFormat, TelemetryOptions};
 
 static PANICS: AtomicU64 = AtomicU64::new(0);
 
@@ -32,48 +32,6 @@ pub enum TelemetryError {
     /// Something else has been installed already.
     #[error("the log is installed already: {0}")]
     Installed(#[from] tracing_subscriber::util::TryInitError),
-}
-
-/// Why a text is no filter of the log.
-#[derive(Debug, thiserror::Error)]
-pub enum FilterError {
-    /// It has the wrong form.
-    #[error(transparent)]
-    Form(#[from] tracing_subscriber::filter::ParseError),
-    /// It would be taken for the name of a module, and hide everything else.
-    #[error(
-        "{0:?} is no level: use error, warn, info, debug, trace or off; a module has a level \
-         behind it, as in {0}=debug"
-    )]
-    Level(String),
-}
-
-/// Libraries that log, as far as their names could be meant as levels: all others of theirs have a
-/// `_` or `::` in them.
-const MODULES: [&str; 7] = ["h2", "hyper", "kontiki", "openraft", "tokio", "tonic", "tower"];
-
-/// Reads a filter: a level, or levels by module.
-///
-/// # Errors
-/// It has the wrong form, or no level for everything and a word that is neither one nor a module.
-pub fn filter(text: &str) -> Result<EnvFilter, FilterError> {
-    // Names that other programs have for levels.
-    let known = |word: &str| match word.trim().to_ascii_lowercase().as_str() {
-        "warning" => "warn".to_owned(),
-        "none" => "off".to_owned(),
-        _ => word.to_owned(),
-    };
-    let text = text.split(',').map(known).collect::<Vec<_>>().join(",");
-    let filter = text.parse::<EnvFilter>()?;
-    let words = || text.split(',').map(str::trim).filter(|word| !word.is_empty());
-    if words().any(|word| word.parse::<LevelFilter>().is_ok()) {
-        return Ok(filter);
-    }
-    let is_module = |word: &str| word.contains(['=', '_', ':', '[']) || MODULES.contains(&word);
-    match words().find(|word| !is_module(word)) {
-        None => Ok(filter),
-        Some(word) => Err(FilterError::Level(word.to_owned())),
-    }
 }
 
 /// The log and the traces of this process.
@@ -142,34 +100,4 @@ fn log_panics() {
         tracing::error!(at, why, "a fault of this release: a task has panicked");
         default(info);
     }));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_word_is_a_level_or_a_module() {
-        for text in [
-            "info",
-            "WARN",
-            "off",
-            "",
-            "info,openraft=error",
-            "info, kontiki_raft",
-            "error,hyper",
-            "kontiki_broker::produce=trace,warn",
-            "info,warning=debug",
-            "info,some_library_that_is_gone,another",
-            "Warning",
-            "none,openraft=error",
-        ] {
-            assert!(filter(text).is_ok(), "{text}");
-        }
-        assert_eq!(filter("warning").unwrap().to_string(), "warn");
-        for text in ["inof", "verbose,openraft=error", "critical"] {
-            let said = filter(text).expect_err(text).to_string();
-            assert!(said.contains("is no level: use error, warn, info"), "{said}");
-        }
-    }
 }

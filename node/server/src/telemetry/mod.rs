@@ -2,7 +2,6 @@
 
 mod log;
 mod metrics;
-mod options;
 mod process;
 mod shards;
 mod storage;
@@ -10,5 +9,4 @@ mod traces;
 
 pub use self::log::{Telemetry, install_for_commands, panics};
 pub use self::metrics::Metrics;
-pub use self::options::TelemetryOptions;
 pub use self::traces::request_span;

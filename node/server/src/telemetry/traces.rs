@@ -17,7 +17,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{Layer, filter};
 
-use super::options::TelemetryOptions;
+use crate::config::TelemetryOptions;
 
 /// Spans of requests have a target of their own: they cost nothing unless somebody listens to it.
 const TARGET: &str = "kontiki::request";

@@ -162,7 +162,7 @@ async fn a_user_who_is_locked_out_is_out_at_once() {
 async fn a_cluster_of_ones_own_is_encrypted_with_one_flag() {
     let scratch = Scratch::new("encrypted");
     let data = scratch.path().display().to_string();
-    let base = ports::free().port();
+    let base = ports::block(30).port();
     let log = std::fs::File::create(scratch.path().join("dev.log")).unwrap();
     let mut dev = Command::new(binary());
     dev.args(["dev", "--tls", "--data-dir", &data, "--base-port", &base.to_string()]).stdout(log);

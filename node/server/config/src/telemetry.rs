@@ -56,7 +56,7 @@ impl TelemetryOptions {
     /// Key and complaint of the first that can't work.
     pub fn validate(&self) -> Result<(), (String, String)> {
         let wrong = |key: &str, why: String| Err((key.to_owned(), why));
-        if let Err(error) = super::log::filter(&self.log_filter) {
+        if let Err(error) = crate::log_filter::filter(&self.log_filter) {
             return wrong("log_filter", format!("= {:?}: {error}", self.log_filter));
         }
         let endpoint = self.otlp_endpoint.as_deref();
@@ -68,7 +68,7 @@ impl TelemetryOptions {
         if !(0.0..=1.0).contains(&ratio) {
             return wrong("otlp_sampling_ratio", format!("= {ratio}: must be 0.0 to 1.0"));
         }
-        crate::config::in_range(
+        crate::server::in_range(
             "",
             &[
                 ("otlp_timeout_ms", self.otlp_timeout_ms, 100, 60_000),

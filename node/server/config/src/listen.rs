@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use kontiki_gateway::tls::TlsOptions;
+use kontiki_gateway::tls::{Purpose, TlsOptions};
 use serde::{Deserialize, Serialize};
 
 use super::node::{NodeOptions, is_everywhere, split};
 
-/// The most listeners that a node may have on top of its own three.
+/// The most listeners that a node may have on top of its own.
 const LISTENERS_MAX: usize = 16;
 /// Names that a node's own listeners have.
 const TAKEN: [&str; 3] = ["client", "peer", "http"];
@@ -19,13 +19,13 @@ const TAKEN: [&str; 3] = ["client", "peer", "http"];
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenOptions {
-    /// What its clients speak: `grpc` or `kafka`. Default `grpc`.
+    /// What its clients speak: `grpc`, `kafka`, `sqs`, `amqp` or `management`. Default `grpc`.
     pub protocol: ListenProtocol,
     /// Where they connect, `host:port`.
     pub address: String,
     /// The address of this node, `host:port`, that clients of all listeners of this name are given.
     /// For a node that has no such listener, they are given its `node.client_advertise`, or
-    /// `node.kafka_advertise`. Default:
+    /// `node.kafka_advertise`. Only gRPC and Kafka clients are given addresses. Default:
     /// `address`; where that is every address (0.0.0.0), the host of the peer address and the port
     /// of `address`.
     pub advertise: Option<String>,
@@ -45,6 +45,23 @@ pub enum ListenProtocol {
     Grpc,
     /// Kafka's protocol.
     Kafka,
+    /// The protocols of SQS and SNS.
+    Sqs,
+    /// AMQP 0-9-1.
+    Amqp,
+    /// RabbitMQ's management API.
+    Management,
+}
+
+impl ListenProtocol {
+    /// What its TLS handshake offers: clients of HTTP/1.1 refuse one that only has HTTP/2.
+    #[must_use]
+    pub fn purpose(self) -> Purpose {
+        match self {
+            Self::Grpc | Self::Kafka | Self::Amqp => Purpose::Clients,
+            Self::Sqs | Self::Management => Purpose::Pages,
+        }
+    }
 }
 
 impl ListenOptions {

@@ -52,7 +52,10 @@ pub const SECTIONS: &[Section] = &[
     section!("segments", "../../../../storage/src/files/options.rs", "Options"),
     section!("grpc", "../../../gateway/grpc/src/options.rs", "Options"),
     section!("kafka", "../../../gateway/kafka/src/options.rs", "Options"),
-    section!("telemetry", "../telemetry/options.rs", "TelemetryOptions"),
+    section!("sqs", "../../../gateway/sqs/src/options.rs", "Options"),
+    section!("amqp", "../../../gateway/amqp/src/options.rs", "Options"),
+    section!("management", "../../../gateway/management/src/options.rs", "Options"),
+    section!("telemetry", "telemetry.rs", "TelemetryOptions"),
 ];
 
 impl Section {

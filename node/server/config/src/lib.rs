@@ -3,26 +3,28 @@
 //! `kontiki config print` shows it from there.
 
 mod exposed;
+mod gateway;
 mod layers;
 mod listen;
+pub mod log_filter;
 mod meaning;
 mod node;
 mod print;
 mod server;
+mod telemetry;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::gateway::{GATEWAYS, Gateway, OFF};
 pub use self::layers::{Layer, blame, load};
 pub use self::listen::{ListenOptions, ListenProtocol};
 pub use self::node::NodeOptions;
 pub use self::print::to_toml;
-pub use self::server::{
-    ClientOptions, DialOptions, PageOptions, PeerOptions, ServerOptions, in_range,
-};
-use crate::telemetry::TelemetryOptions;
+pub use self::server::{ClientOptions, DialOptions, PageOptions, PeerOptions, ServerOptions};
+pub use self::telemetry::{LogFormat, TelemetryOptions};
 
 /// Every setting of a node, by what it belongs to.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -52,6 +54,12 @@ pub struct Config {
     pub grpc: kontiki_grpc::Options,
     /// Kafka's protocol.
     pub kafka: kontiki_kafka::Options,
+    /// The protocols of SQS and SNS.
+    pub sqs: kontiki_sqs::Options,
+    /// AMQP 0-9-1.
+    pub amqp: kontiki_amqp::Options,
+    /// RabbitMQ's management API.
+    pub management: kontiki_management::Options,
     /// What the process tells about itself.
     pub telemetry: TelemetryOptions,
 }
@@ -147,15 +155,28 @@ impl Config {
             key: format!("segments.{}", error.field),
             text: format!("segments.{error}"),
         })?;
-        self.grpc.validate().map_err(|error| Invalid {
-            key: format!("grpc.{}", error.field),
-            text: error.to_string(),
-        })?;
-        self.kafka.validate().map_err(|error| Invalid {
-            key: format!("kafka.{}", error.field),
-            text: error.to_string(),
-        })?;
+        self.check_protocols()?;
         self.check_free_bytes()
+    }
+
+    fn check_protocols(&self) -> Result<(), Invalid> {
+        let wrong = |section: &str, field: &str, error: &dyn std::error::Error| Invalid {
+            key: format!("{section}.{field}"),
+            text: error.to_string(),
+        };
+        for gateway in &GATEWAYS {
+            if let Some(Err(why)) = gateway.chosen(&self.node).map(node::split) {
+                let key = format!("node.{}", gateway.key);
+                return Err(Invalid { text: format!("{key} {why}, or {OFF}"), key });
+            }
+        }
+        self.grpc.validate().map_err(|error| wrong("grpc", error.field, &error))?;
+        self.kafka.validate().map_err(|error| wrong("kafka", error.field, &error))?;
+        self.amqp.validate().map_err(|error| wrong("amqp", error.field, &error))?;
+        self.management.validate().map_err(|error| wrong("management", error.field, &error))?;
+        self.sqs.validate().map_err(|error| wrong("sqs", error.field, &error))?;
+        let signed = self.sqs.validate_with_access(self.access.enabled);
+        signed.map_err(|error| wrong("sqs", error.field, &error))
     }
 
     /// A full disk is to be noticed by Raft, which can refuse; storage can only stop.

@@ -1,5 +1,6 @@
 //! `[server]`: threads, connections, and how long a stop may take.
 
+use kontiki_gateway::accept::AcceptOptions;
 use serde::{Deserialize, Serialize};
 
 /// The process: threads, connections, how it stops.
@@ -237,4 +238,22 @@ pub fn in_range(prefix: &str, rows: &[Row]) -> Result<(), (String, String)> {
     let Some((key, value, low, high)) = wrong else { return Ok(()) };
     let rule = if *high == ANY { format!("{low} or more") } else { format!("{low} to {high}") };
     Err((format!("{prefix}{key}"), format!("= {value}: must be {rule}")))
+}
+
+impl From<&ClientOptions> for AcceptOptions {
+    fn from(options: &ClientOptions) -> Self {
+        Self::new(options.connections_max, options.first_byte_ms)
+    }
+}
+
+impl From<&PeerOptions> for AcceptOptions {
+    fn from(options: &PeerOptions) -> Self {
+        Self::new(options.connections_max, options.first_byte_ms)
+    }
+}
+
+impl From<&PageOptions> for AcceptOptions {
+    fn from(options: &PageOptions) -> Self {
+        Self::new(options.connections_max, options.header_timeout_ms)
+    }
 }

@@ -21,6 +21,12 @@ pub struct NodeOptions {
     /// Where Kafka clients connect, `host:port`, or `off`. Default: port 9092 of the host of
     /// `client_listen`; where another program has that port, the node starts without it.
     pub kafka_listen: Option<String>,
+    /// The same for clients of SQS and SNS. Default: port 9324.
+    pub sqs_listen: Option<String>,
+    /// The same for clients of AMQP. Default: port 5672, or 5671 where only TLS is accepted.
+    pub amqp_listen: Option<String>,
+    /// The same for RabbitMQ's management API. Default: port 15672.
+    pub management_listen: Option<String>,
     /// Where the other nodes connect, `host:port`. Default 127.0.0.1:9641.
     pub peer_listen: String,
     /// Where the console and the pages for machines are (`/metrics`, `/livez`, `/readyz`),
@@ -56,6 +62,9 @@ impl Default for NodeOptions {
             data_dir: PathBuf::from("/var/lib/kontiki"),
             client_listen: "127.0.0.1:9640".to_owned(),
             kafka_listen: None,
+            sqs_listen: None,
+            amqp_listen: None,
+            management_listen: None,
             peer_listen: "127.0.0.1:9641".to_owned(),
             http_listen: "127.0.0.1:9642".to_owned(),
             client_advertise: None,
@@ -68,11 +77,6 @@ impl Default for NodeOptions {
         }
     }
 }
-
-/// What `kafka_listen` is where there is to be no listener for Kafka clients.
-pub const KAFKA_OFF: &str = "off";
-/// Where Kafka clients expect it.
-const KAFKA_PORT: u16 = 9092;
 
 /// A setting that can't work, and why.
 type Wrong = (&'static str, String);
@@ -87,7 +91,6 @@ impl NodeOptions {
             ("client_listen", Some(&self.client_listen)),
             ("peer_listen", Some(&self.peer_listen)),
             ("http_listen", Some(&self.http_listen)),
-            ("kafka_listen", self.kafka_listen.as_ref().filter(|address| *address != KAFKA_OFF)),
             ("client_advertise", self.client_advertise.as_ref()),
             ("kafka_advertise", self.kafka_advertise.as_ref()),
             ("peer_advertise", self.peer_advertise.as_ref()),
@@ -145,26 +148,15 @@ impl NodeOptions {
         self.client_advertise.clone().unwrap_or_else(|| self.reachable(&self.client_listen))
     }
 
-    /// Where Kafka clients connect; none, where they can't.
+    /// Where Kafka clients find this one, which listens for them at `listen`.
     #[must_use]
-    pub fn kafka_listen(&self) -> Option<String> {
-        match self.kafka_listen.as_deref() {
-            Some(KAFKA_OFF) => None,
-            Some(address) => Some(address.to_owned()),
-            None => split(&self.client_listen).ok().map(|(host, _)| format!("{host}:{KAFKA_PORT}")),
-        }
-    }
-
-    /// Where Kafka clients find this one.
-    #[must_use]
-    pub fn kafka_address(&self) -> Option<String> {
-        let listen = self.kafka_listen()?;
+    pub fn kafka_address(&self, listen: &str) -> String {
         let public = self.client_advertise.as_deref().and_then(|address| split(address).ok());
-        let default = match (public, split(&listen)) {
-            (Some((host, _)), Ok((_, port))) if is_everywhere(&listen) => format!("{host}:{port}"),
-            (_, _) => self.reachable(&listen),
+        let default = match (public, split(listen)) {
+            (Some((host, _)), Ok((_, port))) if is_everywhere(listen) => format!("{host}:{port}"),
+            (_, _) => self.reachable(listen),
         };
-        Some(self.kafka_advertise.clone().unwrap_or(default))
+        self.kafka_advertise.clone().unwrap_or(default)
     }
 
     /// An address that this node listens at, as others can use it: every address (0.0.0.0) is that

@@ -32,7 +32,7 @@ impl Layer {
     pub fn file(path: &Path) -> Result<Self, ConfigError> {
         let bytes = std::fs::read(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-        let text = crate::text::decode(&bytes)
+        let text = kontiki_text::decode(&bytes)
             .map_err(|why| ConfigError::File { path: path.to_owned(), why })?;
         Self::text(path, &text)
     }

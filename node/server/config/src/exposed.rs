@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use super::node::{KAFKA_OFF, split};
-use super::{Config, Invalid};
+use super::node::split;
+use super::{Config, GATEWAYS, Invalid};
 
 impl Config {
     /// Checks that whoever reaches this node from another machine has to prove who they are, and
@@ -19,11 +19,13 @@ impl Config {
             key,
         };
         let named = self.listen.iter();
-        let named = named.map(|(name, one)| (format!("listen.{name}.address"), &one.address));
-        let own = ("node.client_listen".to_owned(), &self.node.client_listen);
-        let kafka = self.node.kafka_listen.as_ref().filter(|address| *address != KAFKA_OFF);
-        let kafka = kafka.map(|address| ("node.kafka_listen".to_owned(), address));
-        for (key, address) in [own].into_iter().chain(kafka).chain(named) {
+        let named = named.map(|(name, one)| (format!("listen.{name}.address"), &*one.address));
+        let own = ("node.client_listen".to_owned(), &*self.node.client_listen);
+        // A gateway without an address of its own is on the host of `client_listen`.
+        let gateways = GATEWAYS.iter().filter_map(|gateway| {
+            Some((format!("node.{}", gateway.key), gateway.chosen(&self.node)?))
+        });
+        for (key, address) in [own].into_iter().chain(gateways).chain(named) {
             if is_loopback(address) {
                 continue;
             }

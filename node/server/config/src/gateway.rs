@@ -1,0 +1,140 @@
+//! The protocols that a node serves beside gRPC, each at a port of its own.
+
+use super::Config;
+use super::listen::ListenProtocol;
+use super::node::{NodeOptions, split};
+
+/// The value of a gateway's setting that switches its listener off.
+pub const OFF: &str = "off";
+
+/// A node's own listener for one protocol.
+#[derive(Debug)]
+pub struct Gateway {
+    /// Its name in metrics and flags, as in `--kafka-listen`.
+    pub name: &'static str,
+    /// Its setting in `[node]`.
+    pub key: &'static str,
+    /// What its clients speak.
+    pub protocol: ListenProtocol,
+    port: u16,
+    tls_port: u16,
+    setting: fn(&NodeOptions) -> Option<&str>,
+}
+
+/// All gateways. `kontiki dev` numbers ports in this order, so a new one comes last.
+pub static GATEWAYS: [Gateway; 4] = [
+    Gateway {
+        name: "kafka",
+        key: "kafka_listen",
+        protocol: ListenProtocol::Kafka,
+        port: 9092,
+        tls_port: 9092,
+        setting: |node| node.kafka_listen.as_deref(),
+    },
+    Gateway {
+        name: "sqs",
+        key: "sqs_listen",
+        protocol: ListenProtocol::Sqs,
+        port: 9324,
+        tls_port: 9324,
+        setting: |node| node.sqs_listen.as_deref(),
+    },
+    Gateway {
+        name: "amqp",
+        key: "amqp_listen",
+        protocol: ListenProtocol::Amqp,
+        port: 5672,
+        tls_port: 5671,
+        setting: |node| node.amqp_listen.as_deref(),
+    },
+    Gateway {
+        name: "management",
+        key: "management_listen",
+        protocol: ListenProtocol::Management,
+        port: 15672,
+        tls_port: 15672,
+        setting: |node| node.management_listen.as_deref(),
+    },
+];
+
+impl Gateway {
+    /// The port at which its clients look for it.
+    #[must_use]
+    pub fn default_port(&self, is_encrypted: bool) -> u16 {
+        if is_encrypted { self.tls_port } else { self.port }
+    }
+
+    /// Whether its setting switches it off.
+    #[must_use]
+    pub fn is_off(&self, node: &NodeOptions) -> bool {
+        (self.setting)(node) == Some(OFF)
+    }
+
+    /// The address that its setting names; none where that is not set, or off.
+    #[must_use]
+    pub fn chosen<'a>(&self, node: &'a NodeOptions) -> Option<&'a str> {
+        (self.setting)(node).filter(|address| *address != OFF)
+    }
+
+    /// Where it listens; none where it is off.
+    #[must_use]
+    pub fn address(&self, config: &Config) -> Option<String> {
+        if (self.setting)(&config.node).is_some() {
+            return self.chosen(&config.node).map(str::to_owned);
+        }
+        let (host, _) = split(&config.node.client_listen).ok()?;
+        // While a cluster is changed over to TLS, clients without it keep their port.
+        Some(format!("{host}:{}", self.default_port(config.tls.is_required())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ConfigError, Layer, load};
+
+    fn with(settings: &[(&str, &str)]) -> Result<Config, ConfigError> {
+        let layer = |(key, value): &(&str, &str)| Layer::setting("--set", key, value).unwrap();
+        load(&settings.iter().map(layer).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn gateways_listen_where_their_clients_look_for_them() {
+        let addresses = |settings: &[(&str, &str)]| {
+            let config = with(settings).unwrap();
+            GATEWAYS.iter().filter_map(|gateway| gateway.address(&config)).collect::<Vec<_>>()
+        };
+        let settings = [
+            ("node.client_listen", "a:1"),
+            ("tls.certificate_file", "c"),
+            ("tls.key_file", "k"),
+            ("tls.plain_text", "accepted"),
+        ];
+        assert_eq!(addresses(&settings[..1]), ["a:9092", "a:9324", "a:5672", "a:15672"]);
+        assert_eq!(addresses(&settings[..3]), ["a:9092", "a:9324", "a:5671", "a:15672"]);
+        assert_eq!(addresses(&settings)[2], "a:5672");
+    }
+
+    #[test]
+    fn every_gateway_can_be_moved_or_switched_off_and_none_is_exposed_unnoticed() {
+        for gateway in &GATEWAYS {
+            let key = format!("node.{}", gateway.key);
+            let off = with(&[(&key, OFF)]).unwrap();
+            assert_eq!((gateway.address(&off), off.check_exposure()), (None, Ok(())));
+            let open = with(&[(&key, "0.0.0.0:7")]).unwrap();
+            assert_eq!(gateway.address(&open).unwrap(), "0.0.0.0:7");
+            assert_eq!(open.check_exposure().unwrap_err().key, key);
+            let wrong = with(&[(&key, "on")]).unwrap_err().to_string();
+            assert!(wrong.starts_with(&format!("{key} = \"on\": must be host:port")), "{wrong}");
+            let named = with(&[("listen.a.address", "a:1"), ("listen.a.protocol", gateway.name)]);
+            assert_eq!(named.unwrap().listen["a"].protocol, gateway.protocol);
+        }
+    }
+
+    #[test]
+    fn unchecked_signatures_are_no_way_around_users() {
+        assert!(with(&[("sqs.auth", "off")]).is_ok());
+        let both = with(&[("sqs.auth", "off"), ("access.enabled", "true")]);
+        assert!(both.unwrap_err().to_string().starts_with("sqs.auth = \"off\""));
+    }
+}

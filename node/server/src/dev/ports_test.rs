@@ -1,0 +1,51 @@
+use clap::Parser as _;
+
+use super::*;
+use crate::cli::{Cli, Command};
+
+/// Of two nodes, on a machine where some ports are taken.
+fn plan(flags: &[&str], taken: &[u16]) -> Result<Ports, Failure> {
+    let Command::Dev(args) = Cli::parse_from([&["kontiki", "dev"], flags].concat()).command else {
+        panic!("another command");
+    };
+    args.ports.plan(2, &args.settings(), args.tls, |port| {
+        if taken.contains(&port) { Err(io::ErrorKind::AddrInUse.into()) } else { Ok(()) }
+    })
+}
+
+fn gateways(flags: &[&str], taken: &[u16]) -> Vec<Vec<u16>> {
+    plan(flags, taken).unwrap().gateways.into_iter().map(|(_, ports)| ports).collect()
+}
+
+#[test]
+fn the_first_cluster_has_the_usual_ports_and_further_ones_keep_out_of_the_way() {
+    assert_eq!(gateways(&[], &[]), [[9092, 9093], [9324, 9325], [5672, 5673], [15672, 15673]]);
+    assert_eq!(gateways(&["--tls"], &[])[2], [5671, 5672]);
+    let further = gateways(&["--base-port=2000", "--sqs-port=3000"], &[]);
+    assert_eq!(further, [[2003, 2013], [3000, 3001], [2005, 2015], [2006, 2016]]);
+    assert!(gateways(&["--set=node.amqp_listen=off"], &[])[2].is_empty());
+}
+
+#[test]
+fn a_default_port_that_is_taken_keeps_no_cluster_from_starting() {
+    assert_eq!(gateways(&[], &[5673])[2], [9645, 9655]);
+    let notes = plan(&[], &[5673]).unwrap().notes;
+    assert!(notes[0].starts_with("amqp is not at 5672 (see --amqp-port): 127.0.0.1:5673 "));
+    assert!(gateways(&[], &[5672, 9655])[2].is_empty());
+    assert!(gateways(&["--base-port=65522"], &[])[1].is_empty());
+    assert_eq!(gateways(&["--sqs-port=9092"], &[])[..2], [[9643, 9653], [9092, 9093]]);
+}
+
+#[test]
+fn a_port_that_is_needed_and_cannot_be_had_is_named() {
+    for (flag, exit, told) in [
+        ("--base-port=1988", Exit::Address, "127.0.0.1:2000 can't be listened on: "),
+        ("--amqp-port=1999", Exit::Address, "127.0.0.1:2000 can't be listened on: "),
+        ("--base-port=65530", Exit::Usage, "there is no port 65540"),
+        ("--sqs-port=9641", Exit::Usage, "two listeners would have port 9641"),
+    ] {
+        let failure = plan(&[flag], &[2000]).unwrap_err();
+        assert_eq!(failure.status, exit.code());
+        assert!(failure.to_string().starts_with(told), "{failure}");
+    }
+}
