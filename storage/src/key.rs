@@ -438,14 +438,10 @@ pub fn all_restored(space: Space) -> KeyRange {
 }
 
 /// Whether a backup has rows of this kind; the key is one without its space. What belongs to the
-/// nodes of one cluster is not in its backups, nor are users with their secrets, and their rights.
+/// nodes of one cluster is not in its backups. Rows of users lose their secrets on the way.
 #[must_use]
 pub fn is_backed_up(key: &[u8]) -> bool {
-    let left_out = matches!(
-        key.first(),
-        None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | USER | ROLE | RULE))
-    );
-    !left_out
+    !matches!(key.first(), None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED)))
 }
 
 /// All rows of a state, as a snapshot copies them.

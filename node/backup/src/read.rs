@@ -1,5 +1,6 @@
 //! The rows of a copy, on whichever node it is.
 
+use kontiki_domain::catalog::backup::remove_secrets;
 use kontiki_domain::restore::BackupId;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
@@ -80,7 +81,7 @@ impl Backups {
         let replica = self.node.raft.shard(shard);
         let after = after.to_vec();
         tokio::spawn(async move {
-            if let Err(error) = send_rows(copy, after, &sender).await {
+            if let Err(error) = send_rows(shard, copy, after, &sender).await {
                 let error = match replica {
                     // A replica with damaged rows is to be rebuilt.
                     Some(replica) if error.is_corrupt() => {
@@ -107,6 +108,7 @@ impl Backups {
 
 /// Disks are waited for where that holds up nobody else.
 async fn send_rows(
+    shard: ShardId,
     copy: ShardCopy,
     after: Vec<u8>,
     parts: &mpsc::Sender<Result<Part, Error>>,
@@ -117,7 +119,10 @@ async fn send_rows(
         // The runtime ends.
         let Ok((part, rest)) = read else { return Ok(()) };
         rows = rest;
-        let part = part?;
+        let mut part = part?;
+        if shard == ShardId::CATALOG {
+            part.iter_mut().try_for_each(|row| remove_secrets(&row.key, &mut row.value))?;
+        }
         let (crc, last) = (checksum(&part), part.is_empty());
         if parts.send(Ok(Part { rows: part, crc, last })).await.is_err() || last {
             return Ok(());

@@ -65,10 +65,10 @@ mod tests {
     }
 
     #[test]
-    fn secrets_stay_out_of_backups() {
+    fn backups_have_them() {
         let space = Space::first(ShardId::CATALOG);
         for key in [user(space, "ann"), role(space, "reader"), rule(space, 7)] {
-            assert!(!is_backed_up(strip_space(&key)), "{key:?}");
+            assert!(is_backed_up(strip_space(&key)), "{key:?}");
         }
     }
 }

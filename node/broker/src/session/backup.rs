@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kontiki_access::{Kind, Right};
 use kontiki_backup::{BackupId, Begun, Contents, Parts, Restored, Row};
+use kontiki_domain::catalog::backup::is_about_access;
 use kontiki_shards::Error;
 use kontiki_storage::id::{NodeId, ShardId};
 
@@ -82,6 +84,12 @@ impl Session {
         crc: u32,
     ) -> Result<Restored, Error> {
         self.caller.may(Verb::RestorePart, CLUSTER)?;
+        // Otherwise a backup of one's own making would be a way to more rights.
+        if part.0 == ShardId::CATALOG && rows.iter().any(|row| is_about_access(&row.key)) {
+            let (verb, kind) = (Verb::RestorePart, Kind::Access);
+            let permitted = self.caller.permit_to(verb, Right::Alter, kind, kind.name());
+            permitted.inspect_err(|error| self.caller.count(verb, Some(error)))?;
+        }
         let done = Box::pin(self.rooms.backups.restore_part(backup, part, rows, crc)).await;
         self.caller.done(Verb::RestorePart, done)
     }

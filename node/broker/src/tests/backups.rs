@@ -6,14 +6,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_access::{Credentials, NewUser};
+use kontiki_domain::catalog::access::{self, Names, Rights, Rule, Who};
 use kontiki_domain::settings::Overrides;
 use kontiki_storage::id::ShardId;
 
 use super::cluster::{TestCluster, three};
-use super::node::{TestNode, eventually, record, records};
+use super::logins::door;
+use super::node::{TestNode, eventually, node, record, records};
 use crate::backup::{Begun, Contents, Part};
+use crate::groups::coordinator::Committer;
+use crate::groups::offsets::Offset;
 use crate::queues::{Outgoing, Redrive};
-use crate::{Code, Kind, Options, Session};
+use crate::{Code, Kind, Listener, Options, Protocol, Routing, Session};
 
 /// A backup as somebody has stored it.
 struct Stored {
@@ -110,6 +115,10 @@ async fn a_cluster_becomes_what_another_one_was() {
     node.send_one("jobs", vec![1]).await;
     node.send_one("jobs", vec![2]).await;
     let leased = node.receive_one("jobs").await;
+    let (topic, metadata) = ("letters".to_owned(), String::new());
+    let read = vec![Offset { topic, partition: 0, offset: 1, leader_epoch: None, metadata }];
+    let by = Committer::default();
+    node.broker.commit_offsets("billing", by, read, Routing::Forward).await.expect("stored");
     let stored = store(&old.nodes[&2].broker).await;
     node.produce("letters", 0, vec![record(b"later")]).await.expect("written");
 
@@ -126,10 +135,72 @@ async fn a_cluster_becomes_what_another_one_was() {
     let node = &new.nodes[&1];
     let written = node.produce("letters", 0, vec![record(b"new")]).await.expect("it goes on");
     assert_eq!(written.base_offset, Some(2));
+    let (lag, _) = node.broker.group_lag("billing", None).await.expect("the group is there");
+    assert_eq!(lag[0].records(), Some(2), "it has read one of three");
     assert_eq!(bodies(node, "jobs", 1).await, [vec![2]]);
     // It is still leased: whoever had it can say so here.
     node.reject("jobs", leased.receipt, "late").await;
     node.until("jobs", |jobs| jobs.totals.dropped == 1).await;
+}
+
+fn rule(who: Who, kind: access::Kind) -> Rule {
+    let names = Names::Prefix(String::new());
+    Rule { who, allow: true, rights: Rights::ALL, kind: Some(kind), names }
+}
+
+fn user(name: &str, role: &str) -> NewUser {
+    let password = format!("password of {name}");
+    NewUser { name: name.to_owned(), password, roles: vec![role.to_owned()], quota: None }
+}
+
+#[tokio::test]
+async fn users_roles_and_rules_come_back_without_secrets() {
+    let (old, new) = (node().await, node().await);
+    let rules = [access::Kind::Topic, access::Kind::Queue, access::Kind::Group];
+    let [theirs, own, shared] = rules.map(|kind| rule(Who::Everybody, kind));
+    let number = old.broker.add_rule(theirs.clone()).await.unwrap();
+    assert_eq!(new.broker.add_rule(own.clone()).await.unwrap(), number, "their numbers collide");
+    for (node, role) in [(&old, "reader"), (&new, "administrator")] {
+        node.broker.add_rule(shared.clone()).await.unwrap();
+        node.broker.create_user(user("bob", role)).await.unwrap();
+    }
+    old.broker.create_role("crew".to_owned()).await.unwrap();
+    old.broker.create_user(user("ann", "crew")).await.unwrap();
+    let (_, secret) = old.broker.create_access_key("ann".to_owned()).await.unwrap();
+    let users = |node: &TestNode| node.broker.list_users("", 10).unwrap().0;
+    let (password, bob) = (users(&old)[0].password.clone().unwrap(), users(&new).remove(0));
+
+    let stored = store(&old.broker).await;
+    let has = |bytes: &[u8]| {
+        let mut rows = stored.parts.values().flatten().flat_map(|part| &part.rows);
+        rows.any(|row| row.value.windows(bytes.len()).any(|some| some == bytes))
+    };
+    assert!(has(b"ann") && !has(secret.as_bytes()));
+    assert!(!has(&password.sha256.stored_key) && !has(&password.sha512.server_key));
+
+    stored.restore(&new.broker).await;
+    let ann = access::User { password: None, keys: Vec::new(), ..(*users(&old)[0]).clone() };
+    assert_eq!(users(&new), [Arc::new(ann), bob]);
+    assert_eq!(new.broker.list_roles(), old.broker.list_roles());
+    let later = rule(Who::Role("crew".to_owned()), access::Kind::Topic);
+    new.broker.add_rule(later.clone()).await.unwrap();
+    let rules = new.broker.list_rules().unwrap();
+    let rules: Vec<Rule> = rules.iter().map(|row| row.rule.clone()).collect();
+    assert_eq!(rules, [own, shared, theirs, later]);
+}
+
+#[tokio::test]
+async fn a_restore_is_no_way_to_more_rights() {
+    let (old, new) = (node().await, node().await);
+    old.broker.create_user(user("ann", "administrator")).await.unwrap();
+    let stored = store(&old.broker).await;
+    new.broker.add_rule(rule(Who::User("ann".to_owned()), access::Kind::Cluster)).await.unwrap();
+    let ann = door(&new).enter(Credentials::Certificate("ann"), None).await.unwrap().client;
+    let ann = new.server.session(Listener::own(Protocol::Grpc), ann);
+    ann.begin_restore(stored.contents()).await.expect("she may alter the cluster");
+    let Part { rows, crc, .. } = stored.parts[&ShardId::CATALOG][0].clone();
+    let refused = ann.restore_part(stored.begun.backup, (ShardId::CATALOG, 0), rows, crc).await;
+    assert_eq!(refused.unwrap_err().code, Code::NOT_PERMITTED);
 }
 
 /// Messages go from queue to queue, all the time.

@@ -7,7 +7,7 @@ use crate::{Code, Kind};
 
 const ANN: Credentials<'_> = Credentials::Password { name: "ann", password: "secret" };
 
-fn door(node: &TestNode) -> Door {
+pub(super) fn door(node: &TestNode) -> Door {
     let options = kontiki_access::Options { enabled: true, ..kontiki_access::Options::default() };
     Door::new(node.server.node(), options).expect("there are no files")
 }

@@ -6,6 +6,7 @@
 
 pub mod access;
 mod apply;
+pub mod backup;
 mod cluster;
 mod command;
 mod exchange;

@@ -71,7 +71,7 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Reads its rows. Those of other kinds belong to the cluster that it was made of.
+    /// Reads its rows. Those of other kinds, such as users, are left out.
     ///
     /// # Errors
     /// They contradict each other, or this release doesn't read them.
@@ -133,6 +133,6 @@ impl Contents {
     }
 }
 
-fn decode<T: for<'b> Decode<'b, ()>>(what: &str, value: &[u8]) -> Result<T, Rejection> {
+pub(super) fn decode<T: for<'b> Decode<'b, ()>>(what: &str, value: &[u8]) -> Result<T, Rejection> {
     codec::decode(super::rows::VERSION, value).map_err(|_| unreadable(what))
 }

@@ -28,7 +28,8 @@ pub enum BackupCommand {
     Verify(OneBackup),
     /// Restores a backup into a new cluster, in which nothing has been created yet
     ///
-    /// Clients see nothing of it until all is there. If it is interrupted, run it again.
+    /// Clients see nothing of it until all is there. If it is interrupted, run it again. Users
+    /// come back without passwords and access keys.
     Restore(OneBackup),
 }
 

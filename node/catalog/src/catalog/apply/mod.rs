@@ -14,6 +14,7 @@ mod node_state;
 mod place_shard;
 mod producer_ids;
 mod restore;
+mod restore_access;
 mod subscription;
 
 use kontiki_storage::batch::WriteBatch;

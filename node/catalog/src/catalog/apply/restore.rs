@@ -5,9 +5,10 @@ use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key;
 
+use super::restore_access::AccessRows;
 use crate::catalog::restoring::{Contents, Restoring, VERSION};
 use crate::catalog::state::Counters;
-use crate::catalog::{Catalog, Cluster, Command};
+use crate::catalog::{Catalog, Cluster, Command, FeatureLevel};
 use crate::codec;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, Restore, Restored, Step};
@@ -87,7 +88,10 @@ fn finish(catalog: &mut Catalog, batch: &mut WriteBatch) -> Result<(), Rejection
     let own = catalog.founded()?.clone();
     let parts = catalog.restoring.as_ref().map(|restoring| &restoring.parts);
     let rows = parts.into_iter().flatten().flatten();
-    let found = Contents::read(catalog.space, rows)?;
+    let found = Contents::read(catalog.space, rows.clone())?;
+    // Replicas of older releases would leave these rows out.
+    let has_access = own.feature_level >= FeatureLevel::SQS_AMQP;
+    let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
     let (Some(theirs), Some(counters)) = (found.cluster, found.counters) else {
         return Err(crate::restore::unreadable("missing: that of the cluster"));
     };
@@ -99,6 +103,7 @@ fn finish(catalog: &mut Catalog, batch: &mut WriteBatch) -> Result<(), Rejection
     found.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
     found.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
     found.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));
+    access.add_to(catalog, batch);
     if let Some(restoring) = &mut catalog.restoring {
         restoring.parts.clear();
     }

@@ -1,0 +1,66 @@
+//! Adds the users, roles and rules of a backup to those that the new cluster has already.
+
+use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::key::{self, Space};
+
+use crate::catalog::Catalog;
+use crate::catalog::access::{Role, RuleRow, User};
+use crate::catalog::backup::without_secrets;
+use crate::catalog::restoring::decode;
+use crate::rejection::Rejection;
+use crate::restore::RestoredRow;
+
+/// The users, roles and rules of a backup.
+#[derive(Debug, Default)]
+pub(super) struct AccessRows {
+    users: Vec<User>,
+    roles: Vec<Role>,
+    rules: Vec<RuleRow>,
+}
+
+impl AccessRows {
+    /// Reads them from among the rows of a backup's catalog.
+    pub(super) fn read<'a>(
+        space: Space,
+        rows: impl Iterator<Item = &'a RestoredRow>,
+    ) -> Result<Self, Rejection> {
+        let (users, roles) = (key::access::users(space), key::access::roles(space));
+        let rules = key::access::rules(space);
+        let mut found = Self::default();
+        for row in rows {
+            let full = key::with_space(space, &row.key);
+            if users.contains(&full) {
+                found.users.push(without_secrets(decode("user", &row.value)?));
+            } else if roles.contains(&full) {
+                found.roles.push(decode("role", &row.value)?);
+            } else if rules.contains(&full) {
+                found.rules.push(decode("rule", &row.value)?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Nothing that the cluster has is replaced: the user who restores keeps their password.
+    pub(super) fn add_to(self, catalog: &mut Catalog, batch: &mut WriteBatch) {
+        for role in self.roles {
+            if !catalog.access().has_role(&role.name) {
+                catalog.put_role(role, batch);
+            }
+        }
+        for user in self.users {
+            if catalog.access().user(&user.name).is_none() {
+                catalog.put_user(user, batch);
+            }
+        }
+        let own = catalog.access().rules.clone();
+        let is_new = |row: &RuleRow| own.values().all(|known| known.rule != row.rule);
+        for mut row in self.rules.into_iter().filter(is_new) {
+            if own.contains_key(&row.number) {
+                // A rule's number is a version of the catalog, which is above those of both.
+                catalog.counters.version.0 += 1;
+                row.number = catalog.counters.version.0;
+            }
+            catalog.put_rule(row, batch);
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Users, roles and rules on their way into a backup. Secrets never leave the cluster.
+
+use bytes::Bytes;
+use kontiki_storage::Error;
+use kontiki_storage::id::ShardId;
+use kontiki_storage::key::{self, Space};
+
+use super::access::User;
+use super::rows::VERSION;
+use crate::codec;
+
+/// Whether a row of the catalog is a user, a role or a rule. The key is one without its space.
+#[must_use]
+pub fn is_about_access(stripped: &[u8]) -> bool {
+    let space = Space::first(ShardId::CATALOG);
+    let full = key::with_space(space, stripped);
+    let ranges = [key::access::users(space), key::access::roles(space), key::access::rules(space)];
+    ranges.iter().any(|range| range.contains(&full))
+}
+
+/// Removes the password and the access keys from a row of the catalog, if it is that of a user.
+///
+/// # Errors
+/// The row of a user is damaged.
+pub fn remove_secrets(stripped: &[u8], value: &mut Bytes) -> Result<(), Error> {
+    let space = Space::first(ShardId::CATALOG);
+    if key::access::users(space).contains(&key::with_space(space, stripped)) {
+        let user: User = codec::decode(VERSION, value)
+            .map_err(|fault| Error::corrupt_row(space.shard, "user", fault.to_string()))?;
+        *value = codec::encode(VERSION, &without_secrets(user));
+    }
+    Ok(())
+}
+
+pub(super) fn without_secrets(user: User) -> User {
+    User { password: None, keys: Vec::new(), ..user }
+}
