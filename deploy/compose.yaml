@@ -2,8 +2,9 @@
 #
 #   docker compose -f deploy/compose.yaml up --build
 #
-# Only this machine reaches the ports, and there are no users. `kontiki` finds the nodes at its default
-# address; Grafana is at http://localhost:3000, Prometheus at http://localhost:9090.
+# Only this machine reaches the ports, and there are no users. `kontiki` and the clients of Kafka, SQS and
+# AMQP find the nodes at their default ports; Grafana is at http://localhost:3000,
+# Prometheus at http://localhost:9090.
 name: kontiki
 
 x-node: &node
@@ -38,7 +39,13 @@ services:
       KONTIKI_NODE_ID: 1
       KONTIKI_LISTEN__HOST__ADVERTISE: 127.0.0.1:9640
       KONTIKI_LISTEN__HOST_KAFKA__ADVERTISE: 127.0.0.1:9092
-    ports: ["127.0.0.1:9640:9650", "127.0.0.1:9092:9093", "127.0.0.1:9642:9642"]
+    ports:
+      - "127.0.0.1:9640:9650"
+      - "127.0.0.1:9092:9093"
+      - "127.0.0.1:9642:9642"
+      - "127.0.0.1:9324:9324"
+      - "127.0.0.1:5672:5672"
+      - "127.0.0.1:15672:15672"
     volumes: ["one:/var/lib/kontiki"]
   two:
     <<: *node
@@ -47,7 +54,13 @@ services:
       KONTIKI_NODE_ID: 2
       KONTIKI_LISTEN__HOST__ADVERTISE: 127.0.0.1:9740
       KONTIKI_LISTEN__HOST_KAFKA__ADVERTISE: 127.0.0.1:9093
-    ports: ["127.0.0.1:9740:9650", "127.0.0.1:9093:9093", "127.0.0.1:9742:9642"]
+    ports:
+      - "127.0.0.1:9740:9650"
+      - "127.0.0.1:9093:9093"
+      - "127.0.0.1:9742:9642"
+      - "127.0.0.1:9325:9324"
+      - "127.0.0.1:5673:5672"
+      - "127.0.0.1:15673:15672"
     volumes: ["two:/var/lib/kontiki"]
   three:
     <<: *node
@@ -56,7 +69,13 @@ services:
       KONTIKI_NODE_ID: 3
       KONTIKI_LISTEN__HOST__ADVERTISE: 127.0.0.1:9840
       KONTIKI_LISTEN__HOST_KAFKA__ADVERTISE: 127.0.0.1:9094
-    ports: ["127.0.0.1:9840:9650", "127.0.0.1:9094:9093", "127.0.0.1:9842:9642"]
+    ports:
+      - "127.0.0.1:9840:9650"
+      - "127.0.0.1:9094:9093"
+      - "127.0.0.1:9842:9642"
+      - "127.0.0.1:9326:9324"
+      - "127.0.0.1:5674:5672"
+      - "127.0.0.1:15674:15672"
     volumes: ["three:/var/lib/kontiki"]
 
   prometheus:

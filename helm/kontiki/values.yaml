@@ -82,6 +82,8 @@ external:
   port: 9650
   # The same for Kafka clients.
   kafkaPort: 9092
+  # Further protocols, each at its usual port: any of sqs, amqp and management.
+  protocols: []
   # LoadBalancer, or ClusterIP behind a proxy of your own that passes TCP on.
   type: LoadBalancer
   annotations: {}

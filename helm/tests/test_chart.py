@@ -267,6 +267,32 @@ def test_services_and_budgets_are_for_nodes_only() -> None:
         assert not any(selector.items() <= labels.items() for labels in others)
 
 
+@pytest.mark.parametrize(
+    ("tls", "offered", "listening"),
+    [
+        ({}, {5671}, 5671),
+        ({"plainText": "accepted"}, {5671, 5672}, 5672),
+        ({"enabled": False}, {5672}, 5672),
+    ],
+)
+def test_each_port_of_a_service_leads_to_a_node(
+    tls: Object, offered: set[int], listening: int
+) -> None:
+    external = {"enabled": True, "domain": "example.com", "protocols": ["amqp"]}
+    objects = render({"tls": tls, "external": external})
+    named = {each["name"]: each["containerPort"] for each in objects.node["ports"]}
+    assert named["amqp"] == listening
+    _, inside, outside = objects["NetworkPolicy/kontiki"]["spec"]["ingress"]
+    for service, rule, others in [
+        ("kontiki", inside, {9640, 9642, 9092, 9324, 15672}),
+        ("kontiki-0", outside, {9650, 9092}),
+    ]:
+        ports = objects[f"Service/{service}"]["spec"]["ports"]
+        assert {each["port"] for each in ports} == others | offered
+        allowed = {each["port"] for each in rule["ports"]}
+        assert {named[each["targetPort"]] for each in ports} <= allowed
+
+
 def test_pods_have_no_rights_and_need_none() -> None:
     for pod in render().pods():
         spec = pod["spec"]

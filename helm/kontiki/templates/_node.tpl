@@ -100,6 +100,10 @@ ports:
     containerPort: 9640
   - name: kafka
     containerPort: 9092
+  {{- range $name, $port := include "kontiki.gateways" . | fromYaml }}
+  - name: {{ $name }}
+    containerPort: {{ $port }}
+  {{- end }}
   - name: peer
     containerPort: 9641
   - name: page
@@ -109,6 +113,10 @@ ports:
     containerPort: {{ int .Values.external.port }}
   - name: outside-kafka
     containerPort: 9094
+  {{- range $name, $port := include "kontiki.gateways.outside" . | fromYaml }}
+  - name: out-{{ $name }}
+    containerPort: {{ $port }}
+  {{- end }}
   {{- end }}
 # It answers from the first moment on, also while a large data directory is opened; it never depends on
 # other nodes.

@@ -32,6 +32,10 @@ there. */}}
 {{- $_ := set $settings "listen.outside.address" (printf "0.0.0.0:%d" (int .Values.external.port)) }}
 {{- $_ := set $settings "listen.outside_kafka.protocol" "kafka" }}
 {{- $_ := set $settings "listen.outside_kafka.address" "0.0.0.0:9094" }}
+{{- range $name, $port := include "kontiki.gateways.outside" . | fromYaml }}
+{{- $_ := set $settings (printf "listen.outside_%s.protocol" $name) $name }}
+{{- $_ := set $settings (printf "listen.outside_%s.address" $name) (printf "0.0.0.0:%d" (int $port)) }}
+{{- end }}
 {{- end }}
 {{- range $key, $value := merge (deepCopy .Values.settings) $settings }}
 {{- if kindIs "string" $value }}

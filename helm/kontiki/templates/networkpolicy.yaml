@@ -16,12 +16,11 @@ spec:
         - podSelector:
             matchLabels: {{- include "kontiki.selector" . | nindent 14 }}
     - ports:
-        - port: 9640
+        {{- /* Both ports of AMQP: pods have either one while a release is changed over to TLS. */}}
+        {{- range list 9640 9642 9092 9324 5671 5672 15672 }}
+        - port: {{ . }}
           protocol: TCP
-        - port: 9092
-          protocol: TCP
-        - port: 9642
-          protocol: TCP
+        {{- end }}
       {{- with .Values.networkPolicy.clients }}
       from:
         # The chart's own pods: nodes, jobs, tests.
@@ -37,5 +36,9 @@ spec:
           protocol: TCP
         - port: 9094
           protocol: TCP
+        {{- range include "kontiki.gateways.outside" . | fromYaml }}
+        - port: {{ . }}
+          protocol: TCP
+        {{- end }}
     {{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- $name := include "kontiki.name" . }}
+{{- $gateways := include "kontiki.gateways" . | fromYaml | keys | sortAlpha }}
 # For clients: any node serves them.
 apiVersion: v1
 kind: Service
@@ -20,6 +21,7 @@ spec:
       port: 9092
       protocol: TCP
       targetPort: kafka
+    {{- include "kontiki.gateways.service" (list . $gateways "") | trim | nindent 4 }}
     - name: page
       port: 9642
       protocol: TCP
@@ -46,6 +48,7 @@ spec:
       port: 9092
       protocol: TCP
       targetPort: kafka
+    {{- include "kontiki.gateways.service" (list . $gateways "") | trim | nindent 4 }}
     - name: peer
       port: 9641
       protocol: TCP
@@ -84,5 +87,6 @@ spec:
       port: {{ int $.Values.external.kafkaPort }}
       protocol: TCP
       targetPort: outside-kafka
+    {{- include "kontiki.gateways.service" (list $ $.Values.external.protocols "out-") | trim | nindent 4 }}
 {{- end }}
 {{- end }}
