@@ -81,7 +81,7 @@ def use(bootstrap: str, done: Event) -> None:
     kontiki("queue", "create", "jobs")
     while not done.is_set():
         kontiki("produce", "letters", given="hello\n")
-        kontiki("consume", "letters", "--until-end")
+        kontiki("consume", "letters", "--until-end", "--group=a", "--from=earliest")
         kontiki("queue", "send", "jobs", "resize photo 7")
         kontiki("queue", "receive", "jobs", "--ack")
 

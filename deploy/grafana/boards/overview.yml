@@ -104,7 +104,7 @@ panels:
     queries:
       "{{subscription}}": 'topk(5, max by (subscription) (kontiki_broker_subscription_behind_seconds{@}))'
     red: 3600
-    runbook: subscription-behind
+    runbook: consumers-behind
   - title: Processor time
     unit: short
     about: Processors that each node uses. Good is below what it has. Otherwise add nodes or processors.

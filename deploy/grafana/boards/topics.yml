@@ -1,5 +1,5 @@
 title: Topics and subscriptions
-about: Which topics are busy, and do subscriptions keep up? Topics are the 100 busiest.
+about: Which topics are busy, and do subscriptions and consumer groups keep up? Topics are the 100 busiest.
 panels:
   - title: Records written
     unit: recps
@@ -58,17 +58,33 @@ panels:
     queries:
       "{{subscription}}": 'topk(10, max by (subscription) (kontiki_broker_subscription_behind_seconds{@}))'
     red: 3600
-    runbook: subscription-behind
+    runbook: consumers-behind
   - title: Subscriptions behind, in records
     unit: short
     about: Records that a durable subscription hasn't acknowledged. Good is a number that doesn't grow.
     queries:
       "{{subscription}}": 'topk(10, sum by (subscription) (kontiki_broker_subscription_behind_records{@}))'
-    runbook: subscription-behind
+    runbook: consumers-behind
   - title: Open subscriptions
     unit: short
     about: Subscriptions with a connected consumer. If it falls, consumers have stopped.
     queries: {"{{instance}}": 'kontiki_broker_subscriptions_open{@}'}
+  - title: Groups behind, in time
+    unit: s
+    about: Age of the oldest record that a consumer group hasn't committed. Good is seconds.
+    queries: {"{{group}}": 'topk(10, max by (group) (kontiki_broker_group_behind_seconds{@}))'}
+    red: 3600
+    runbook: consumers-behind
+  - title: Groups behind, in records
+    unit: short
+    about: Records that a consumer group hasn't committed. Good is a number that doesn't grow.
+    queries: {"{{group}}": 'topk(10, max by (group) (kontiki_broker_group_behind_records{@}))'}
+    runbook: consumers-behind
+  - title: Changes of groups
+    unit: cps
+    about: Members that come and go, and new assignments. Good is 0 between deployments; if it stays up, members keep failing.
+    queries: {changes: 'sum(rate(kontiki_broker_group_changes_total{@}[@]))'}
+    runbook: consumers-behind
   - title: Records for subscriptions
     unit: recps
     about: What filters let through and leave out. If most is left out, a narrower pattern saves processor time.
@@ -86,4 +102,4 @@ panels:
     queries:
       positions not saved: 'sum(rate(kontiki_broker_subscription_commit_failures_total{@}[@]))'
       taken over: 'sum(rate(kontiki_broker_subscription_taken_over_total{@}[@]))'
-    runbook: subscription-behind
+    runbook: consumers-behind

@@ -253,10 +253,14 @@ groups:
           summary: Messages of queue {{ $labels.queue }} keep failing and become dead letters
           runbook_url: docs/runbooks/dead-letters.md
 
-      - alert: KontikiSubscriptionBehind
-        expr: max without (instance, pod) (kontiki_broker_subscription_behind_seconds) > 3600
+      - alert: KontikiConsumersBehind
+        expr: |
+          max without (instance, pod) (kontiki_broker_subscription_behind_seconds) > 3600
+            or max without (instance, pod) (kontiki_broker_group_behind_seconds) > 3600
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Subscription {{ $labels.subscription }} is {{ $value | humanizeDuration }} behind
-          runbook_url: docs/runbooks/subscription-behind.md
+          summary: >-
+            {{ with $labels.subscription }}Subscription {{ . }}{{ else }}Group {{ $labels.group }}{{ end }}
+            is {{ $value | humanizeDuration }} behind
+          runbook_url: docs/runbooks/consumers-behind.md

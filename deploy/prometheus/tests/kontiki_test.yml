@@ -418,15 +418,23 @@ tests:
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="a", subscription="audit"}', values: 0x20}
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="b", subscription="audit"}', values: 5400x20}
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="b", subscription="good"}', values: 3500x20}
+      # Its coordinator moves.
+      - {series: 'kontiki_broker_group_behind_seconds{instance="a", group="billing"}', values: 7200x9 stale}
+      - {series: 'kontiki_broker_group_behind_seconds{instance="b", group="billing"}', values: _x10 7200x10}
+      - {series: 'kontiki_broker_group_behind_seconds{instance="b", group="good"}', values: 3500x20}
     alert_rule_test:
-      - {eval_time: 14m, alertname: KontikiSubscriptionBehind, exp_alerts: []}
+      - {eval_time: 14m, alertname: KontikiConsumersBehind, exp_alerts: []}
       - eval_time: 15m
-        alertname: KontikiSubscriptionBehind
+        alertname: KontikiConsumersBehind
         exp_alerts:
           - exp_labels: {severity: warning, subscription: audit}
             exp_annotations:
               summary: Subscription audit is 1h 30m 0s behind
-              runbook_url: docs/runbooks/subscription-behind.md
+              runbook_url: docs/runbooks/consumers-behind.md
+          - exp_labels: {severity: warning, group: billing}
+            exp_annotations:
+              summary: Group billing is 2h 0m 0s behind
+              runbook_url: docs/runbooks/consumers-behind.md
 
   # A rolling restart of three nodes, each away for 3 minutes and not ready for another one, fires
   # nothing. The health between two restarts is missed by every scrape.
