@@ -52,9 +52,10 @@ test: ## Format, lints, unit tests, integration tests with real processes, examp
 	@scripts/test
 
 .PHONY: lint
-lint: prepare ## Format and lints only
+lint: ## Format and lints only
+	@scripts/prepare test
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy $(RELEASE) --workspace --features kontiki-peers/clients --all-targets -- -D warnings
+	$(CARGO) clippy $(RELEASE) --workspace --features kontiki-peers/clients,kontiki/kafka-bench --all-targets -- -D warnings
 
 .PHONY: bench
 bench: build ## A short version of each benchmark, one table; SAVE=yes puts it into docs/performance.md

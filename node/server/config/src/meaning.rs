@@ -45,6 +45,7 @@ pub const SECTIONS: &[Section] = &[
     section!("broker.subscribe", "../../../shards/src/options/subscribe.rs", "SubscribeOptions"),
     section!("broker.requests", "../../../shards/src/options.rs", "RequestOptions"),
     section!("broker.queues", "../../../shards/src/options.rs", "QueueOptions"),
+    section!("broker.groups", "../../../shards/src/options/groups.rs", "GroupOptions"),
     section!("broker.memory", "../../../shards/src/options/memory.rs", "MemoryOptions"),
     section!("raft", "../../../../raft/src/options.rs", "Options"),
     section!("raft.compaction", "../../../../storage/src/compaction.rs", "Options"),

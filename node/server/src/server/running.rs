@@ -164,8 +164,7 @@ async fn for_clients(
             kontiki_amqp::serve(broker, &config.amqp, name, acceptor, registry, stop).await;
         }
         ListenProtocol::Management => {
-            kontiki_management::serve(broker, &config.management, name, acceptor, registry, stop)
-                .await;
+            kontiki_management::serve(broker, &config.management, name, acceptor, stop).await;
         }
     }
     Ok(())
