@@ -7,9 +7,9 @@ use kontiki_broker::Error;
 use serde::Serialize;
 
 /// Bytes of a query; a browser sends more only where somebody has written it.
-const QUERY_BYTES_MAX: usize = 2_048;
-/// Characters that a name can have.
-const SEARCH_BYTES_MAX: usize = 249;
+const QUERY_BYTES_MAX: usize = 4_096;
+/// Bytes that the name of a queue can have.
+const SEARCH_BYTES_MAX: usize = 1_024;
 /// Rows of a page.
 const SIZE_DEFAULT: usize = 50;
 const SIZE_MAX: usize = 200;
@@ -60,7 +60,7 @@ impl Query {
                     let expected = format!("at most {SEARCH_BYTES_MAX} bytes");
                     return Err(Error::invalid("search", value.len(), &expected));
                 }
-                "search" => query.search = value.trim().to_ascii_lowercase(),
+                "search" => query.search = value.trim().to_lowercase(),
                 "sort" => {
                     let column = value.strip_prefix('-');
                     query.falling = column.is_some();
@@ -126,6 +126,9 @@ fn no_column<T>(sort: &str, columns: &[Column<T>]) -> Error {
 
 /// Whether a text has a part, in capitals or not.
 fn contains(text: &str, part: &str) -> bool {
+    if !text.is_ascii() {
+        return text.to_lowercase().contains(part);
+    }
     let windows = || text.as_bytes().windows(part.len());
     part.is_empty() || windows().any(|some| some.eq_ignore_ascii_case(part.as_bytes()))
 }

@@ -33,8 +33,8 @@ fn whatever_a_query_says_the_answer_is_small() {
     assert_eq!(select("page=18446744073709551615&size=2").expect("the last one").rows, ["dora"]);
     assert_eq!(select("search=%FF%00<script>").expect("nothing is found").found, 0);
     assert_eq!(names("a=b&&=&%&search"), names(""));
-    let long = format!("search={}", "a".repeat(250));
-    let longer = "a=b&".repeat(600);
+    let long = format!("search={}", "a".repeat(1_025));
+    let longer = "a=b&".repeat(1_100);
     for (query, field) in [
         ("page=0", "page"),
         ("page=-1", "page"),
@@ -49,5 +49,15 @@ fn whatever_a_query_says_the_answer_is_small() {
     ] {
         let error = select(query).expect_err(query);
         assert!(error.detail.starts_with(field), "{query}: {error}");
+    }
+}
+
+#[test]
+fn any_name_is_found() {
+    let longest = "ü".repeat(512);
+    let all = ["Aufträge/ÜBERSEE", &longest];
+    for (search, found) in [("%C3%BCbersee".to_owned(), all[0]), ("%C3%9C".repeat(512), all[1])] {
+        let query = Query::read(&format!("search={search}")).unwrap();
+        assert_eq!(query.select(all.iter(), |row| *row, &[], |row| *row).unwrap().rows, [found]);
     }
 }
