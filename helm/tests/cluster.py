@@ -1,7 +1,7 @@
 """The chart on a real cluster: nodes are upgraded, evicted, deleted and scaled while
 records are written and read; at the end every record must be there once.
 
-    python helm/tests/cluster.py --image NAME:TAG [--set NAME=VALUE ...]
+    python helm/tests/cluster.py --image NAME:TAG [--own-secrets] [--set NAME=VALUE ...]
 
 kubectl and helm are used as they are set up. It makes the namespace kontiki-test, and
 deletes it at the end. It needs room for five nodes with a volume each, and ten minutes.
@@ -11,7 +11,9 @@ from __future__ import annotations
 
 import argparse
 import json
+import secrets
 import subprocess
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -21,6 +23,7 @@ from pathlib import Path
 from typing import IO, Any
 
 import yaml
+from authority import Authority
 
 CHART = Path(__file__).parents[1] / "kontiki"
 SPACE = "kontiki-test"
@@ -223,7 +226,46 @@ def evict(pod: str) -> bool:
     raise SystemExit(done.stderr)
 
 
-def main() -> None:
+class OwnSecrets:
+    """A certificate and an administrator that the chart is given."""
+
+    VALUES = ["tls.secretName=own-tls", "access.secretName=own-access"]
+
+    def __init__(self) -> None:
+        self.folder = tempfile.TemporaryDirectory()
+        self.authority = Authority(Path(self.folder.name))
+        self.issue()
+        password = secrets.token_hex()
+        access = {"username": "root", "password": password}
+        access["administrator"] = f"root:{password}"
+        access["peer-secret"] = secrets.token_hex()
+        self.apply("own-access", access)
+
+    def apply(self, name: str, data: dict[str, str]) -> None:
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
+        kubectl("apply", "-f", "-", stdin=json.dumps(secret | {"stringData": data}))
+
+    def issue(self) -> None:
+        """With no more names than docs/kubernetes.md asks for."""
+        names = [f"kontiki.{SPACE}.svc", f"*.kontiki-nodes.{SPACE}.svc"]
+        files = self.authority.issue(names)
+        self.apply("own-tls", {path.name: path.read_text() for path in files})
+
+    def renew(self) -> None:
+        """Only a node that goes on running logs a certificate as new."""
+        self.issue()
+        names = [pod["metadata"]["name"] for pod in pods()]
+        # The kubelet looks at the Secrets of a changed pod now, and not in a minute.
+        kubectl("annotate", "pods", *names, "renewed=yes")
+
+        def taken() -> bool:
+            logs = (kubectl("logs", name) for name in names)
+            return all("a new certificate is in force" in log for log in logs)
+
+        wait_until("all nodes have the new certificate", taken)
+
+
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
@@ -236,7 +278,16 @@ def main() -> None:
     parser.add_argument(
         "--keep", action="store_true", help="don't delete the namespace"
     )
-    arguments = parser.parse_args()
+    parser.add_argument(
+        "--own-secrets",
+        action="store_true",
+        help="give the chart its Secrets, and renew the certificate; needs openssl 3",
+    )
+    return parser.parse_args()
+
+
+def main() -> None:
+    arguments = parse_arguments()
     repository, tag = arguments.image.rsplit(":", 1)
     values = [f"image.repository={repository}", f"image.tag={tag}", *arguments.set]
 
@@ -245,6 +296,8 @@ def main() -> None:
         run("helm", verb, "kontiki", CHART, "-n", SPACE, "--timeout", "10m", *sets)
 
     run("kubectl", "create", "namespace", SPACE)
+    own = OwnSecrets() if arguments.own_secrets else None
+    values += own.VALUES if own else []
     steps = Steps()
     with steps.step("installed, and three nodes are ready"):
         helm("install")
@@ -254,6 +307,9 @@ def main() -> None:
     load = Load()
     with steps.step("nothing happens"):
         time.sleep(10)
+    if own:
+        with steps.step("the certificate is renewed"):
+            own.renew()
     with steps.step("upgraded, one node after the other"):
         helm("upgrade", "podAnnotations.changed=yes")
         wait_healthy(3)
