@@ -252,7 +252,15 @@ impl<Q: Queues> Consumer<Q> {
             return None;
         }
         let Consume { queue, lease_ms, consumer, priority } = self.consume.clone();
-        let receive = Receive { queue, max, lease_ms, wait_ms: WAIT_MS, consumer, priority };
+        let receive = Receive {
+            queue,
+            max,
+            lease_ms,
+            wait_ms: WAIT_MS,
+            consumer,
+            priority,
+            ..Receive::default()
+        };
         let receiving = self.queues.receive(receive);
         if self.lost == 0 && !self.throttled {
             return Some(receiving);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kontiki_domain::catalog::{AlterTopic, Topic};
 use kontiki_domain::queue::{Command, QueueSettings, Reply};
 use kontiki_shards::wire::{QueueCounts, Request, Response};
-use kontiki_shards::{Code, Error};
+use kontiki_shards::{Code, Error, Kind, Place};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use kontiki_topics::queue_settings as settings;
 
@@ -167,6 +167,7 @@ impl Queues {
             }
         }
         check(name, &changed)?;
+        changed.check_level(self.node.feature_level())?;
         if changed.dead_letter != queue.dead_letter {
             self.takes_dead_letters(changed.dead_letter.as_deref())?;
         }
@@ -238,12 +239,15 @@ impl Queues {
     }
 
     /// Removes the messages that wait in a queue now, scheduled ones included; those in flight
-    /// stay. Returns how many were removed.
+    /// stay, unless `purge_scope` says otherwise. Returns how many were removed.
     ///
     /// # Errors
     /// No such queue, or its leader doesn't answer in time: then some may have been removed.
     pub async fn purge_queue(self: &Arc<Self>, name: &str) -> Result<u64, Error> {
-        let (place, _) = self.queue(name)?;
+        let (place, settings) = self.queue(name)?;
+        if settings.purge_interval_ms > 0 {
+            self.begin_purge(place).await.map_err(|error| of_queue(name, error))?;
+        }
         let counts = self.queue_counts(name, place.partition, place.shard).await?;
         let before = Offset(counts.end_offset);
         let mut all = 0;
@@ -259,6 +263,20 @@ impl Queues {
                 return Ok(all);
             }
         }
+    }
+
+    async fn begin_purge(&self, place: Place) -> Result<(), Error> {
+        let command = Command::BeginPurge { queue: place.partition };
+        let deadline = self.node.default_deadline();
+        let reply = self.node.ask_queue(place.shard, command, Vec::new(), deadline).await?;
+        let Reply::PurgeTurn { wait_ms } = reply else { return Err(misunderstood(&reply)) };
+        if wait_ms == 0 {
+            return Ok(());
+        }
+        let detail =
+            format!("it was purged less than purge_interval_ms ago: try again in {wait_ms} ms");
+        let retry_after_ms = u32::try_from(wait_ms).unwrap_or(u32::MAX);
+        Err(Error { retry_after_ms, ..Error::new(Kind::Conflict, Code::PURGE_TOO_SOON, detail) })
     }
 
     async fn known_queue(self: &Arc<Self>, name: &str) -> Result<Known, Error> {
@@ -305,7 +323,7 @@ impl Queues {
 
 fn check(name: &str, queue: &QueueSettings) -> Result<(), Error> {
     queue.validate()?;
-    if queue.dead_letter.as_deref() == Some(name) {
+    if queue.dead_letter.as_deref() == Some(name) && !queue.dead_letter_to_self {
         let expected = "the name of another queue: what can't be delivered would come back";
         return Err(Error::invalid("setting dead_letter", name, expected));
     }

@@ -3,15 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_domain::catalog::FeatureLevel;
 use kontiki_domain::queue::QueueSettings;
-use kontiki_shards::wire::{Consumer, Request, Says};
+use kontiki_shards::reading::{Answer, Reading, gone};
+use kontiki_shards::wire::{Consumer, Request, Response, Says};
 use kontiki_shards::{Error, Place};
+use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
 use crate::breaker::millis;
 use crate::limits::CONSUMER_BYTES_MAX;
 use crate::lookup::of_queue;
 use crate::state::Queues;
+use crate::unused;
 
 /// How often a consumer that doesn't ask for messages says that it is there, at least.
 const EVERY: Duration = Duration::from_secs(5);
@@ -45,21 +49,53 @@ impl Queues {
         said.await.map_err(|error| of_queue(queue, error))
     }
 
+    /// A consumer is there, and is counted whatever the settings are. `sole`: no other may be.
+    ///
+    /// # Errors
+    /// No such queue, it is another consumer's, or no leader in time.
+    pub async fn attach(
+        self: &Arc<Self>,
+        queue: &str,
+        consumer: &str,
+        sole: bool,
+    ) -> Result<(), Error> {
+        let (place, settings) = self.queue(queue)?;
+        check(consumer, &settings)?;
+        if sole && !self.node.is_at(FeatureLevel::SQS_AMQP) {
+            return Err(Error::invalid(
+                "a consumer",
+                "exclusive",
+                "none until all nodes are upgraded",
+            ));
+        }
+        let said =
+            self.say(place, consumer.to_owned(), if sole { Says::Sole } else { Says::There });
+        said.await.map_err(|error| of_queue(queue, error))
+    }
+
     /// A consumer goes: others may take its place at once. Messages that it has are its own to give
-    /// back. It need not be said: a consumer that is silent has gone after a time.
+    /// back. It need not be said: a consumer that is silent has gone after a time. `for_good`:
+    /// an `auto_delete` queue without other consumers is deleted when this returns.
     ///
     /// # Errors
     /// No such queue, or no leader in time.
-    pub async fn detach(self: &Arc<Self>, queue: &str, consumer: &str) -> Result<(), Error> {
+    pub async fn detach(
+        self: &Arc<Self>,
+        queue: &str,
+        consumer: &str,
+        for_good: bool,
+    ) -> Result<(), Error> {
         let (place, _) = self.queue(queue)?;
-        let said = self.say(place, consumer.to_owned(), Says::Gone);
+        let cancels = for_good && self.node.is_at(FeatureLevel::SQS_AMQP);
+        let says = if cancels { Says::Cancelled } else { Says::Gone };
+        let said = self.say(place, consumer.to_owned(), says);
         said.await.map_err(|error| of_queue(queue, error))
     }
 }
 
 impl Queues {
     /// The queue was declared by somebody who found it there: it doesn't expire now.
-    pub(super) async fn declared(self: &Arc<Self>, name: &str) {
+    pub async fn declared(self: &Arc<Self>, name: &str) {
         let Ok((place, settings)) = self.queue(name) else { return };
         if settings.expires_ms.is_none() {
             return;
@@ -101,4 +137,40 @@ pub(super) fn check(consumer: &str, settings: &QueueSettings) -> Result<(), Erro
         return Err(Error::invalid("consumer", "empty", &expected));
     }
     Ok(())
+}
+
+/// Notes what is said of a consumer, if this replica leads.
+pub(crate) async fn note(
+    queues: &Arc<Queues>,
+    reading: &Reading<'_>,
+    consumer: Consumer,
+) -> Result<Answer, Error> {
+    let Consumer { queue, consumer, says } = consumer;
+    let (shard, queue) = (reading.replica.id(), PartitionId(queue));
+    let role = reading.replica.role();
+    if !role.leads {
+        let leader = role.leader.map(|replica| replica.node());
+        return Err(Error::not_leader(&format!("shard {shard}"), leader));
+    }
+    let settings = queues.queue_settings(queue).ok_or_else(gone)?;
+    let known = queues.consumers.of(queue, shard, role.term);
+    {
+        let mut attached = known.of_term(role.term);
+        known.set(&mut attached, &settings);
+        let now = Instant::now();
+        match says {
+            Says::There => attached.attend(now, &Arc::from(consumer), 0, false)?,
+            Says::Sole => attached.reserve(now, &Arc::from(consumer))?,
+            Says::Gone | Says::Cancelled => attached.detach(now, &consumer),
+            Says::Declared => attached.declared(now),
+        }
+    }
+    queues.node.hub.changed(queue);
+    if says == Says::Cancelled
+        && settings.auto_delete
+        && let Some(why) = unused::look(reading.replica, queue, &known)
+    {
+        unused::delete(queues, queue, why, known).await;
+    }
+    Ok(Response::Noted.into())
 }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::breaker::{Breaker, BreakerState, millis};
 
 /// Consumers of one queue that are known by their ids.
-const CONSUMERS_MAX: usize = 4_096;
+const CONSUMERS_MAX: usize = 16_384;
 /// Leases of one consumer by which it is known to be there; of more, the earliest are forgotten.
 const LEASES_MAX: usize = 1_024;
 
@@ -134,7 +134,11 @@ pub(crate) struct Attached {
     gone: Vec<Arc<str>>,
     active: Option<Arc<str>>,
     holder: Option<Arc<str>>,
+    /// While this consumer is there, no other one may be.
+    sole: Option<Arc<str>>,
     had_one: bool,
+    /// Somebody has received without being a consumer.
+    passed: bool,
     used: Instant,
     /// It is being deleted.
     going: bool,
@@ -151,7 +155,9 @@ impl Attached {
             gone: Vec::new(),
             active: None,
             holder: None,
+            sole: None,
             had_one: false,
+            passed: false,
             used: now,
             going: false,
             breaker: None,
@@ -184,6 +190,11 @@ impl Attached {
             return Err(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail));
         }
         self.own(id)?;
+        self.sole.take_if(|sole| !self.consumers.contains_key(sole));
+        if self.sole.as_ref().is_some_and(|sole| sole != id) {
+            let detail = "it has an exclusive consumer: wait until that has gone";
+            return Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail));
+        }
         self.used = now;
         self.had_one = true;
         let full = self.consumers.len() >= CONSUMERS_MAX;
@@ -205,6 +216,23 @@ impl Attached {
             consumer.waiting += 1;
         }
         Ok(())
+    }
+
+    /// A consumer is there, and wants to be the only one.
+    pub(crate) fn reserve(&mut self, now: Instant, id: &Arc<str>) -> Result<(), Error> {
+        if self.consumers.keys().any(|other| other != id) {
+            let detail = "it has other consumers: consume with them, or wait until they have gone";
+            return Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail));
+        }
+        self.attend(now, id, 0, false)?;
+        self.sole = Some(Arc::clone(id));
+        Ok(())
+    }
+
+    /// Somebody receives without becoming a consumer.
+    pub(super) fn pass(&mut self, now: Instant) {
+        self.used = now;
+        self.passed = true;
     }
 
     /// Whether the queue may be a consumer's. It is nobody else's from then on, if it is exclusive.
@@ -368,7 +396,7 @@ impl Attached {
 
     /// The sweep has to know whether anything was ever delivered.
     pub(crate) fn asks_whether_acquired(&self) -> bool {
-        !self.had_one && (self.rules.exclusive || self.rules.auto_delete)
+        !self.had_one && !self.passed && (self.rules.exclusive || self.rules.auto_delete)
     }
 
     pub(crate) fn show(&self, now: Instant) -> Shown {

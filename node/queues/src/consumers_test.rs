@@ -18,7 +18,14 @@ fn id(text: &str) -> Arc<str> {
 }
 
 fn grant(offset: u64) -> Grant {
-    Grant { offset: Offset(offset), lease: offset + 100, until_ms: 0, acquired: 1, failed: 0 }
+    Grant {
+        offset: Offset(offset),
+        lease: offset + 100,
+        until_ms: 0,
+        acquired: 1,
+        failed: 0,
+        first_ms: None,
+    }
 }
 
 const DEAD: IsLive<'static> = &|_, _| false;

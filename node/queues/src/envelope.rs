@@ -10,16 +10,20 @@ use kontiki_records::Header;
 use kontiki_shards::batch::Record;
 use kontiki_storage::id::PartitionId;
 
+use crate::deaths;
 use crate::message::{DELIVER_AT, EXPIRES_AT};
-use crate::path::{PATH, Path};
 use crate::receipt::message_id;
 use crate::requests::waits_until;
 
 /// Where a message was before its first move.
 pub(super) const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
 /// Headers that the first move sets, and later ones leave alone.
-const FIRST: [&str; 3] =
-    ["kontiki.dlq.original-id", "kontiki.dlq.original-queue", "kontiki.dlq.first-failed-at"];
+const FIRST: [&str; 4] = [
+    "kontiki.dlq.original-id",
+    "kontiki.dlq.original-queue",
+    "kontiki.dlq.first-failed-at",
+    "kontiki.dlq.original-sent-at",
+];
 /// Headers that every move sets anew.
 const LATEST: [&str; 7] = [
     "kontiki.dlq.source",
@@ -56,10 +60,11 @@ pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     record
 }
 
-/// The record under which a message goes to another queue.
+/// The record under which a message goes to another queue. `direct`: through no exchange.
 pub(crate) fn envelope(
     source: &str,
     queue: PartitionId,
+    direct: bool,
     outgoing: &Outgoing,
     history: Option<&History>,
     edits: Option<&RedriveSpec>,
@@ -67,12 +72,13 @@ pub(crate) fn envelope(
 ) -> Record {
     let mut record = bare(record);
     let headers = &mut record.headers;
-    let mut path = Path::of(headers);
-    headers.retain(|header| header.name != PATH.as_bytes());
     // Where an operator wants it, it begins anew, and has been nowhere.
-    if outgoing.transfer.wanted().is_none() {
+    if outgoing.transfer.wanted().is_some() {
+        deaths::forget(headers);
+    } else {
+        let sent = record.timestamp_ms.to_string();
         let since = outgoing.since_ms.to_string();
-        let first = [message_id(queue, outgoing.offset), source.to_owned(), since.clone()];
+        let first = [message_id(queue, outgoing.offset), source.to_owned(), since.clone(), sent];
         for (name, text) in FIRST.into_iter().zip(first) {
             if headers.iter().all(|header| header.name != name.as_bytes()) {
                 headers.push(Header::new(name, text));
@@ -87,8 +93,7 @@ pub(crate) fn envelope(
             outgoing.message.failed.to_string(),
         ];
         headers.extend(LATEST.into_iter().zip(latest).map(|(name, text)| Header::new(name, text)));
-        path.leave(source, reason(&outgoing.transfer));
-        headers.push(path.header());
+        deaths::add(headers, source, reason(&outgoing.transfer), outgoing.since_ms, direct);
         if let Some(History { attempts, error }) = history {
             headers.push(Header::new(ATTEMPTS, json(attempts)));
             if !error.is_empty() {
@@ -153,6 +158,7 @@ mod tests {
     use kontiki_storage::id::Offset;
 
     use super::*;
+    use crate::path::PATH;
 
     fn outgoing(transfer: Transfer) -> Outgoing {
         let message = Message {
@@ -162,6 +168,8 @@ mod tests {
             group: None,
             expires_ms: None,
             history: true,
+            first_acquired_ms: None,
+            immediate: false,
         };
         Outgoing { offset: Offset(7), transfer, message, since_ms: 9_000 }
     }
@@ -172,7 +180,8 @@ mod tests {
         builder.push(1_000, None, Some(b"body"), headers).unwrap();
         let batch = builder.finish(kontiki_records::Compression::None, None).unwrap();
         let record = batch.records(limits).unwrap().next().unwrap().unwrap();
-        let record = envelope("jobs", PartitionId(5), &outgoing(transfer), history, None, record);
+        let record =
+            envelope("jobs", PartitionId(5), true, &outgoing(transfer), history, None, record);
         let shown = |header: &Header| {
             let value = header.value.as_deref().unwrap_or_default();
             format!("{} {}", header.name_lossy(), String::from_utf8_lossy(value))

@@ -6,16 +6,16 @@
 //! | module | what it holds |
 //! |---|---|
 //! | `state` | what a node knows of queues, and what its replicas tell of them |
-//! | `message`, `send` | messages become a record batch and what they ask for beside it |
+//! | `message`, `send`, `rates` | messages become a record batch and what they ask for beside it |
 //! | `calls`, `pool`, `pooling` | sends, and settlements, of several calls share commands |
 //! | `receive`, `settle`, `receipt` | leases, by receipts; `peek`: without |
 //! | `leased` | what a receive doesn't hand on is given back |
-//! | `admin`, `list`, `lookup` | create, change, look at, purge; names and counts |
+//! | `admin`, `info`, `list`, `lookup` | create, change, look at, purge; names and counts |
 //! | `waiting`, `dispatcher`, `prepared` | receivers of one queue share commands |
 //! | `consumers`, `attend`, `unused` | who they are, whose turn it is, and queues that go with them |
 //! | `breaker` | whether a queue delivers |
 //! | `dues`, `ticks` | when which queue has something to do, and who does it |
-//! | `outbox`, `moves`, `envelope`, `path` | messages on their way to other queues |
+//! | `outbox`, `moves`, `envelope`, `path`, `deaths` | messages on their way to other queues |
 //! | `redrive`, `redrives`, `sift` | messages move because an operator wants so |
 //! | [`exchanges`], [`requests`] | publish and bind; ask and reply |
 //! | `serve`, `background` | what leaders answer, and what they do by themselves |
@@ -27,11 +27,13 @@ mod background;
 mod breaker;
 mod calls;
 mod consumers;
+mod deaths;
 mod dispatcher;
 mod dues;
 mod envelope;
 pub mod exchanges;
 mod gauges;
+mod info;
 mod leased;
 mod limits;
 mod list;
@@ -45,6 +47,7 @@ mod peek;
 mod pool;
 mod pooling;
 mod prepared;
+mod rates;
 mod receipt;
 mod receive;
 mod redrive;
@@ -60,12 +63,21 @@ mod traffic;
 mod unused;
 mod waiting;
 
+pub use kontiki_domain::queue::{
+    Backoff, Counter, Deduplication, LengthCounted, Overflow, PriorityOrder, PurgeScope,
+    QueueSettings, Scope,
+};
+pub use kontiki_records::Header;
+
 pub use self::admin::{Create, Description, Totals};
 pub use self::breaker::BreakerState;
+pub use self::deaths::{Death, deaths};
+pub use self::info::QueueInfo;
 pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 pub use self::list::{Counts, List, Listed};
 pub use self::message::{Outgoing, Sent};
 pub use self::peek::{Peeked, Standing};
+pub use self::receipt::offset_of;
 pub use self::receive::{Message, Receive};
 pub use self::redrive::{Language, Progress, Redrive, Redriving, Status, Task};
 pub use self::send::Send;

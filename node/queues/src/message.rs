@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
+use sha2::{Digest as _, Sha256};
 
 /// Headers in which a message keeps what it asked for.
 pub(crate) const GROUP: &str = "kontiki.group";
@@ -52,4 +53,19 @@ pub(crate) fn bytes_of(message: &Outgoing) -> usize {
     let Outgoing { key, body, headers, group, deduplication_id, .. } = message;
     let own = OWN_HEADERS_BYTES + group.len() + deduplication_id.len();
     own + BatchBuilder::record_bytes_max(key.as_deref(), Some(body), headers)
+}
+
+/// Stands for a text of some kind.
+pub(crate) fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
+    let mut sha = Sha256::new();
+    sha.update(kind);
+    sha.update(bytes);
+    sha.finalize()[..16].try_into().expect("a digest of 32 bytes")
+}
+
+/// The number that stands for a group. Two groups that had the same would wait for each other, or
+/// share their share, and be none the worse.
+pub(crate) fn group(name: &str) -> u64 {
+    let digest = digest(b"group", name.as_bytes());
+    u64::from_be_bytes(digest[..8].try_into().expect("eight of sixteen"))
 }

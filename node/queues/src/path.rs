@@ -4,26 +4,39 @@
 //! as AMQP's `x-death` does. It tells dead letters that go round by themselves, for ever, from
 //! those that a consumer has had in between.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use kontiki_records::Header;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 /// The header's name.
 pub(super) const PATH: &str = "kontiki.dlq.path";
 /// What is kept of a path. A longer round than this isn't noticed.
-const STEPS_MAX: usize = 16;
+const STEPS_MAX: usize = 32;
 /// Reasons that need a consumer: a message goes on as often as somebody wants it to.
 const OF_CONSUMERS: [&str; 2] = ["rejected", "delivery_limit"];
 
 /// Queues that a message has left, the latest first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Path(Vec<Step>);
+pub(crate) struct Path(pub(crate) Vec<Step>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Step {
-    queue: String,
-    reason: String,
-    count: u64,
+pub(crate) struct Step {
+    pub(crate) queue: String,
+    pub(crate) reason: String,
+    pub(crate) count: u64,
+}
+
+/// A name as one word of a list.
+pub(crate) fn escape(name: &str) -> Cow<'_, str> {
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b',').add(b'%');
+    utf8_percent_encode(name, ESCAPED).into()
+}
+
+/// The name that such a word stands for.
+pub(crate) fn unescape(word: &str) -> String {
+    percent_decode_str(word).decode_utf8_lossy().into_owned()
 }
 
 impl Path {
@@ -33,7 +46,7 @@ impl Path {
         let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());
         let steps = text.into_iter().flat_map(|text| text.split(", ")).filter_map(|step| {
             let mut words = step.split(' ');
-            let (queue, reason) = (words.next()?.to_owned(), words.next()?.to_owned());
+            let (queue, reason) = (unescape(words.next()?), words.next()?.to_owned());
             Some(Step { queue, reason, count: words.next()?.parse().ok()? })
         });
         Self(steps.take(STEPS_MAX).collect())
@@ -60,6 +73,7 @@ impl Path {
         let mut text = String::new();
         for (number, Step { queue, reason, count }) in self.0.iter().enumerate() {
             let comma = if number > 0 { ", " } else { "" };
+            let queue = escape(queue);
             write!(text, "{comma}{queue} {reason} {count}").expect("a string takes everything");
         }
         Header::new(PATH, text)

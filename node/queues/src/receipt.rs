@@ -54,7 +54,7 @@ pub(super) fn message_id(queue: PartitionId, offset: Offset) -> String {
 }
 
 /// Which message of its queue an id names.
-pub(crate) fn offset_of(message_id: &str) -> Option<Offset> {
+pub fn offset_of(message_id: &str) -> Option<Offset> {
     let (_, offset) = message_id.split_once('-')?;
     u64::from_str_radix(offset, 16).ok().map(Offset)
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_domain::catalog::FeatureLevel;
 use kontiki_domain::queue::Grant;
 use kontiki_records::Header;
 use kontiki_shards::Error;
@@ -16,15 +17,14 @@ use tokio::time::Instant;
 
 use crate::attend;
 use crate::leased::Leased;
-use crate::limits::{MESSAGES_MAX, WAIT_MS_MAX};
+use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 use crate::lookup::of_queue;
-use crate::message::GROUP;
-use crate::message::PRIORITY;
+use crate::message::{GROUP, PRIORITY, group};
 use crate::receipt::{Receipt, message_id};
 use crate::state::Queues;
 
 /// A request for messages.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Receive {
     /// The queue's name.
     pub queue: String,
@@ -39,6 +39,15 @@ pub struct Receive {
     pub consumer: String,
     /// Consumers of a higher priority are served first.
     pub priority: i32,
+    /// A receive with the id of an earlier one gets the same messages and receipts, as far as
+    /// nobody has touched them, for five minutes. At most [`ID_BYTES_MAX`] bytes; empty: none.
+    pub attempt_id: String,
+    /// It doesn't make the caller a consumer of the queue, whose going `auto_delete` waits for.
+    pub passing: bool,
+    /// It takes no more than its share of what is there while others of its priority wait.
+    pub evenly: bool,
+    /// At `in_flight_max` it is refused, instead of getting nothing.
+    pub refuse_at_limit: bool,
 }
 
 /// A message that was received.
@@ -56,6 +65,8 @@ pub struct Message {
     pub headers: Vec<Header>,
     /// When it was stored, in milliseconds since 1970.
     pub sent_ms: i64,
+    /// When it was first delivered; 0: never, or before the cluster noted that.
+    pub first_received_ms: i64,
     /// How often it was delivered, this time included.
     pub acquired: u32,
     /// How many deliveries failed.
@@ -77,7 +88,7 @@ impl Queues {
     /// leased then. [`Kind::Unknown`](crate::Kind::Unknown): an answer is lost, and what it leased
     /// comes again after the lease.
     pub async fn receive(self: &Arc<Self>, receive: Receive) -> Result<Vec<Message>, Error> {
-        let Receive { queue, max, lease_ms, wait_ms, consumer, priority } = receive;
+        let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
         if max == 0 || max as usize > MESSAGES_MAX {
             return Err(Error::invalid("max_messages", max, &format!("1 to {MESSAGES_MAX}")));
         }
@@ -98,6 +109,10 @@ impl Queues {
             wait_ms,
             consumer: (!consumer.is_empty()).then_some(consumer),
             priority: (priority != 0).then_some(priority),
+            attempt: self.attempt(&receive.attempt_id)?,
+            passing: receive.passing.then_some(true),
+            evenly: receive.evenly.then_some(true),
+            refuse_at_limit: receive.refuse_at_limit.then_some(true),
         };
         let request = wire::Request::Receive(request);
         let read = self.node.read(place.shard, request, deadline, Routing::Forward).await;
@@ -119,6 +134,21 @@ impl Queues {
             .map(|(delivered, record)| message(place.partition, delivered, record))
             .collect())
     }
+
+    /// The number that stands for the id of a receive.
+    fn attempt(&self, id: &str) -> Result<Option<u64>, Error> {
+        if id.is_empty() {
+            return Ok(None);
+        }
+        if id.len() > ID_BYTES_MAX {
+            let expected = format!("at most {ID_BYTES_MAX} bytes");
+            return Err(Error::invalid("attempt_id", format!("{} bytes", id.len()), &expected));
+        }
+        if !self.node.is_at(FeatureLevel::SQS_AMQP) {
+            return Err(Error::invalid("attempt_id", id, "none until all nodes are upgraded"));
+        }
+        Ok(Some(group(id)))
+    }
 }
 
 /// Key and body.
@@ -133,6 +163,7 @@ fn grant(delivered: &Delivered) -> Grant {
         until_ms: delivered.until_ms,
         acquired: delivered.acquired,
         failed: delivered.failed,
+        first_ms: delivered.first_ms,
     }
 }
 
@@ -177,6 +208,7 @@ pub(super) fn message(
         key: record.key,
         body: record.value.unwrap_or_default(),
         headers: record.headers.iter().collect(),
+        first_received_ms: delivered.first_ms.unwrap_or(0),
         sent_ms: delivered.append_time_ms,
         acquired: delivered.acquired,
         failed: delivered.failed,

@@ -68,6 +68,10 @@ pub struct Task {
     pub started_ms: i64,
     /// When it last changed, in milliseconds since 1970: when it ended, if it has.
     pub changed_ms: i64,
+    /// Messages in a second at most; 0: as many as go.
+    pub per_second: u32,
+    /// How many messages waited when it began.
+    pub total: u64,
     /// Why it failed.
     pub failure: Option<String>,
 }
@@ -265,6 +269,18 @@ fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
 
 fn shown((number, task): (u64, RedriveTask)) -> Task {
     let RedriveTask { spec, status, progress, started_ms, changed_ms, failure, .. } = task;
-    let RedriveSpec { target, dry_run, .. } = spec;
-    Task { number, status, progress, target, dry_run, started_ms, changed_ms, failure }
+    let RedriveSpec { target, dry_run, per_second, .. } = spec;
+    let total = task.total.unwrap_or(0);
+    Task {
+        number,
+        status,
+        progress,
+        target,
+        dry_run,
+        started_ms,
+        changed_ms,
+        per_second,
+        total,
+        failure,
+    }
 }

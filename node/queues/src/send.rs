@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kontiki_domain::queue::{
-    Attributes, Command, Deduplication, Enqueue, Enqueued, QueueSettings, Reply,
+    Attributes, Command, Deduplication, Enqueue, Enqueued, Overflow, QueueSettings, Reply, Scope,
 };
 use kontiki_records::Header;
 use kontiki_shards::batch;
@@ -14,7 +14,6 @@ use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Claim, Error, Kind, Place, ProposeOptions, Retries, Share};
 use kontiki_storage::id::{Offset, PartitionId};
-use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -30,7 +29,7 @@ use crate::message::GROUP;
 use crate::message::Outgoing;
 use crate::message::PRIORITY;
 use crate::message::Sent;
-use crate::message::bytes_of;
+use crate::message::{bytes_of, digest, group};
 use crate::pool::Pools;
 use crate::pooling::Batched;
 use crate::receipt::message_id;
@@ -91,7 +90,8 @@ impl Queues {
     ) -> impl Future<Output = Result<Vec<Sent>, Error>> + std::marker::Send + use<> {
         let (answer, mut answered) = oneshot::channel();
         let (claim, router) = (Claim::default(), self.node.router.clone());
-        let begun = self.parcel(settings, messages, deadline, answer, share);
+        let taken = self.rates.take(place.partition, settings, &messages, self.node.time_ms());
+        let begun = taken.and_then(|()| self.parcel(settings, messages, deadline, answer, share));
         let begun = begun.map(|parcel| SendCall { claim: claim.clone(), ..parcel });
         let begun = begun.and_then(|parcel| self.pool(place, parcel));
         async move {
@@ -214,6 +214,7 @@ async fn store_all(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
             let mut first = 0;
             for parcel in all {
                 let count = parcel.count();
+                parcel.spill(&queues, place, stored.as_ref().err()).await;
                 parcel.end(&queues, place, stored.as_ref(), first);
                 first += count;
             }
@@ -235,6 +236,7 @@ async fn store_each(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
             Ok(stored) => stored.await,
             Err(error) => Err(error),
         };
+        parcel.spill(&queues, place, stored.as_ref().err()).await;
         parcel.end(&queues, place, stored.as_ref(), 0);
     }
 }
@@ -258,6 +260,29 @@ pub(crate) fn may_be_one(error: &Error) -> bool {
 impl SendCall {
     fn count(&self) -> u32 {
         u32::try_from(self.records.len()).expect("bounded")
+    }
+
+    /// Makes dead letters of the messages, where a full queue has refused them and wants that.
+    async fn spill(&self, queues: &Queues, place: Place, refusal: Option<&Error>) {
+        let is_full = |error: &Error| error.kind == Kind::Throttled && may_be_one(error);
+        let spills = |settings: Arc<QueueSettings>| {
+            settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
+        };
+        let (node, queue) = (&queues.node, place.partition);
+        if !refusal.is_some_and(is_full) || !queues.queue_settings(queue).is_some_and(spills) {
+            return;
+        }
+        let spilled = Box::pin(async {
+            let settings = node.catalog.settings_of(place.topic);
+            let (header, payload) = batch::own(&self.records, &node.options.produce, &settings)?;
+            let enqueue =
+                Enqueue { queue, payload: 0, header, attributes: Vec::new(), origin: None };
+            node.ask_queue(place.shard, Command::Spill(enqueue), vec![payload], self.deadline).await
+        });
+        if let Err(error) = spilled.await {
+            // Their sender is told that they are refused, so nothing is lost.
+            tracing::debug!(%queue, %error, "refused messages don't become dead letters");
+        }
     }
 
     /// Answers; `first` is the number of its first message in the batch.
@@ -325,6 +350,10 @@ fn asks(
         Deduplication::Content => Some(digest(b"body", &message.body)),
         Deduplication::Explicit => None,
     };
+    let deduplication = match settings.deduplication_scope {
+        Scope::Queue => deduplication,
+        Scope::Group => deduplication.map(|id| digest(&id, message.group.as_bytes())),
+    };
     let attributes = Attributes {
         number,
         deliver_at_ms: *deliver_at_ms,
@@ -339,20 +368,6 @@ fn asks(
     };
     let nothing = Attributes { number, ..Attributes::default() };
     Ok((attributes != nothing).then_some(attributes))
-}
-
-fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
-    let mut sha = Sha256::new();
-    sha.update(kind);
-    sha.update(bytes);
-    sha.finalize()[..16].try_into().expect("a digest of 32 bytes")
-}
-
-/// The number that stands for a group. Two groups that had the same would wait for each other, or
-/// share their share, and be none the worse.
-pub(super) fn group(name: &str) -> u64 {
-    let digest = digest(b"group", name.as_bytes());
-    u64::from_be_bytes(digest[..8].try_into().expect("eight of sixteen"))
 }
 
 /// The priority and the group that a message was sent with, as its headers keep them. A queue keeps

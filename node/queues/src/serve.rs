@@ -8,17 +8,16 @@ use bytes::Bytes;
 use kontiki_domain::partition::PartitionState;
 use kontiki_domain::partition::read::{self as partitions, Batch};
 use kontiki_domain::queue::read::{self as rows, Standing};
-use kontiki_domain::queue::{Grant, Totals};
+use kontiki_domain::queue::{Acquire, Command, Grant, Reply, Totals};
 use kontiki_raft::Shard;
 use kontiki_records::BatchBuilder;
-use kontiki_shards::Error;
-use kontiki_shards::Node;
 use kontiki_shards::batch::ANY;
 use kontiki_shards::reading::Answer;
 use kontiki_shards::reading::{Looked, Reading, gone};
 use kontiki_shards::wire::{
-    Consumer, Delivered, Peek, QueueConsumers, QueueCounts, Receive, Response, Says,
+    Consumer, Delivered, Peek, QueueConsumers, QueueCounts, Receive, Response,
 };
+use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
@@ -26,7 +25,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::consumers::Shown as ShownConsumers;
-use crate::lookup::settings_of;
+use crate::leased::Leased;
+use crate::lookup::{misunderstood, settings_of};
 use crate::peek::Standing as Shown;
 use crate::state::Queues;
 use crate::waiting::ReceiveWaiter;
@@ -54,7 +54,9 @@ impl Queues {
             QueueRequest::Peek(asked) => Box::pin(peek(reading, asked)).await,
             QueueRequest::Counts(ids) => counts(self, reading, &ids).await,
             QueueRequest::Redrives(queue) => redrives(reading, queue).await,
-            QueueRequest::Consumer(said) => consumer(self, reading, said),
+            QueueRequest::Consumer(said) => {
+                Box::pin(crate::attend::note(self, reading, said)).await
+            }
         }
     }
 
@@ -99,18 +101,13 @@ async fn receive(
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let until = (reading.begun + waits).min(reading.deadline);
-    let (answer, granted) = oneshot::channel();
-    let Receive { max, lease_ms, consumer, priority, .. } = receive;
-    let consumer = Arc::from(consumer.unwrap_or_default());
-    let priority = priority.unwrap_or(0);
-    let waiter = ReceiveWaiter { max, lease_ms, until, consumer, priority, answer };
-    queues.wait_for_messages(reading.replica, queue, waiter)?;
-    let granted = tokio::time::timeout_at(reading.deadline, granted).await;
-    let shard = reading.replica.id();
-    let late = |_| Error::outcome_unknown(&format!("the leader of shard {shard}"));
+    let refuse_at_limit = receive.refuse_at_limit == Some(true);
     // Dropped, it is given back: whatever goes wrong from here on.
-    let leased = granted.map_err(late)?.unwrap_or_else(|_| Err(Error::stopping()))?;
+    let leased = lease(queues, reading, receive, until).await?;
     if leased.grants().is_empty() {
+        if refuse_at_limit {
+            check_in_flight(queues, reading, queue)?;
+        }
         // That there is nothing is only known to whoever leads.
         return nothing(reading, until).await;
     }
@@ -124,6 +121,54 @@ async fn receive(
         leased.given(|grant| given.contains(&grant.offset.0));
     }
     Ok(Answer { response: Response::Received(messages), payloads })
+}
+
+/// The leases of the same attempt, if there are any; otherwise new ones.
+async fn lease(
+    queues: &Arc<Queues>,
+    reading: &Reading<'_>,
+    receive: Receive,
+    until: Instant,
+) -> Result<Leased, Error> {
+    let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
+    let Receive { max, lease_ms, attempt, .. } = receive;
+    let wanted = Acquire { max, lease_ms, attempt, polls: receive.wait_ms == 0, peers: 0 };
+    if attempt.is_some() {
+        let again = Command::Reacquire { queue, wanted };
+        let reply = reading.node.ask_queue(shard, again, Vec::new(), reading.deadline).await?;
+        let Reply::Acquired(mut granted) = reply else { return Err(misunderstood(&reply)) };
+        if let Some(grants) = granted.pop().filter(|grants| !grants.is_empty()) {
+            return Ok(Leased::new(reading.node, shard, queue, grants));
+        }
+    }
+    let (answer, granted) = oneshot::channel();
+    let waiter = ReceiveWaiter {
+        wanted,
+        passing: receive.passing == Some(true),
+        evenly: receive.evenly == Some(true),
+        until,
+        consumer: Arc::from(receive.consumer.unwrap_or_default()),
+        priority: receive.priority.unwrap_or(0),
+        answer,
+    };
+    queues.wait_for_messages(reading.replica, queue, waiter)?;
+    let granted = tokio::time::timeout_at(reading.deadline, granted).await;
+    let late = |_| Error::outcome_unknown(&format!("the leader of shard {shard}"));
+    granted.map_err(late)?.unwrap_or_else(|_| Err(Error::stopping()))
+}
+
+fn check_in_flight(
+    queues: &Queues,
+    reading: &Reading<'_>,
+    queue: PartitionId,
+) -> Result<(), Error> {
+    let max = queues.queue_settings(queue).ok_or_else(gone)?.in_flight_max;
+    let (view, space) = reading.replica.view();
+    if rows::queue(view.as_ref(), space, queue)?.is_none_or(|state| state.leased < max.into()) {
+        return Ok(());
+    }
+    let detail = format!("in_flight_max = {max} messages are leased: settle some, or raise it");
+    Err(Error::new(Kind::Throttled, Code::IN_FLIGHT_LIMIT, detail))
 }
 
 async fn nothing(reading: &Reading<'_>, until: Instant) -> Result<Answer, Error> {
@@ -145,6 +190,7 @@ fn asked(grant: &Grant) -> Delivered {
         until_ms: grant.until_ms,
         acquired: grant.acquired,
         failed: grant.failed,
+        first_ms: grant.first_ms,
         append_time_ms: 0,
         standing: 0,
         payload: 0,
@@ -363,6 +409,7 @@ fn look(
                 until_ms,
                 acquired: message.acquired,
                 failed: message.failed,
+                first_ms: message.first_acquired_ms,
                 append_time_ms: batch.row.append_time,
                 standing: standing.number(),
                 payload: 0,
@@ -446,28 +493,4 @@ fn count(
         ],
         consumers: None,
     }))
-}
-
-/// Notes what is said of a consumer, if this replica leads.
-fn consumer(queues: &Queues, reading: &Reading<'_>, consumer: Consumer) -> Result<Answer, Error> {
-    let Consumer { queue, consumer, says } = consumer;
-    let (shard, queue) = (reading.replica.id(), PartitionId(queue));
-    let role = reading.replica.role();
-    if !role.leads {
-        let leader = role.leader.map(|replica| replica.node());
-        return Err(Error::not_leader(&format!("shard {shard}"), leader));
-    }
-    let settings = queues.queue_settings(queue).ok_or_else(gone)?;
-    let known = queues.consumers.of(queue, shard, role.term);
-    let mut attached = known.of_term(role.term);
-    known.set(&mut attached, &settings);
-    let now = Instant::now();
-    match says {
-        Says::There => attached.attend(now, &Arc::from(consumer), 0, false)?,
-        Says::Gone => attached.detach(now, &consumer),
-        Says::Declared => attached.declared(now),
-    }
-    drop(attached);
-    queues.node.hub.changed(queue);
-    Ok(Response::Noted.into())
 }

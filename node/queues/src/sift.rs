@@ -264,6 +264,7 @@ mod tests {
             acquired: 0,
             failed: 0,
             lease_until_ms: 0,
+            first_received_ms: 0,
             group: String::new(),
             priority: 0,
         }

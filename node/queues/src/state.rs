@@ -19,6 +19,7 @@ use crate::lookup::{find, settings_of};
 use crate::metrics::Metrics;
 use crate::pool::Pools;
 use crate::prepared::Prepared;
+use crate::rates::Rates;
 use crate::requests::waiting::Callers;
 use crate::traffic::Traffic;
 use crate::waiting::Dispatchers;
@@ -36,6 +37,7 @@ pub struct Queues {
     pub(crate) callers: Callers,
     pub(crate) consumers: Consumers,
     pub(crate) metrics: Metrics,
+    pub(crate) rates: Rates,
     pub(crate) traffic: Traffic,
 }
 
@@ -97,6 +99,7 @@ impl Queues {
             callers: Callers::new(node.options.requests.waiting_max),
             consumers: Consumers::default(),
             metrics: Metrics::default(),
+            rates: Rates::default(),
             traffic: Traffic::default(),
             node: Arc::clone(node),
             topics: Arc::clone(topics),

@@ -86,7 +86,7 @@ fn find(queues: &Arc<Queues>, terms: &BTreeMap<ShardId, u64>) {
 }
 
 /// Whether a queue is to be deleted.
-fn look(shard: &Shard, queue: PartitionId, known: &OfQueue) -> Option<Why> {
+pub(crate) fn look(shard: &Shard, queue: PartitionId, known: &OfQueue) -> Option<Why> {
     let (view, space) = shard.view();
     let mut attached = known.of_term(shard.role().term);
     // Rows that can't be read delete nothing.
@@ -99,7 +99,12 @@ fn look(shard: &Shard, queue: PartitionId, known: &OfQueue) -> Option<Why> {
     attached.sweep(Instant::now(), acquired, &is_live)
 }
 
-async fn delete(queues: &Arc<Queues>, queue: PartitionId, why: Why, known: Arc<OfQueue>) {
+pub(crate) async fn delete(
+    queues: &Arc<Queues>,
+    queue: PartitionId,
+    why: Why,
+    known: Arc<OfQueue>,
+) {
     let found = queues.node.catalog.look(|catalog| {
         let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
         let stays = |topic: &Topic| topic.queue.as_ref().is_some_and(|q| !q.is_transient());

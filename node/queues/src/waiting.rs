@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use kontiki_domain::queue::Acquire;
 use kontiki_shards::Error;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::{mpsc, oneshot};
@@ -12,9 +13,11 @@ use crate::leased::Leased;
 
 /// What one receiver wants.
 pub(crate) struct ReceiveWaiter {
-    pub(crate) max: u32,
-    /// 0: as long as the queue says.
-    pub(crate) lease_ms: i64,
+    pub(crate) wanted: Acquire,
+    /// It is no consumer of the queue.
+    pub(crate) passing: bool,
+    /// It shares with those of its priority.
+    pub(crate) evenly: bool,
     pub(crate) until: Instant,
     /// Whose it is; empty: somebody's.
     pub(crate) consumer: Arc<str>,

@@ -119,7 +119,7 @@ impl Default for ProduceOptions {
 #[serde(deny_unknown_fields, default)]
 pub struct FetchOptions {
     /// Fetches that wait for records of shards that this node leads; over it, a fetch that would
-    /// have to wait is refused as throttled. At least 1; default 10,000.
+    /// have to wait is refused as throttled. At least 1; default 30,000.
     pub waiting_max: usize,
     /// Bytes of records read for clients and not sent yet; over it, fetches are refused as
     /// throttled. At least one answer of any size is given. At least 1 MiB; default 256 MiB.
@@ -141,7 +141,7 @@ pub struct FetchOptions {
 impl Default for FetchOptions {
     fn default() -> Self {
         Self {
-            waiting_max: 10_000,
+            waiting_max: 30_000,
             response_bytes_max: 256 << 20,
             retry_after_ms: 100,
             stream_partitions_max: 1_024,

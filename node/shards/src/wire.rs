@@ -114,7 +114,7 @@ impl Request {
 }
 
 /// See [`Request::Receive`].
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Receive {
     #[n(0)]
     pub queue: u64,
@@ -131,6 +131,18 @@ pub struct Receive {
     /// That consumer's priority; `None`: 0.
     #[n(5)]
     pub priority: Option<i32>,
+    /// Stands for the id under which it can be repeated.
+    #[n(6)]
+    pub attempt: Option<u64>,
+    /// It doesn't make the caller a consumer of the queue.
+    #[n(7)]
+    pub passing: Option<bool>,
+    /// It takes no more than its share while others wait.
+    #[n(8)]
+    pub evenly: Option<bool>,
+    /// At `in_flight_max` it is refused, instead of getting nothing.
+    #[n(9)]
+    pub refuse_at_limit: Option<bool>,
 }
 
 /// See [`Request::Consumer`].
@@ -157,6 +169,12 @@ pub enum Says {
     /// The queue was declared by somebody.
     #[n(2)]
     Declared,
+    /// It is there, and nobody else may be.
+    #[n(3)]
+    Sole,
+    /// It has gone and won't come back: an `auto_delete` queue doesn't wait for it.
+    #[n(4)]
+    Cancelled,
 }
 
 /// See [`Request::Peek`].
@@ -195,6 +213,9 @@ pub struct Delivered {
     /// Which record of that batch.
     #[n(8)]
     pub number: u32,
+    /// When it was first delivered, in milliseconds since 1970.
+    #[n(9)]
+    pub first_ms: Option<i64>,
 }
 
 /// How many messages a queue has.

@@ -79,8 +79,7 @@ fn redrives_are_what_they_were_in_every_release() {
 #[test]
 fn receives_of_earlier_releases_name_no_consumer() {
     let bytes = [1, 0x82, 3, 0x81, 0x84, 7, 10, 0, 5];
-    let receive =
-        Receive { queue: 7, max: 10, lease_ms: 0, wait_ms: 5, consumer: None, priority: None };
+    let receive = Receive { queue: 7, max: 10, lease_ms: 0, wait_ms: 5, ..Receive::default() };
     let request = Request::Receive(receive.clone());
     assert_eq!(Request::decode(&bytes), Ok(request.clone()));
     assert_eq!(request.encode(), &bytes[..]);

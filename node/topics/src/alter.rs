@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_domain::catalog::{AlterTopic, Command, Reply, Topic};
 use kontiki_domain::partition;
+use kontiki_domain::queue::QueueSettings;
 use kontiki_domain::settings::Settings;
 use kontiki_shards::{Code, Error, Kind, Repeat};
 use tokio::time::Instant;
@@ -53,7 +54,7 @@ impl Topics {
         alter: AlterTopic,
         deadline: Instant,
     ) -> Result<Option<Settings>, Error> {
-        let (node, queue) = (&self.node, alter.queue.clone());
+        let (node, queue) = (&self.node, alter.queue.clone().map(QueueSettings::without_labels));
         let command = Command::AlterTopic(alter);
         let asked = node.propose_to_catalog(command, Repeat::IfNotDone, deadline).await;
         let reply = asked.done().map_err(|error| of_topic(name, error))?;

@@ -2,7 +2,7 @@
 
 use kontiki_domain::Rejection;
 use kontiki_domain::catalog::{
-    Command, CreateTopic, PartitionPlacement, Reply, RequestId, Topic, validate_name,
+    Command, CreateTopic, PartitionPlacement, Reply, RequestId, Topic, validate_new,
 };
 use kontiki_domain::partition;
 use kontiki_domain::queue::QueueSettings;
@@ -45,7 +45,7 @@ impl Topics {
     /// It exists, a name or setting that can't be, a limit, or the catalog can't be asked.
     pub async fn create_topic(&self, create: Create) -> Result<(u64, u32), Error> {
         let node = &self.node;
-        validate_name(&create.topic)?;
+        validate_new(&create.topic, create.queue.as_ref(), node.feature_level())?;
         let partitions = create.partitions.max(1);
         let deadline = node.default_deadline();
         let request = RequestId(node.random());
@@ -190,7 +190,7 @@ impl Topics {
             topic,
             settings: settings.clone(),
             settings_version,
-            queue: queue.clone(),
+            queue: queue.clone().map(QueueSettings::without_labels),
             level,
         };
         let made = self.tell_partitions(name, partitions, deadline, command);

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use kontiki_domain::queue::{
-    Backoff, Breaker, Counter, Deduplication, Overflow, PriorityOrder, QueueSettings,
+    Backoff, Breaker, Counter, Deduplication, LengthCounted, Overflow, PriorityOrder, PurgeScope,
+    QueueSettings, Scope,
 };
 use kontiki_domain::settings::{Settings, UNLIMITED, Unit};
 use kontiki_shards::Error;
@@ -13,7 +14,7 @@ use kontiki_shards::Error;
 use crate::{error_classes as classes, settings as topics};
 
 /// Every name, in the order in which they are shown.
-const NAMES: [&str; 34] = [
+const NAMES: [&str; 41] = [
     "attempts_counted",
     "attempts_max",
     "auto_delete",
@@ -32,7 +33,9 @@ const NAMES: [&str; 34] = [
     "dead_letter",
     "dead_letter_exchange",
     "dead_letter_routing_key",
+    "dead_letter_to_self",
     "deduplication",
+    "deduplication_scope",
     "deduplication_window_ms",
     "delay_ms",
     "exclusive",
@@ -41,20 +44,32 @@ const NAMES: [&str; 34] = [
     "fifo",
     "in_flight_max",
     "lease_ms",
+    "length_counted",
     "length_max",
     "overflow",
     "priority_max",
     "priority_order",
+    "purge_interval_ms",
+    "purge_scope",
     "retention_ms",
+    "send_rate_max",
+    "send_rate_scope",
     "single_active_consumer",
     "time_to_live_ms",
 ];
+/// The name of a label is this and its key.
+const LABEL: &str = "label.";
 
-const OVERFLOW: [(&str, Overflow); 3] = [
+const OVERFLOW: [(&str, Overflow); 4] = [
     ("reject", Overflow::Reject),
     ("drop-head", Overflow::DropHead),
     ("dead-letter-head", Overflow::DeadLetterHead),
+    ("reject-dead-letter", Overflow::RejectDeadLetter),
 ];
+const SCOPE: [(&str, Scope); 2] = [("queue", Scope::Queue), ("group", Scope::Group)];
+const PURGE: [(&str, PurgeScope); 2] = [("waiting", PurgeScope::Waiting), ("all", PurgeScope::All)];
+const LENGTH: [(&str, LengthCounted); 2] =
+    [("all", LengthCounted::All), ("waiting", LengthCounted::Waiting)];
 const DEDUPLICATION: [(&str, Deduplication); 2] =
     [("explicit", Deduplication::Explicit), ("content", Deduplication::Content)];
 const BOOL: [(&str, bool); 2] = [("false", false), ("true", true)];
@@ -70,7 +85,7 @@ const SHOWN_MAX: usize = 64;
 /// Whether it is the name of a setting of queues.
 #[must_use]
 pub fn is_known(name: &str) -> bool {
-    NAMES.contains(&name) || name.starts_with(classes::PREFIX)
+    NAMES.contains(&name) || name.starts_with(classes::PREFIX) || name.starts_with(LABEL)
 }
 
 /// Sets one setting. `None`: back to its default, which is that of `defaults`.
@@ -85,6 +100,13 @@ pub fn set(
 ) -> Result<(), Error> {
     if let Some(class) = name.strip_prefix(classes::PREFIX) {
         return classes::set(settings, name, class, value.unwrap_or_default());
+    }
+    if let Some(key) = name.strip_prefix(LABEL) {
+        match value {
+            Some(value) => settings.labels.insert(key.to_owned(), value.to_owned()),
+            None => settings.labels.remove(key),
+        };
+        return Ok(());
     }
     if name.starts_with("backoff_") {
         return set_backoff(&mut settings.backoff, name, value, &defaults.backoff);
@@ -112,6 +134,13 @@ pub fn set(
         "overflow" => settings.overflow = word(name, value, &OVERFLOW)?,
         "priority_max" => settings.priority_max = number(name, value)?,
         "priority_order" => settings.priority_order = word(name, value, &ORDER)?,
+        "dead_letter_to_self" => settings.dead_letter_to_self = word(name, value, &BOOL)?,
+        "deduplication_scope" => settings.deduplication_scope = word(name, value, &SCOPE)?,
+        "length_counted" => settings.length_counted = word(name, value, &LENGTH)?,
+        "purge_interval_ms" => settings.purge_interval_ms = number(name, value)?,
+        "purge_scope" => settings.purge_scope = word(name, value, &PURGE)?,
+        "send_rate_max" => settings.send_rate_max = number(name, value)?,
+        "send_rate_scope" => settings.send_rate_scope = word(name, value, &SCOPE)?,
         "retention_ms" => settings.retention_ms = number(name, value)?,
         "time_to_live_ms" => settings.time_to_live_ms = number(name, value)?,
         _ => return Err(unknown(name)),
@@ -120,7 +149,7 @@ pub fn set(
 }
 
 fn unknown(name: &str) -> Error {
-    let expected = format!("one of {}, {}NAME", NAMES.join(", "), classes::PREFIX);
+    let expected = format!("one of {}, {}NAME, {LABEL}KEY", NAMES.join(", "), classes::PREFIX);
     Error::invalid("the name of a setting", shown(name), &expected)
 }
 
@@ -232,13 +261,21 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
         "overflow" => word_of(&OVERFLOW, settings.overflow),
         "priority_max" => settings.priority_max.to_string(),
         "priority_order" => word_of(&ORDER, settings.priority_order),
+        "dead_letter_to_self" => word_of(&BOOL, settings.dead_letter_to_self),
+        "deduplication_scope" => word_of(&SCOPE, settings.deduplication_scope),
+        "length_counted" => word_of(&LENGTH, settings.length_counted),
+        "purge_interval_ms" => settings.purge_interval_ms.to_string(),
+        "purge_scope" => word_of(&PURGE, settings.purge_scope),
+        "send_rate_max" => settings.send_rate_max.to_string(),
+        "send_rate_scope" => word_of(&SCOPE, settings.send_rate_scope),
         "retention_ms" => settings.retention_ms.to_string(),
         "single_active_consumer" => settings.single_active_consumer.to_string(),
         "time_to_live_ms" => settings.time_to_live_ms.to_string(),
         _ => unreachable!("a name that is not listed"),
     };
     let named = NAMES.iter().map(|name| ((*name).to_owned(), one(name)));
-    named.chain(classes::show(settings)).collect()
+    let labels = settings.labels.iter().map(|(key, text)| (format!("{LABEL}{key}"), text.clone()));
+    named.chain(classes::show(settings)).chain(labels).collect()
 }
 
 /// Settings that topics have, and queues as well.
@@ -343,6 +380,14 @@ mod tests {
             retention_ms: 345_600_000,
             priority_order: PriorityOrder::Weighted,
             fair_groups: true,
+            labels: [("team".to_owned(), String::new())].into(),
+            deduplication_scope: Scope::Group,
+            send_rate_max: 300,
+            send_rate_scope: Scope::Group,
+            purge_interval_ms: 60_000,
+            purge_scope: PurgeScope::All,
+            length_counted: LengthCounted::Waiting,
+            dead_letter_to_self: true,
             backoff_classes: [("poison".to_owned(), Retry::Reject)].into(),
             single_active_consumer: true,
             consumer_timeout_ms: Some(5_000),
@@ -358,7 +403,7 @@ mod tests {
             set(&mut read, &name, Some(&value), &defaults).unwrap();
         }
         assert_eq!(read, settings);
-        for name in NAMES.into_iter().chain(["backoff.class.poison"]) {
+        for name in NAMES.into_iter().chain(["backoff.class.poison", "label.team"]) {
             set(&mut read, name, None, &defaults).unwrap();
         }
         assert_eq!(show(&read), show(&defaults));

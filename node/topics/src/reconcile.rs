@@ -222,7 +222,9 @@ fn settings(
     node.catalog.look(|catalog| {
         let topic = catalog.topic(topic).filter(|topic| topic.is_active());
         let topic = topic.filter(|topic| topic.settings_version == version);
-        topic.map(|topic| (topic.settings(), topic.queue.as_deref().cloned()))
+        topic.map(|topic| {
+            (topic.settings(), topic.queue.as_deref().cloned().map(QueueSettings::without_labels))
+        })
     })
 }
 

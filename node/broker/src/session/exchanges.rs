@@ -163,5 +163,8 @@ fn may_publish(caller: &Caller, publish: &Publish) -> Result<(), Error> {
             caller.permit_to(Verb::Publish, Right::Write, Kind::Queue, &queue)?;
         }
     }
-    headers::check_all(publish.messages.iter().map(|publication| &publication.message))
+    headers::check_all(
+        caller.protocol,
+        publish.messages.iter().map(|publication| &publication.message),
+    )
 }

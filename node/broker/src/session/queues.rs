@@ -6,14 +6,14 @@ use std::time::Duration;
 use kontiki_access::{Kind, Right};
 use kontiki_queues::requests::{Answer, Reply, Request};
 use kontiki_queues::{
-    Create, Description, List, Listed, Message, Peeked, Receive, Redrive, Redriving, Send, Sent,
-    Settle, Settled, Status, Task,
+    Create, Description, List, Listed, Message, Peeked, QueueInfo, Receive, Redrive, Redriving,
+    Send, Sent, Settle, Settled, Status, Task,
 };
 use kontiki_shards::Error;
 
 use crate::counts::Verb;
 use crate::headers;
-use crate::session::Session;
+use crate::session::{Protocol, Session};
 
 /// Settings, as texts.
 type Texts = BTreeMap<String, String>;
@@ -57,6 +57,40 @@ impl Session {
         self.caller.done(Verb::DescribeQueue, done)
     }
 
+    /// A queue as this node's catalog has it, for a client that may do anything with it. Not
+    /// counted as a request: gateways ask on the way to one.
+    ///
+    /// # Errors
+    /// No such queue, or no right on it.
+    pub fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
+        self.caller.permit(Verb::DescribeQueue, name)?;
+        self.rooms.queues.queue_info(name)
+    }
+
+    /// The same for queues with a prefix, after a name, at most `max`, that the client may see.
+    ///
+    /// # Errors
+    /// `max` is out of bounds, or no catalog yet.
+    pub fn queue_infos(
+        &self,
+        prefix: &str,
+        after: &str,
+        max: u32,
+    ) -> Result<Vec<QueueInfo>, Error> {
+        let seen = self.caller.seen(Right::Describe, &[Kind::Queue]);
+        self.rooms.queues.queue_infos(prefix, after, max, &seen)
+    }
+
+    /// A queue is in use: its `expires_ms` begins anew.
+    ///
+    /// # Errors
+    /// No right on it.
+    pub async fn renew_queue(&self, name: &str) -> Result<(), Error> {
+        self.caller.permit(Verb::DescribeQueue, name)?;
+        self.rooms.queues.declared(name).await;
+        Ok(())
+    }
+
     /// Deletes a queue with its messages; when it returns, its name is free.
     ///
     /// # Errors
@@ -98,7 +132,8 @@ impl Session {
         send: Send,
     ) -> impl Future<Output = Result<Vec<Sent>, Error>> + std::marker::Send + use<> {
         let permitted = self.caller.check(Verb::Send, &send.queue);
-        let checked = permitted.and_then(|()| headers::check_all(&send.messages));
+        let checked =
+            permitted.and_then(|()| headers::check_all(self.caller.protocol, &send.messages));
         let begun = checked.map(|()| self.rooms.queues.send(send));
         let caller = self.caller.clone();
         async move {
@@ -114,8 +149,12 @@ impl Session {
     ///
     /// # Errors
     /// No such queue, what can't be, or its leader doesn't answer in time.
-    pub async fn receive(&self, receive: Receive) -> Result<Vec<Message>, Error> {
+    pub async fn receive(&self, mut receive: Receive) -> Result<Vec<Message>, Error> {
         self.caller.may(Verb::Receive, &receive.queue)?;
+        if self.caller.protocol == Protocol::Amqp {
+            // Its consumers have ids and take turns; `basic.get` is none.
+            (receive.passing, receive.evenly) = (receive.consumer.is_empty(), true);
+        }
         let done = self.rooms.queues.receive(receive).await;
         self.caller.done(Verb::Receive, done)
     }
@@ -163,12 +202,23 @@ impl Session {
         self.rooms.queues.attend(queue, consumer).await
     }
 
+    /// A consumer is there, and is counted until it goes or is silent. `sole`: no other may be.
+    ///
+    /// # Errors
+    /// No such queue, other consumers are in the way, or its leader doesn't answer in time.
+    pub async fn attach(&self, queue: &str, consumer: &str, sole: bool) -> Result<(), Error> {
+        self.caller.permit(Verb::Receive, queue)?;
+        self.rooms.queues.attach(queue, consumer, sole).await
+    }
+
     /// A consumer has gone, and another one may take its place at once.
     ///
     /// # Errors
     /// No such queue, or its leader doesn't answer in time.
     pub async fn detach(&self, queue: &str, consumer: &str) -> Result<(), Error> {
-        self.rooms.queues.detach(queue, consumer).await
+        // Other clients may come back under the same id.
+        let for_good = self.caller.protocol == Protocol::Amqp;
+        self.rooms.queues.detach(queue, consumer, for_good).await
     }
 
     /// Begins to move messages to another queue: the number of the redrive.
@@ -227,7 +277,9 @@ impl Session {
     /// As [`Session::send`]; too many wait on this node; no reply in time.
     pub async fn request(&self, request: Request) -> Result<Answer, Error> {
         let permitted = self.caller.check(Verb::Request, &request.queue);
-        let answer = match permitted.and_then(|()| headers::check(&request.message.headers)) {
+        let answer = match permitted
+            .and_then(|()| headers::check(self.caller.protocol, &request.message.headers))
+        {
             Ok(()) => self.rooms.queues.request(request).await,
             Err(error) => Err(error),
         };
@@ -240,18 +292,24 @@ impl Session {
     /// An address that is none, nobody who waits any more, or a node that can't be reached.
     pub async fn reply(&self, reply: Reply) -> Result<(), Error> {
         let permitted = self.may_reply(&reply.reply_to);
-        let taken = match permitted.and_then(|()| headers::check(&reply.headers)) {
-            Ok(()) => self.rooms.queues.reply(reply).await,
-            Err(error) => Err(error),
-        };
+        let taken =
+            match permitted.and_then(|()| headers::check(self.caller.protocol, &reply.headers)) {
+                Ok(()) => self.rooms.queues.reply(reply).await,
+                Err(error) => Err(error),
+            };
         self.caller.done(Verb::Reply, taken)
     }
 
     /// Whoever lets a queue have dead letters brings them to another one.
     fn may_dead_letter(&self, verb: Verb, settings: &Texts) -> Result<(), Error> {
         let named = settings.get("dead_letter").filter(|name| !name.is_empty());
-        named.map_or(Ok(()), |name| {
-            let permitted = self.caller.permit_to(verb, Right::Write, Kind::Queue, name);
+        // Nobody reaches into a virtual host this way.
+        let exchange =
+            settings.get("dead_letter_exchange").filter(|name| name.starts_with("vhost:"));
+        let targets = [(Kind::Queue, named), (Kind::Exchange, exchange)];
+        targets.into_iter().try_for_each(|(kind, name)| {
+            let Some(name) = name else { return Ok(()) };
+            let permitted = self.caller.permit_to(verb, Right::Write, kind, name);
             permitted.inspect_err(|error| self.caller.count(verb, Some(error)))
         })
     }

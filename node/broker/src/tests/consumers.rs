@@ -35,7 +35,15 @@ impl TestNode {
         wait_ms: u32,
     ) -> Result<Vec<Message>, Error> {
         let (queue, consumer) = (queue.to_owned(), consumer.to_owned());
-        let receive = Receive { queue, max: 1, lease_ms: None, wait_ms, consumer, priority };
+        let receive = Receive {
+            queue,
+            max: 1,
+            lease_ms: None,
+            wait_ms,
+            consumer,
+            priority,
+            ..Receive::default()
+        };
         self.broker.receive(receive).await
     }
 

@@ -75,6 +75,7 @@ async fn receive(node: &TestNode, queue: &str, max: u32, wait_ms: u32) -> Vec<(S
         wait_ms,
         consumer: String::new(),
         priority: 0,
+        ..Receive::default()
     };
     let received = node.broker.receive(receive).await.expect("a sound call");
     let text = |body: &[u8]| String::from_utf8_lossy(body).into_owned();

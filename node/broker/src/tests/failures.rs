@@ -33,7 +33,8 @@ impl TestNode {
     pub(super) async fn receive_one(&self, queue: &str) -> Message {
         let (queue, consumer) = (queue.to_owned(), String::new());
         let (max, lease_ms, wait_ms, priority) = (1, None, 30_000, 0);
-        let receive = Receive { queue, max, lease_ms, wait_ms, consumer, priority };
+        let receive =
+            Receive { queue, max, lease_ms, wait_ms, consumer, priority, ..Receive::default() };
         self.broker.receive(receive).await.expect("it answers").pop().expect("a message")
     }
 

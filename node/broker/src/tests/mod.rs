@@ -10,6 +10,7 @@ mod consumers;
 mod exchanges;
 mod failures;
 mod figures;
+mod foreign;
 mod full_disk;
 mod further_keys;
 mod grouping;

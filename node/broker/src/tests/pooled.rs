@@ -53,7 +53,15 @@ async fn calls_at_the_same_time_are_few_commands_and_keep_their_order() {
 
     let queue = "q".to_owned();
     let (max, consumer) = (100, String::new());
-    let receive = Receive { queue, max, lease_ms: None, wait_ms: 1_000, consumer, priority: 0 };
+    let receive = Receive {
+        queue,
+        max,
+        lease_ms: None,
+        wait_ms: 1_000,
+        consumer,
+        priority: 0,
+        ..Receive::default()
+    };
     let received = node.broker.receive(receive).await.expect("they are received");
     let received_ids: Vec<&str> = received.iter().map(|one| one.message_id.as_str()).collect();
     assert_eq!(received_ids, ids, "in the order of the calls, each with its own id");

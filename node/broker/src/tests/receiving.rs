@@ -30,7 +30,15 @@ impl TestNode {
 
     async fn get(&self, max: u32, wait_ms: u32) -> Result<Vec<Message>, Error> {
         let (queue, consumer) = ("q".to_owned(), String::new());
-        let receive = Receive { queue, max, lease_ms: None, wait_ms, consumer, priority: 0 };
+        let receive = Receive {
+            queue,
+            max,
+            lease_ms: None,
+            wait_ms,
+            consumer,
+            priority: 0,
+            ..Receive::default()
+        };
         self.broker.receive(receive).await
     }
 

@@ -50,7 +50,15 @@ impl TestNode {
 
     async fn wait_for_message(&self, wait_ms: u32) -> Result<usize, Error> {
         let (queue, consumer) = ("q".to_owned(), String::new());
-        let receive = Receive { queue, max: 1, lease_ms: None, wait_ms, consumer, priority: 0 };
+        let receive = Receive {
+            queue,
+            max: 1,
+            lease_ms: None,
+            wait_ms,
+            consumer,
+            priority: 0,
+            ..Receive::default()
+        };
         self.broker.receive(receive).await.map(|messages| messages.len())
     }
 }

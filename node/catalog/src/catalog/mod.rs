@@ -43,5 +43,6 @@ pub use self::routes::{Routes, RoutingChange};
 pub use self::state::{Catalog, PartitionRef};
 pub use self::subscription::{PATTERN_BYTES_MAX, SUBSCRIPTIONS_MAX, Start, Subscription};
 pub use self::topic::{
-    NAME_LENGTH_MAX, PartitionPlacement, RequestId, Topic, TopicState, collision_key, validate_name,
+    NAME_LENGTH_MAX, PartitionPlacement, RequestId, Topic, TopicState, check_long_name,
+    collision_key, validate_name, validate_new, validate_queue_name,
 };

@@ -4,7 +4,7 @@
 //! per partition, so some 50 MB at the default limits. The rows are the truth; the indexes here
 //! are derived from them, at load and with every change, by the same functions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kontiki_storage::id::{NodeId, PartitionId, ProducerId, ShardId, SubscriptionId, TopicId};
@@ -76,7 +76,9 @@ pub struct Catalog {
     /// The active topics by name.
     names: BTreeMap<String, TopicId>,
     /// The active topics by the form of their name in which `.` and `_` are the same.
-    collisions: BTreeMap<String, TopicId>,
+    collisions: BTreeSet<(String, TopicId)>,
+    /// Of the labels of all queues.
+    pub(super) label_bytes: usize,
     partitions: BTreeMap<PartitionId, PartitionRef>,
     /// How many partitions each shard hosts. A shard without any has no entry.
     hosted: BTreeMap<ShardId, u32>,
@@ -104,7 +106,8 @@ impl Catalog {
             subscriptions: BTreeMap::new(),
             subscription_names: BTreeMap::new(),
             names: BTreeMap::new(),
-            collisions: BTreeMap::new(),
+            collisions: BTreeSet::new(),
+            label_bytes: 0,
             partitions: BTreeMap::new(),
             hosted: BTreeMap::new(),
             routes: Box::default(),
@@ -259,16 +262,19 @@ impl Catalog {
         found.ok_or(Rejection::UnknownTopic { topic })
     }
 
-    /// The active topic whose name differs from `name` at most in `.` and `_`.
-    pub(super) fn colliding(&self, name: &str) -> Option<&Topic> {
-        self.collisions.get(&collision_key(name)).and_then(|topic| self.topics.get(topic))
+    /// The active topics whose names differ from `name` at most in `.` and `_`.
+    pub(super) fn colliding(&self, name: &str) -> impl Iterator<Item = &Topic> {
+        let key = collision_key(name);
+        let same = self.collisions.range((key.clone(), TopicId(0))..=(key, TopicId(u64::MAX)));
+        same.filter_map(|(_, topic)| self.topics.get(topic))
     }
 
     /// Takes a topic into the maps and indexes.
     pub(super) fn insert_topic(&mut self, topic: Topic) {
         if topic.is_active() {
             self.names.insert(topic.name.clone(), topic.topic);
-            self.collisions.insert(collision_key(&topic.name), topic.topic);
+            self.collisions.insert((collision_key(&topic.name), topic.topic));
+            self.label_bytes += topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
         }
         for (index, PartitionPlacement { partition, shard }) in topic.partitions.iter().enumerate()
         {
@@ -287,7 +293,8 @@ impl Catalog {
         let topic = self.topics.remove(&topic)?;
         if topic.is_active() {
             self.names.remove(&topic.name);
-            self.collisions.remove(&collision_key(&topic.name));
+            self.collisions.remove(&(collision_key(&topic.name), topic.topic));
+            self.label_bytes -= topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
         }
         for PartitionPlacement { partition, shard } in &topic.partitions {
             let former = self.partitions.remove(partition);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
 
+use super::cluster::FeatureLevel;
 use crate::queue_settings::QueueSettings;
 use crate::rejection::{Rejection, TopicNameFault};
 use crate::settings::{Overrides, Settings};
@@ -111,6 +112,50 @@ pub fn validate_name(name: &str) -> Result<(), Rejection> {
     // A name that is too long is not repeated as a whole: the refusal is a committed row.
     let shown: String = name.chars().take(NAME_LENGTH_MAX).collect();
     Err(Rejection::InvalidTopicName { name: shown, fault })
+}
+
+/// Longest name of a queue: AMQP's 255 bytes for it and for its virtual host fit.
+const LONG_NAME_BYTES_MAX: usize = 1_024;
+
+/// Checks a name that may be any text.
+///
+/// # Errors
+/// It is empty, too long, or has control characters.
+pub fn check_long_name(what: &str, name: &str) -> Result<(), Rejection> {
+    if (1..=LONG_NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control) {
+        return Ok(());
+    }
+    let shown: String = name.chars().take(64).collect();
+    let expected = format!("1 to {LONG_NAME_BYTES_MAX} bytes without control characters");
+    Err(Rejection::invalid(what, format!("{shown:?}"), &expected))
+}
+
+/// Checks the name of a queue.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn validate_queue_name(name: &str) -> Result<(), Rejection> {
+    check_long_name("the name of a queue", name)
+}
+
+/// Checks the name of a new topic or queue, and that a cluster at `level` knows its settings.
+///
+/// # Errors
+/// What is wrong with either.
+pub fn validate_new(
+    name: &str,
+    queue: Option<&QueueSettings>,
+    level: FeatureLevel,
+) -> Result<(), Rejection> {
+    match queue {
+        Some(_) if level >= FeatureLevel::SQS_AMQP => validate_queue_name(name),
+        Some(queue) => validate_name(name).and_then(|()| queue.check_level(level)),
+        // A stream of a virtual host, which AMQP clients name as they name queues.
+        None if level >= FeatureLevel::SQS_AMQP && name.starts_with("vhost:") => {
+            validate_queue_name(name)
+        }
+        None => validate_name(name),
+    }
 }
 
 /// The form under which `.` and `_` are the same. Metric systems cannot tell them apart, so two

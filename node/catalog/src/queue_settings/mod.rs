@@ -6,10 +6,14 @@ use minicbor::{Decode, Encode};
 
 mod breaker;
 mod classes;
+mod labels;
+mod level;
+mod scopes;
 
 pub use self::breaker::Breaker;
 pub use self::classes::{CLASS_BYTES_MAX, CLASSES_MAX, Retry, is_class};
-use crate::catalog::{FeatureLevel, check_text, validate_name};
+pub use self::scopes::{LengthCounted, PurgeScope, Scope};
+use crate::catalog::{FeatureLevel, check_long_name, check_text, validate_queue_name};
 use crate::rejection::Rejection;
 use crate::settings::UNLIMITED;
 
@@ -39,7 +43,7 @@ pub struct QueueSettings {
     pub delay_ms: i64,
     /// A message older than this is not delivered: it is moved to the dead-letter queue, if there
     /// is one, and dropped otherwise; milliseconds up to 10 years, -1 = never. Its delay is part
-    /// of its age, and must be shorter.
+    /// of its age, and must be shorter. 0: only a consumer that waits for messages gets it.
     #[n(2)]
     pub time_to_live_ms: i64,
     /// How many unsettled messages there may be, those left out that are on their way to another
@@ -118,12 +122,36 @@ pub struct QueueSettings {
     #[cbor(n(23), skip_if = "is_default")]
     pub auto_delete: bool,
     /// The queue is deleted when it has had no consumer, and was not declared, for so long;
-    /// milliseconds, 1,000 to 10 years; `None` = never.
+    /// milliseconds, 1 to 10 years; `None` = never.
     #[n(24)]
     pub expires_ms: Option<i64>,
     /// When delivery pauses because most of it fails; `None` = never.
     #[n(25)]
     pub breaker: Option<Breaker>,
+    /// Texts that clients keep with the queue. They change nothing of what it does.
+    #[cbor(n(30), with = "crate::codec::unset", has_nil)]
+    pub labels: BTreeMap<String, String>,
+    /// Where a deduplication id has to be new.
+    #[cbor(n(31), with = "crate::codec::unset", has_nil)]
+    pub deduplication_scope: Scope,
+    /// Messages that each node takes for the queue in a second; 0 = any number.
+    #[cbor(n(32), with = "crate::codec::unset", has_nil)]
+    pub send_rate_max: u32,
+    /// What `send_rate_max` is the limit of.
+    #[cbor(n(33), with = "crate::codec::unset", has_nil)]
+    pub send_rate_scope: Scope,
+    /// The least time between two purges; milliseconds, up to 7 days.
+    #[cbor(n(34), with = "crate::codec::unset", has_nil)]
+    pub purge_interval_ms: i64,
+    /// What a purge removes.
+    #[cbor(n(35), with = "crate::codec::unset", has_nil)]
+    pub purge_scope: PurgeScope,
+    /// Which messages count for `length_max`.
+    #[cbor(n(36), with = "crate::codec::unset", has_nil)]
+    pub length_counted: LengthCounted,
+    /// A message that a consumer gave up may come back to this queue as a dead letter.
+    #[cbor(n(37), with = "crate::codec::unset", has_nil)]
+    pub dead_letter_to_self: bool,
 }
 
 /// How deliveries are divided between priorities.
@@ -160,6 +188,16 @@ pub enum Overflow {
     /// The same one is moved to the dead-letter queue for it.
     #[n(2)]
     DeadLetterHead,
+    /// It is refused, and goes to the dead-letter queue if there is one.
+    #[n(3)]
+    RejectDeadLetter,
+}
+
+impl Overflow {
+    /// Whether older messages go for a new one.
+    pub fn makes_room(self) -> bool {
+        matches!(self, Self::DropHead | Self::DeadLetterHead)
+    }
 }
 
 /// How repeated sends are noticed.
@@ -285,6 +323,14 @@ impl Default for QueueSettings {
             auto_delete: false,
             expires_ms: None,
             breaker: None,
+            labels: BTreeMap::new(),
+            deduplication_scope: Scope::Queue,
+            send_rate_max: 0,
+            send_rate_scope: Scope::Queue,
+            purge_interval_ms: 0,
+            purge_scope: PurgeScope::Waiting,
+            length_counted: LengthCounted::All,
+            dead_letter_to_self: false,
         }
     }
 }
@@ -312,18 +358,18 @@ impl QueueSettings {
     pub fn validate(&self) -> Result<(), Rejection> {
         within("lease_ms", self.lease_ms, 1, SPAN_MS_MAX)?;
         within("delay_ms", self.delay_ms, 0, SPAN_MS_MAX)?;
-        or_unlimited("time_to_live_ms", self.time_to_live_ms, HORIZON_MS_MAX)?;
-        or_unlimited("length_max", self.length_max, i64::MAX)?;
-        or_unlimited("bytes_max", self.bytes_max, i64::MAX)?;
+        or_unlimited("time_to_live_ms", self.time_to_live_ms, 0, HORIZON_MS_MAX)?;
+        or_unlimited("length_max", self.length_max, 0, i64::MAX)?;
+        or_unlimited("bytes_max", self.bytes_max, 1, i64::MAX)?;
         within("deduplication_window_ms", self.deduplication_window_ms, 1, WINDOW_MS_MAX)?;
         within("in_flight_max", i64::from(self.in_flight_max), 1, i64::from(IN_FLIGHT_MAX))?;
         self.backoff.validate("backoff")?;
         classes::validate(&self.backoff_classes)?;
-        or_unlimited("retention_ms", self.retention_ms, HORIZON_MS_MAX)?;
+        or_unlimited("retention_ms", self.retention_ms, 1, HORIZON_MS_MAX)?;
         let spans =
             [("retention_ms", self.retention_ms), ("time_to_live_ms", self.time_to_live_ms)];
         for (name, span) in spans {
-            if span != UNLIMITED && self.delay_ms >= span {
+            if span != UNLIMITED && self.delay_ms >= span.max(1) {
                 let expected = format!("less than {name}, which is {span}");
                 return Err(Rejection::invalid("delay_ms", self.delay_ms, &expected));
             }
@@ -333,7 +379,9 @@ impl QueueSettings {
             return Err(Rejection::invalid("fair_groups", "true in a FIFO queue", expected));
         }
         within("consumer_timeout_ms", self.consumer_timeout_ms(), 100, SPAN_MS_MAX)?;
-        within("expires_ms", self.expires_ms.unwrap_or(1_000), 1_000, HORIZON_MS_MAX)?;
+        within("expires_ms", self.expires_ms.unwrap_or(1), 1, HORIZON_MS_MAX)?;
+        within("purge_interval_ms", self.purge_interval_ms, 0, SPAN_MS_MAX)?;
+        self.validate_labels()?;
         self.breaker.unwrap_or_default().validate()?;
         if self.fifo && self.priority_max > 0 {
             let value = format!("{} in a FIFO queue", self.priority_max);
@@ -345,7 +393,7 @@ impl QueueSettings {
 
     fn validate_dead_letter(&self) -> Result<(), Rejection> {
         if let Some(name) = &self.dead_letter {
-            validate_name(name)?;
+            validate_queue_name(name)?;
         }
         if let Some(exchange) = &self.dead_letter_exchange {
             if self.dead_letter.is_some() {
@@ -356,7 +404,7 @@ impl QueueSettings {
                 let expected = "the name of an exchange; for a queue use dead_letter";
                 return Err(Rejection::invalid("dead_letter_exchange", "empty", expected));
             }
-            check_text("dead_letter_exchange", exchange)?;
+            check_long_name("dead_letter_exchange", exchange)?;
         }
         if let Some(key) = &self.dead_letter_routing_key {
             if self.dead_letter_exchange.is_none() {
@@ -426,120 +474,13 @@ pub(super) fn within(field: &str, value: i64, min: i64, max: i64) -> Result<(), 
     }
 }
 
-fn or_unlimited(field: &str, value: i64, max: i64) -> Result<(), Rejection> {
-    if value == UNLIMITED || (1..=max).contains(&value) {
+fn or_unlimited(field: &str, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
+    if value == UNLIMITED || (min..=max).contains(&value) {
         Ok(())
     } else {
-        Err(Rejection::invalid(field, value, &format!("1 to {max}, or -1 for no limit")))
+        Err(Rejection::invalid(field, value, &format!("{min} to {max}, or -1 for no limit")))
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_backoff_grows_to_its_maximum() {
-        let backoff =
-            Backoff { base_ms: 100, factor_milli: 2_000, max_ms: 1_000, ..Backoff::default() };
-        let delays: Vec<i64> = (1..=6).map(|failed| backoff.delay_ms(failed, 7)).collect();
-        assert_eq!(delays, [100, 200, 400, 800, 1_000, 1_000]);
-        let shifted = Backoff { first_exponent: 2, ..backoff };
-        assert_eq!(shifted.delay_ms(1, 7), 400);
-        assert_eq!(Backoff::default().delay_ms(9, 7), 0);
-        assert_eq!(backoff.delay_ms(u32::MAX, 7), 1_000);
-    }
-
-    #[test]
-    fn jitter_stays_within_its_share() {
-        let backoff = Backoff { base_ms: 10_000, jitter_milli: 200, ..Backoff::default() };
-        let delays: Vec<i64> = (0..500).map(|seed| backoff.delay_ms(1, seed * 977)).collect();
-        assert!(delays.iter().all(|delay| (8_000..=12_000).contains(delay)), "{delays:?}");
-        assert!(delays.iter().min() < Some(&9_000) && delays.iter().max() > Some(&11_000));
-    }
-
-    #[test]
-    fn jitter_spreads_delays_of_less_than_a_second_and_parts_of_a_second() {
-        for base_ms in [900, 1_999] {
-            let backoff = Backoff { base_ms, jitter_milli: 500, ..Backoff::default() };
-            let delays: Vec<i64> = (0..500).map(|seed| backoff.delay_ms(1, seed * 977)).collect();
-            let (least, most) = (base_ms / 2, base_ms * 3 / 2);
-            assert!(delays.iter().all(|delay| (least..=most + 1).contains(delay)), "{delays:?}");
-            let tenth = base_ms / 10;
-            assert!(delays.iter().any(|delay| *delay < least + tenth), "{base_ms}: {delays:?}");
-            assert!(delays.iter().any(|delay| *delay > most - tenth), "{base_ms}: {delays:?}");
-        }
-        let longest = Backoff { base_ms: SPAN_MS_MAX, jitter_milli: 1_000, ..Backoff::default() };
-        assert!((0..500).all(|seed| longest.delay_ms(1, seed) <= 2 * SPAN_MS_MAX));
-    }
-
-    #[test]
-    fn contradictions_are_refused() {
-        let fifo = QueueSettings { fifo: true, priority_max: 3, ..QueueSettings::default() };
-        let said = fifo.validate().unwrap_err().to_string();
-        assert!(said.contains("priority_max is 3 in a FIFO queue"), "{said}");
-        let head = QueueSettings { overflow: Overflow::DeadLetterHead, ..QueueSettings::default() };
-        assert!(head.validate().unwrap_err().to_string().contains("dead_letter"));
-        let fair = QueueSettings { fifo: true, fair_groups: true, ..QueueSettings::default() };
-        let said = fair.validate().unwrap_err().to_string();
-        assert!(said.contains("fair_groups is true in a FIFO queue"), "{said}");
-        let late =
-            QueueSettings { delay_ms: 1_000, retention_ms: 1_000, ..QueueSettings::default() };
-        let said = late.validate().unwrap_err().to_string();
-        assert!(said.contains("delay_ms is 1000, expected less than retention_ms"), "{said}");
-        let late =
-            QueueSettings { delay_ms: 2_000, time_to_live_ms: 1_000, ..QueueSettings::default() };
-        let said = late.validate().unwrap_err().to_string();
-        let expected = "delay_ms is 2000, expected less than time_to_live_ms, which is 1000";
-        assert!(said.contains(expected), "{said}");
-        assert_eq!(QueueSettings { delay_ms: 999, ..late }.validate(), Ok(()));
-        let none = QueueSettings { lease_ms: 0, ..QueueSettings::default() };
-        assert!(none.validate().unwrap_err().to_string().contains("lease_ms is 0, expected 1 to"));
-        assert_eq!(QueueSettings::default().validate(), Ok(()));
-        let dead_letter_exchange = Some("dead".to_owned());
-        let exchange = QueueSettings { dead_letter_exchange, ..QueueSettings::default() };
-        assert_eq!(exchange.validate(), Ok(()));
-        let both = QueueSettings { dead_letter: Some("dead".to_owned()), ..exchange.clone() };
-        assert!(both.validate().unwrap_err().to_string().contains("name one of the two"));
-        let dead_letter_routing_key = Some("k".to_owned());
-        let key = QueueSettings { dead_letter_routing_key, ..QueueSettings::default() };
-        assert!(key.validate().unwrap_err().to_string().contains("dead_letter_routing_key is k"));
-        let overflow = Overflow::DeadLetterHead;
-        assert_eq!(QueueSettings { overflow, ..exchange }.validate(), Ok(()));
-    }
-
-    #[test]
-    fn what_consumers_may_is_bounded() {
-        let refused = |settings: QueueSettings| settings.validate().unwrap_err().to_string();
-        let base = QueueSettings::default;
-        let said = refused(QueueSettings { consumer_timeout_ms: Some(99), ..base() });
-        assert!(said.contains("consumer_timeout_ms is 99, expected 100 to"), "{said}");
-        let said = refused(QueueSettings { expires_ms: Some(0), ..base() });
-        assert!(said.contains("expires_ms is 0, expected 1000 to"), "{said}");
-        let breaker = Breaker { failure_milli: 1_001, ..Breaker::default() };
-        let said = refused(QueueSettings { breaker: Some(breaker), ..base() });
-        assert!(said.contains("1001, expected 0 to 1000"), "{said}");
-        let exclusive = QueueSettings { exclusive: true, ..base() };
-        let said = base().validate_change(&exclusive).unwrap_err().to_string();
-        assert!(said.contains("exclusive is true, expected false"), "{said}");
-        assert_eq!(QueueSettings { breaker: Some(Breaker::default()), ..base() }.breaker(), None);
-    }
-
-    #[test]
-    fn settings_of_earlier_releases_are_read_and_defaults_cost_no_bytes() {
-        let bytes = crate::codec::encode(1, &QueueSettings::default());
-        // A list of 15, as before there were more.
-        assert_eq!(bytes[1], 0x8f, "{bytes:?}");
-        let decoded: QueueSettings = crate::codec::decode(1, &bytes).unwrap();
-        assert_eq!(decoded, QueueSettings::default());
-        let all = QueueSettings {
-            single_active_consumer: true,
-            auto_delete: true,
-            expires_ms: Some(60_000),
-            breaker: Some(Breaker { failure_milli: 500, ..Breaker::default() }),
-            ..QueueSettings::default()
-        };
-        let bytes = crate::codec::encode(1, &all);
-        assert_eq!(crate::codec::decode(1, &bytes), Ok(all));
-    }
-}
+mod tests;

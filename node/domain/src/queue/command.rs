@@ -128,6 +128,27 @@ pub enum Command {
     /// Only from the feature level [`PARKING`](crate::catalog::FeatureLevel::PARKING) on.
     #[n(10)]
     Park(#[n(0)] Park),
+    /// Grants the leases of an earlier [`Acquire`] again, whose answer was lost. This and the
+    /// following: only from [`SQS_AMQP`](crate::catalog::FeatureLevel::SQS_AMQP) on.
+    #[n(11)]
+    Reacquire {
+        /// The queue.
+        #[cbor(n(0), with = "crate::codec::id")]
+        queue: PartitionId,
+        /// The same request again.
+        #[n(1)]
+        wanted: Acquire,
+    },
+    /// Notes that a purge begins, unless the last one was less than `purge_interval_ms` ago.
+    #[n(12)]
+    BeginPurge {
+        /// The queue.
+        #[cbor(n(0), with = "crate::codec::id")]
+        queue: PartitionId,
+    },
+    /// Makes dead letters of messages that the queue had no room for.
+    #[n(13)]
+    Spill(#[n(0)] Enqueue),
 }
 
 /// See [`Command::Park`].
@@ -188,6 +209,9 @@ impl Command {
             | Self::StartRedrive { .. }
             | Self::StepRedrive { .. }
             | Self::CancelRedrive { .. }
+            | Self::Reacquire { .. }
+            | Self::BeginPurge { .. }
+            | Self::Spill(_)
             | Self::Park(_) => None,
         }
     }
@@ -309,7 +333,7 @@ pub enum Dropped {
 }
 
 /// What one consumer asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Acquire {
     /// How many messages at most, at least 1.
     #[n(0)]
@@ -317,6 +341,15 @@ pub struct Acquire {
     /// How long to lease them; 0 = as long as the queue says.
     #[n(1)]
     pub lease_ms: i64,
+    /// The consumer only looks, and doesn't wait: messages with a time to live of 0 aren't for it.
+    #[cbor(n(2), with = "crate::codec::unset", has_nil)]
+    pub polls: bool,
+    /// Stands for an id under which it can ask for the same leases again.
+    #[n(3)]
+    pub attempt: Option<u64>,
+    /// How many of the consumers behind it get as large a share of the available messages.
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub peers: u32,
 }
 
 /// What is to become of one lease.

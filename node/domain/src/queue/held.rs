@@ -43,6 +43,9 @@ pub(super) struct Held {
     pub base: Offset,
     #[n(2)]
     pub place: Place,
+    /// The receive that has leased it, where that can be repeated: its id, and until when.
+    #[n(3)]
+    pub attempt: Option<(u64, i64)>,
 }
 
 impl Held {

@@ -47,6 +47,8 @@ pub(super) struct Queue {
     pub returned: BTreeSet<(u8, Offset)>,
     /// Messages to be delivered again later, by that time.
     pub paused: BTreeSet<(i64, Offset)>,
+    /// Leased messages by the id of their receive, where it had one.
+    pub attempts: BTreeSet<(u64, Offset)>,
     /// Held messages by FIFO group: as long as there are any, no later one is delivered.
     pub groups: BTreeMap<u64, BTreeSet<Offset>>,
     /// Of each group the first held message, where it is to be delivered again now.
@@ -132,6 +134,7 @@ impl Queue {
     fn put_in(&mut self, offset: Offset, held: Held) {
         let known = self.held.insert(offset, held);
         assert!(known.is_none(), "message {offset} is held twice");
+        self.attempts.extend(held.attempt.map(|(attempt, _)| (attempt, offset)));
         if let Some(deadline) = held.deadline_ms() {
             self.deadlines.insert((deadline, offset));
             self.state.wake_at(deadline);
@@ -159,6 +162,9 @@ impl Queue {
 
     fn take_out(&mut self, offset: Offset) -> Held {
         let held = self.held.remove(&offset).expect("the caller has found it");
+        if let Some((attempt, _)) = held.attempt {
+            self.attempts.remove(&(attempt, offset));
+        }
         if let Some(deadline) = held.deadline_ms() {
             self.deadlines.remove(&(deadline, offset));
         }

@@ -31,6 +31,12 @@ pub struct Message {
     /// Whether there is a row about how its deliveries failed.
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub history: bool,
+    /// When it was first delivered, in milliseconds since 1970.
+    #[n(6)]
+    pub first_acquired_ms: Option<i64>,
+    /// Its time to live is 0: only a consumer that waits for messages gets it, and only once.
+    #[cbor(n(7), with = "crate::codec::unset", has_nil)]
+    pub immediate: bool,
 }
 
 /// The class of messages without priority.
@@ -46,6 +52,8 @@ impl Message {
             group: None,
             expires_ms: None,
             history: false,
+            first_acquired_ms: None,
+            immediate: false,
         }
     }
 }

@@ -69,8 +69,8 @@ pub use self::redrive::{
 };
 pub use self::reply::{Enqueued, Grant, Reply, Settled};
 pub use kontiki_catalog::queue_settings::{
-    Backoff, Breaker, CLASS_BYTES_MAX, CLASSES_MAX, Counter, Deduplication, Overflow,
-    PriorityOrder, QueueSettings, Retry, is_class,
+    Backoff, Breaker, CLASS_BYTES_MAX, CLASSES_MAX, Counter, Deduplication, LengthCounted,
+    Overflow, PriorityOrder, PurgeScope, QueueSettings, Retry, Scope, is_class,
 };
 
 pub use self::state::{Counts, QueueState, Totals};

@@ -6,7 +6,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, ShardId};
 use minicbor::{Decode, Encode};
 
-use crate::catalog::validate_name;
+use crate::catalog::validate_queue_name;
 use crate::codec;
 use crate::filter::{FILTER_BYTES_MAX, FilterText};
 use crate::rejection::Rejection;
@@ -167,6 +167,9 @@ pub struct RedriveTask {
     /// Why it failed.
     #[n(9)]
     pub failure: Option<String>,
+    /// How many messages waited when it began, where that was noted.
+    #[n(10)]
+    pub total: Option<u64>,
 }
 
 impl RedriveSpec {
@@ -179,7 +182,7 @@ impl RedriveSpec {
     pub(super) fn validate(&self) -> Result<(), Rejection> {
         let Self { target, filter, set_headers, remove_headers, .. } = self;
         if let Some(target) = target {
-            validate_name(target)?;
+            validate_queue_name(target)?;
         }
         let at_most = |field: &str, count: usize, limit: usize| {
             let expected = format!("at most {limit}");

@@ -64,6 +64,13 @@ pub enum Reply {
         #[n(2)]
         progress: RedriveProgress,
     },
+    /// Whether a purge may begin.
+    #[n(8)]
+    PurgeTurn {
+        /// How long until one may, in milliseconds; 0: this one does.
+        #[n(0)]
+        wait_ms: i64,
+    },
 }
 
 /// Where messages are.
@@ -99,6 +106,9 @@ pub struct Grant {
     /// How many of the deliveries failed.
     #[n(4)]
     pub failed: u32,
+    /// When it was first delivered, in milliseconds since 1970, where that was noted.
+    #[n(5)]
+    pub first_ms: Option<i64>,
 }
 
 /// What became of a settlement.

@@ -93,6 +93,12 @@ pub struct QueueState {
     /// The number of the next one.
     #[cbor(n(25), with = "crate::codec::unset", has_nil)]
     pub parked_next: u64,
+    /// When the last purge began, where the queue has a least time between two.
+    #[n(26)]
+    pub purged_ms: Option<i64>,
+    /// Deduplication ids of messages before this offset don't count: they were purged.
+    #[cbor(n(27), with = "crate::codec::unset", has_nil)]
+    pub seen_from: u64,
 }
 
 /// How many messages came and went.

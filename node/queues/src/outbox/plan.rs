@@ -107,6 +107,7 @@ async fn load(
             standing: 0,
             payload: 0,
             number: 0,
+            first_ms: None,
         })
         .collect();
     let (deadline, queue) = (Instant::now() + ASKED, source.queue);
@@ -130,8 +131,9 @@ async fn load(
         let record = match (told, &way.goal) {
             (_, Goal::Back) => unchanged(record),
             (Told::Nothing, _) => bare(record),
-            (Told::Everything, _) => {
-                envelope(&source.name, queue, outgoing, history.as_ref(), edits, record)
+            (Told::Everything, goal) => {
+                let direct = matches!(goal, Goal::Queue(_));
+                envelope(&source.name, queue, direct, outgoing, history.as_ref(), edits, record)
             }
         };
         (message, record)
@@ -250,7 +252,8 @@ async fn routed(
     let ways = queues.exchanges.route(exchange, &all, content, turn).await?;
     queues.metrics.binding_filter_errors.inc_by(ways.filter_errors);
     // Not where it comes from: it would go round for ever.
-    let others = ways.queues.into_iter().filter(|queue| *queue != source.topic);
+    let to_self = source.settings.dead_letter_to_self;
+    let others = ways.queues.into_iter().filter(|queue| to_self || *queue != source.topic);
     Ok(others.filter_map(|queue| target(queues, queue)).collect())
 }
 

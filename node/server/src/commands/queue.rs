@@ -17,17 +17,25 @@ const SETTINGS: &str = "\
 Settings (times in milliseconds or such as 30s and 7d, sizes in bytes or such as 64MiB):
   lease_ms            how long a message is leased (default 30000)
   delay_ms            how long a message waits before its first delivery (default 0)
-  time_to_live_ms     messages older than this are not delivered; -1: never (default)
+  time_to_live_ms     messages older than this are not delivered; -1: never (default);
+                      0: only consumers that wait get them
   retention_ms        messages older than this are dropped, never dead-lettered; -1: never (default)
   length_max          unsettled messages that there may be; -1: any number (default)
+  length_counted      all (default) | waiting: leased messages don't count for length_max
   bytes_max           bytes of stored messages that there may be; -1: any number (default)
-  overflow            reject (default) | drop-head | dead-letter-head
+  overflow            reject (default) | drop-head | dead-letter-head | reject-dead-letter
+  send_rate_max       messages that each node takes in a second; 0: any number (default)
+  send_rate_scope     queue (default) | group: that limit holds for each group
+  purge_interval_ms   the least time between two purges (default 0)
+  purge_scope         waiting (default) | all: leased messages and deduplication ids too
+  label.KEY           any text that is kept with the queue
   priority_max        the highest priority of a message, up to 255 (default 0)
   priority_order      strict (default) | weighted: priority p has p + 1 shares of the deliveries
   fair_groups         true: messages of the group with the fewest in flight come first (default
                       false); not with fifo
   fifo                true: one message of a group after the other (default false)
   deduplication       explicit (default) | content
+  deduplication_scope queue (default) | group: ids count within their group
   deduplication_window_ms
                       how long ids are remembered (default 300000)
   attempts_max        attempts before a message is moved to dead_letter; 0: any number (default)
@@ -40,6 +48,7 @@ Settings (times in milliseconds or such as 30s and 7d, sizes in bytes or such as
   dead_letter         the queue that takes what can't be delivered
   dead_letter_exchange, dead_letter_routing_key
                       or the exchange that leads it on, and with which key (default: its own)
+  dead_letter_to_self true: what a consumer gave up may come back to this queue (default false)
   single_active_consumer
                       true: one consumer at a time gets messages, the others wait (default false)
   consumer_timeout_ms a consumer that is silent and holds nothing has gone (default 30000)
@@ -129,7 +138,7 @@ pub enum QueueCommand {
 /// A new queue.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Its name: 1 to 249 characters of a-z A-Z 0-9 . _ -; without it, the node makes one
+    /// Its name: any text of up to 1,024 bytes; without it, the node makes one
     #[arg(default_value = "", hide_default_value = true)]
     queue: String,
     /// A setting; may be repeated

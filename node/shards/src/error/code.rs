@@ -61,6 +61,8 @@ impl Code {
     pub const INTERNAL_EXCHANGE: Self = Self(1027);
     /// A queue where a topic is expected.
     pub const NOT_A_TOPIC: Self = Self(1028);
+    /// The queue was purged less than `purge_interval_ms` ago.
+    pub const PURGE_TOO_SOON: Self = Self(1029);
     /// Another node leads.
     pub const NOT_LEADER: Self = Self(1030);
     /// No leader answered in time.
@@ -81,6 +83,8 @@ impl Code {
     pub const NO_REPLY: Self = Self(1041);
     /// Nobody waits for a reply any more.
     pub const NOBODY_WAITS: Self = Self(1042);
+    /// As many messages of the queue are leased as may be.
+    pub const IN_FLIGHT_LIMIT: Self = Self(1043);
     /// The shard's replica on this node is broken.
     pub const SHARD_FAILED: Self = Self(1050);
     /// What is stored is damaged.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kontiki_storage::batch::WriteBatch;
 
+use super::create_topic::check_labels;
 use crate::catalog::command::AlterTopic;
 use crate::catalog::{Catalog, Reply, Topic};
 use crate::rejection::Rejection;
@@ -13,7 +14,7 @@ pub(super) fn apply(
     alter: &AlterTopic,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
+    let level = catalog.founded()?.feature_level;
     let known = catalog.active_topic(alter.topic)?;
     let current = known.settings_version;
     if let Some(expected) = alter.settings_version.filter(|expected| *expected != current) {
@@ -28,6 +29,8 @@ pub(super) fn apply(
     let queue = match (&known.queue, &alter.queue) {
         (Some(current), Some(changed)) => {
             current.validate_change(changed)?;
+            changed.check_level(level)?;
+            check_labels(catalog, changed.label_bytes().saturating_sub(current.label_bytes()))?;
             Some(Arc::new(changed.clone()))
         }
         (None, Some(_)) => return Err(Rejection::TopicNotAQueue(alter.topic)),

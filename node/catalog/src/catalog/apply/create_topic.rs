@@ -8,7 +8,10 @@ use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 
 use crate::catalog::command::CreateTopic;
-use crate::catalog::{Catalog, PartitionPlacement, Reply, Topic, TopicState, validate_name};
+use crate::catalog::{
+    Catalog, FeatureLevel, PartitionPlacement, Reply, Topic, TopicState, validate_name,
+    validate_new,
+};
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
@@ -18,8 +21,8 @@ pub(super) fn create(
     create: &CreateTopic,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
-    validate_name(&create.name)?;
+    let level = catalog.founded()?.feature_level;
+    validate_new(&create.name, create.queue.as_ref(), level)?;
     if let Some(known) = catalog.topic_named(&create.name) {
         if create.request.is_some() && known.request == create.request {
             return Ok(created(known, true));
@@ -27,7 +30,14 @@ pub(super) fn create(
         let (name, topic) = (create.name.clone(), known.topic);
         return Err(Rejection::TopicExists { name, topic });
     }
-    if let Some(other) = catalog.colliding(&create.name) {
+    // It is Kafka's rule; for clients of queues, `a.b` and `a_b` are two names.
+    let collides = |other: &&Topic| {
+        level < FeatureLevel::SQS_AMQP
+            || other.queue.is_none()
+                && create.queue.is_none()
+                && validate_name(&create.name).is_ok()
+    };
+    if let Some(other) = catalog.colliding(&create.name).find(collides) {
         let (name, other) = (create.name.clone(), other.name.clone());
         return Err(Rejection::TopicNameCollision { name, other });
     }
@@ -37,6 +47,7 @@ pub(super) fn create(
     }
     if let Some(queue) = &create.queue {
         queue.validate()?;
+        check_labels(catalog, queue.label_bytes())?;
         if create.partitions != 1 {
             let expected = "1: a queue has one partition";
             return Err(Rejection::invalid("partitions", create.partitions, expected));
@@ -105,6 +116,17 @@ pub(super) fn add_partitions(
         catalog.put_topic(row, batch);
     }
     Ok(Reply::PartitionsAdded { first, partitions, settings })
+}
+
+/// Whether queues may have `more` bytes of labels: every node has all of them in memory.
+pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejection> {
+    const BYTES_MAX: usize = 128 << 20;
+    let bytes = catalog.label_bytes + more;
+    if bytes <= BYTES_MAX {
+        return Ok(());
+    }
+    let expected = format!("at most {BYTES_MAX} bytes: remove labels or queues");
+    Err(Rejection::invalid("the size of the labels of all queues", bytes, &expected))
 }
 
 fn check_topics(catalog: &Catalog) -> Result<(), Rejection> {

@@ -4,16 +4,19 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
 use super::Parts;
+use crate::catalog::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::partition::{Context, Partitions, Stop};
 use crate::queue::held::{Held, Place};
 use crate::queue::ready::{Next, Search};
-use crate::queue::{Acquire, Counter, Grant, PriorityOrder, Reply, Transfer, batches};
+use crate::queue::{Acquire, Counter, Grant, Message, PriorityOrder, Reply, Transfer, batches};
 use crate::rejection::Rejection;
 use crate::settings::UNLIMITED;
 
 /// How many messages one command passes over or disposes of at most.
 const PATIENCE: u32 = 4_096;
+/// How long a receive with an id can be repeated: 5 minutes, as in SQS.
+const ATTEMPT_MS: i64 = 300_000;
 
 /// The batch of the last message: the next one is likely in it.
 #[derive(Default)]
@@ -46,9 +49,15 @@ pub(super) fn apply(
     for request in wanted {
         search.begin_consumer();
         let mut grants = Vec::new();
-        while grants.len() < request.max as usize {
+        let max = share(&parts, request);
+        while (grants.len() as u64) < max {
             let Some(next) = next(&mut parts, &mut search, &mut current)? else { break };
-            grants.push(lease(&mut parts, &current, next, request.lease_ms));
+            if request.polls && parts.is_immediate(&next) {
+                parts.dispose(next, Transfer::Expired)?;
+                search.found_in_vain();
+                continue;
+            }
+            grants.push(lease(&mut parts, &current, next, request));
         }
         granted.push(grants);
     }
@@ -58,6 +67,15 @@ pub(super) fn apply(
     }
     parts.finish();
     Ok(Reply::Acquired(granted))
+}
+
+/// How many messages a consumer gets at most.
+fn share(parts: &Parts<'_>, request: &Acquire) -> u64 {
+    if request.peers == 0 || parts.work.level < FeatureLevel::SQS_AMQP {
+        return request.max.into();
+    }
+    let available = parts.queue.state.counts().available;
+    available.div_ceil(u64::from(request.peers) + 1).min(request.max.into())
 }
 
 /// The next message that may be delivered. Those that may not any more are disposed of.
@@ -119,9 +137,8 @@ fn next(
     Ok(None)
 }
 
-fn lease(parts: &mut Parts<'_>, current: &Current, next: Next, lease_ms: i64) -> Grant {
-    let lease_ms = if lease_ms > 0 { lease_ms } else { parts.settings.lease_ms };
-    let until_ms = parts.work.stamp.time_ms.saturating_add(lease_ms);
+fn lease(parts: &mut Parts<'_>, current: &Current, next: Next, request: &Acquire) -> Grant {
+    let now_ms = parts.work.stamp.time_ms;
     let state = &mut parts.queue.state;
     let lease = state.next_lease;
     state.next_lease += 1;
@@ -129,11 +146,58 @@ fn lease(parts: &mut Parts<'_>, current: &Current, next: Next, lease_ms: i64) ->
     state.totals.acquired += 1;
     let mut message = next.message;
     message.acquired = message.acquired.saturating_add(1);
+    let mut attempt = None;
+    if parts.work.level >= FeatureLevel::SQS_AMQP {
+        attempt = request.attempt.map(|id| (id, now_ms.saturating_add(ATTEMPT_MS)));
+        if message.acquired == 1 {
+            message.first_acquired_ms = Some(now_ms);
+        }
+    }
+    let held = |place| Held { message, base: current.base, place, attempt };
+    grant(parts, next.offset, lease, request.lease_ms, held)
+}
+
+/// Holds a message under a lease that begins now.
+fn grant(
+    parts: &mut Parts<'_>,
+    offset: Offset,
+    lease: u64,
+    lease_ms: i64,
+    held: impl FnOnce(Place) -> Held,
+) -> Grant {
+    let lease_ms = if lease_ms > 0 { lease_ms } else { parts.settings.lease_ms };
+    let until_ms = parts.work.stamp.time_ms.saturating_add(lease_ms);
     let kept_ms =
         if mutant::is(Mutant::LeaseEndsEarly) { until_ms - lease_ms / 2 } else { until_ms };
-    let place = Place::Leased { lease, until_ms: kept_ms };
-    let held = Held { message, base: current.base, place };
-    parts.queue.hold(&mut parts.work, next.offset, held);
-    let (acquired, failed) = (message.acquired, message.failed);
-    Grant { offset: next.offset, lease, until_ms, acquired, failed }
+    let held = held(Place::Leased { lease, until_ms: kept_ms });
+    parts.queue.hold(&mut parts.work, offset, held);
+    let Message { acquired, failed, first_acquired_ms: first_ms, .. } = held.message;
+    Grant { offset, lease, until_ms, acquired, failed, first_ms }
+}
+
+/// Grants the leases of an attempt again that nobody has touched since. They begin anew.
+pub(super) fn again(
+    machine: &mut Partitions,
+    context: Context<'_>,
+    id: PartitionId,
+    wanted: &Acquire,
+) -> Result<Reply, Stop> {
+    let attempt = wanted.attempt.ok_or_else(|| Rejection::invalid("attempt", "none", "an id"))?;
+    let mut parts = Parts::of(machine, context, id)?;
+    let (queue, now_ms) = (&parts.queue, parts.work.stamp.time_ms);
+    let same = queue.attempts.range((attempt, Offset(0))..=(attempt, Offset(u64::MAX)));
+    let leases = same.filter_map(|(_, offset)| {
+        let held = queue.held[offset];
+        let Place::Leased { lease, .. } = held.place else { return None };
+        held.attempt.filter(|(_, until_ms)| *until_ms > now_ms).map(|_| (*offset, lease))
+    });
+    let leases: Vec<(Offset, u64)> = leases.take(wanted.max as usize).collect();
+    let mut grants = Vec::with_capacity(leases.len());
+    for (offset, lease) in leases {
+        let held = parts.queue.let_go(offset);
+        let renewed = |place| Held { place, ..held };
+        grants.push(grant(&mut parts, offset, lease, wanted.lease_ms, renewed));
+    }
+    parts.finish();
+    Ok(Reply::Acquired(vec![grants]))
 }

@@ -20,6 +20,15 @@ use crate::settings::UNLIMITED;
 /// Batches whose age is looked at in one step.
 const BATCHES_AT_ONCE: usize = 64;
 
+/// How long a message with a time to live of 0 is there for consumers that wait: one that has just
+/// been served needs a moment to ask again.
+const HAND_OVER_MS: i64 = 100;
+
+/// How long a message with this time to live is kept.
+pub(super) fn lifetime_ms(time_to_live_ms: i64) -> i64 {
+    if time_to_live_ms == 0 { HAND_OVER_MS } else { time_to_live_ms }
+}
+
 /// Which time is over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Over {
@@ -39,6 +48,11 @@ struct Limit {
 }
 
 impl Parts<'_> {
+    /// Whether a message has a time to live of 0, its own or that of the queue.
+    pub(super) fn is_immediate(&self, next: &Next) -> bool {
+        next.message.immediate || self.settings.time_to_live_ms == 0
+    }
+
     /// Which of a message's times was over first, if any is. `stored_ms`: when it was stored, where
     /// that is known.
     pub(super) fn over(
@@ -46,7 +60,8 @@ impl Parts<'_> {
         next: &mut Next,
         stored_ms: Option<i64>,
     ) -> Result<Option<Over>, Error> {
-        let (retention_ms, lives_ms) = (self.settings.retention_ms, self.settings.time_to_live_ms);
+        let (retention_ms, lives_ms) =
+            (self.settings.retention_ms, lifetime_ms(self.settings.time_to_live_ms));
         let own = next.message.expires_ms;
         if retention_ms == UNLIMITED && lives_ms == UNLIMITED && own.is_none() {
             return Ok(None);
@@ -105,7 +120,7 @@ impl Parts<'_> {
         [
             Limit {
                 over: Over::TimeToLive,
-                span_ms: settings.time_to_live_ms,
+                span_ms: lifetime_ms(settings.time_to_live_ms),
                 done_to: state.outlived_to,
             },
             Limit {

@@ -179,7 +179,8 @@ impl Parts<'_> {
             return self.dispose(next, Transfer::AttemptsExhausted);
         }
         let now_ms = self.work.stamp.time_ms;
-        if let Some(over) = over {
+        let had_its_turn = self.is_immediate(&next) && !matches!(ended, Ended::Undelivered);
+        if let Some(over) = over.or(had_its_turn.then_some(Over::TimeToLive)) {
             return self.end(next, over);
         }
         if is_old && next.message.expires_ms.is_some_and(|expires| expires <= now_ms) {
@@ -204,7 +205,7 @@ impl Parts<'_> {
                 let base = next.base.expect("it was held");
                 let place = Place::Returned { due_ms };
                 self.queue.state.returned += 1;
-                let held = Held { message: next.message, base, place };
+                let held = Held { message: next.message, base, place, attempt: None };
                 self.queue.hold(&mut self.work, next.offset, held);
             }
         }

@@ -4,7 +4,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
 use super::Parts;
-use crate::catalog::validate_name;
+use crate::catalog::validate_queue_name;
 use crate::partition::{Context, Partitions, Stop};
 use crate::queue::held::Place;
 use crate::queue::mark::{Mark, Waiting};
@@ -18,7 +18,7 @@ pub(super) fn apply(
     offsets: &[Offset],
     target: &str,
 ) -> Result<Reply, Stop> {
-    validate_name(target)?;
+    validate_queue_name(target)?;
     let mut parts = Parts::of(machine, context, id)?;
     let mut messages = 0;
     for offset in offsets {

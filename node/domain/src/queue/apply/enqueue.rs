@@ -7,6 +7,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
 use kontiki_storage::key::queue as keys;
 
+use super::age::lifetime_ms;
 use super::room::{self, Load};
 use super::{Parts, seen, transferred};
 use crate::catalog::FeatureLevel;
@@ -15,7 +16,7 @@ use crate::partition::{Append, Checked, Context, Giver, Partitions, Stop, append
 use crate::queue::mark::{LAST_CLASS, Mark, Waiting};
 use crate::queue::ready;
 use crate::queue::{
-    Attributes, Enqueue, Enqueued, Gapped, Message, Origin, Overflow, QueueSettings, Reply, batches,
+    Attributes, Enqueue, Enqueued, Gapped, Message, Origin, QueueSettings, Reply, batches,
 };
 use crate::rejection::{Rejection, TransferOverlap};
 use crate::settings::UNLIMITED;
@@ -66,7 +67,7 @@ pub(super) fn apply(
     }
 
     let mut dropped_left = room::dropped_max(load);
-    if settings.overflow != Overflow::Reject {
+    if settings.overflow.makes_room() {
         room::make(machine, context.again(), id, load, comes_back, &mut dropped_left)?;
     }
     let appended = append::perform(machine, context.again(), &append, new);
@@ -292,7 +293,9 @@ fn mark(parts: &Parts<'_>, own: &Attributes) -> Option<Mark> {
     let due_ms = (due_ms > now_ms && !mutant::is(Mutant::DeliverEarly)).then_some(due_ms);
     let group = if settings.fifo { Some(own.group.unwrap_or(0)) } else { own.group };
     let group = group.filter(|_| settings.fifo || settings.fair_groups);
-    let expires_in = own.time_to_live_ms.map(|time| now_ms.saturating_add(time));
+    let immediate = own.time_to_live_ms == Some(0) && parts.work.level >= FeatureLevel::SQS_AMQP;
+    let lives_ms = if immediate { Some(lifetime_ms(0)) } else { own.time_to_live_ms };
+    let expires_in = lives_ms.map(|time| now_ms.saturating_add(time));
     let mut expires_ms = own.expires_at_ms.into_iter().chain(expires_in).min();
     let in_order = settings.fifo || (due_ms.is_none() && class == LAST_CLASS);
     if in_order && group.is_none() && expires_ms.is_none() {
@@ -308,7 +311,10 @@ fn mark(parts: &Parts<'_>, own: &Attributes) -> Option<Mark> {
         Some(due_ms) => Waiting::Due { due_ms },
         None => Waiting::Ready,
     };
-    Some(Mark { message: Message { class, group, expires_ms, ..Message::plain() }, waiting })
+    Some(Mark {
+        message: Message { class, group, expires_ms, immediate, ..Message::plain() },
+        waiting,
+    })
 }
 
 fn count(parts: &mut Parts<'_>, fresh: u64, duplicates: u64) {
@@ -316,7 +322,7 @@ fn count(parts: &mut Parts<'_>, fresh: u64, duplicates: u64) {
     state.unsettled += fresh;
     state.totals.enqueued += fresh;
     state.totals.duplicates += duplicates;
-    for span in [parts.settings.time_to_live_ms, parts.settings.retention_ms] {
+    for span in [lifetime_ms(parts.settings.time_to_live_ms), parts.settings.retention_ms] {
         if span != UNLIMITED {
             state.wake_at(parts.work.stamp.time_ms.saturating_add(span));
         }

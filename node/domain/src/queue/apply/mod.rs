@@ -15,6 +15,7 @@ mod retain;
 mod room;
 mod seen;
 mod settle;
+mod spill;
 mod tick;
 mod transferred;
 
@@ -67,6 +68,9 @@ impl Partitions {
             Command::CancelRedrive { queue, redrive } => {
                 redrive::cancel(self, context, *queue, *redrive)
             }
+            Command::Reacquire { queue, wanted } => acquire::again(self, context, *queue, wanted),
+            Command::BeginPurge { queue } => purge::begin(self, context, *queue),
+            Command::Spill(enqueue) => spill::apply(self, context, enqueue),
             Command::Park(park) => {
                 in_list("the queues to wait for", park.targets.len() as u64)?;
                 park::apply(self, context, park)

@@ -8,11 +8,26 @@ use kontiki_storage::key::queue as keys;
 
 use super::Parts;
 use crate::partition::{Context, Partitions, Stop};
-use crate::queue::Reply;
 use crate::queue::held::Place;
 use crate::queue::mark::{Mark, Waiting};
 use crate::queue::ready::{self, Next, Search};
+use crate::queue::{PurgeScope, Reply};
 use crate::rejection::Rejection;
+
+pub(super) fn begin(
+    machine: &mut Partitions,
+    context: Context<'_>,
+    id: PartitionId,
+) -> Result<Reply, Stop> {
+    let parts = Parts::of(machine, context, id)?;
+    let (now_ms, interval_ms) = (parts.work.stamp.time_ms, parts.settings.purge_interval_ms);
+    let wait_ms = parts.queue.state.purged_ms.map_or(0, |at| (at + interval_ms - now_ms).max(0));
+    if wait_ms == 0 {
+        parts.queue.state.purged_ms = Some(now_ms);
+        parts.finish();
+    }
+    Ok(Reply::PurgeTurn { wait_ms })
+}
 
 pub(super) fn apply(
     machine: &mut Partitions,
@@ -25,6 +40,10 @@ pub(super) fn apply(
         return Err(Rejection::invalid("limit", limit, "at least 1").into());
     }
     let mut parts = Parts::of(machine, context, id)?;
+    if parts.settings.purge_scope == PurgeScope::All {
+        let state = &mut parts.queue.state;
+        state.seen_from = state.seen_from.max(before.min(parts.partition.log_end_offset).0);
+    }
     let mut left = limit;
     let removed = sweep(&mut parts, Offset(0)..before, &mut left, Why::Purged)?;
     parts.finish();
@@ -72,9 +91,10 @@ fn returned(
     left: &mut u32,
     why: Why,
 ) -> Result<u64, Error> {
+    let all = matches!(why, Why::Purged) && parts.settings.purge_scope == PurgeScope::All;
     let waiting = parts.queue.held.range(range).filter(|(_, held)| match held.place {
         Place::Returned { .. } => true,
-        Place::Leased { .. } => false,
+        Place::Leased { .. } => all,
     });
     let offsets: Vec<Offset> = waiting.map(|(offset, _)| *offset).take(*left as usize).collect();
     for offset in &offsets {

@@ -5,7 +5,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::queue as keys;
 
 use super::{LIST_MAX, Parts, divert};
-use crate::catalog::validate_name;
+use crate::catalog::{FeatureLevel, validate_queue_name};
 use crate::mutant::{self, Mutant};
 use crate::partition::{Context, Partitions, Stop};
 use crate::queue::redrive::limits;
@@ -40,6 +40,7 @@ pub(super) fn start(
     let now_ms = parts.work.stamp.time_ms;
     let end = parts.partition.log_end_offset;
     let empty = parts.queue.state.unsettled == 0;
+    let counts = parts.queue.state.counts();
     let task = RedriveTask {
         spec: spec.clone(),
         status: if empty { RedriveStatus::Completed } else { RedriveStatus::Running },
@@ -51,6 +52,8 @@ pub(super) fn start(
         not_before_ms: now_ms,
         outbox_end: parts.queue.state.outbox_next,
         failure: None,
+        total: (parts.work.level >= FeatureLevel::SQS_AMQP)
+            .then_some(counts.available + counts.scheduled),
     };
     let number = parts.queue.redrives.last().map_or(1, |last| last + 1);
     parts.queue.redrives.insert(number);
@@ -148,7 +151,7 @@ fn check_step(step: &RedriveStep) -> Result<(), Stop> {
         return Err(Rejection::invalid("failure", "longer", &expected).into());
     }
     for one in moves {
-        validate_name(&one.target)?;
+        validate_queue_name(&one.target)?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::mutant::{self, Mutant};
 use crate::partition::{Context, Partitions, Stop};
 use crate::queue::mark::{LAST_CLASS, Mark, Waiting};
 use crate::queue::ready::{self, Next, Search};
-use crate::queue::{Overflow, QueueSettings, Transfer};
+use crate::queue::{LengthCounted, Overflow, QueueSettings, QueueState, Transfer};
 use crate::rejection::{QueueBytes, QueueFull, Rejection};
 
 /// How many messages one send drops at most beyond its own number: after `length_max` was lowered,
@@ -51,6 +51,15 @@ fn over(count: u64, limit: i64) -> bool {
     u64::try_from(limit).is_ok_and(|limit| count > limit)
 }
 
+/// The messages that count for `length_max`.
+fn length(queue: &QueueState, settings: &QueueSettings) -> u64 {
+    let here = queue.unsettled - queue.moving();
+    match settings.length_counted {
+        LengthCounted::All => here,
+        LengthCounted::Waiting => here - queue.leased,
+    }
+}
+
 /// Whether there is room, or can be made.
 pub(super) fn check(
     machine: &Partitions,
@@ -64,17 +73,20 @@ pub(super) fn check(
         return Ok(());
     }
     let queue = machine.queues.get(id).expect("it has settings of a queue");
-    let messages = queue.unsettled - queue.moving();
+    let messages = length(queue, settings);
     let bytes = machine.get(id).map_or(0, |partition| partition.bytes);
     let is_old = machine.level < FeatureLevel::QUEUE_SETTINGS;
     let large = over(bytes + u64::from(more_bytes), settings.bytes_max)
         && (is_old || !load.never_fits(settings));
     let (long, large) = match settings.overflow {
-        Overflow::Reject => (over(messages + more, settings.length_max), large),
+        Overflow::Reject | Overflow::RejectDeadLetter => {
+            (over(messages + more, settings.length_max), large)
+        }
         // How many bytes can be made free is found out when that is done.
         Overflow::DropHead | Overflow::DeadLetterHead => {
             let stays = messages == queue.leased && queue.moving() == 0;
-            (over(queue.leased + 1, settings.length_max), large && is_old && stays)
+            let counted = settings.length_counted == LengthCounted::All;
+            (counted && over(queue.leased + 1, settings.length_max), large && is_old && stays)
         }
     };
     if long {
@@ -131,7 +143,7 @@ pub(super) fn make(
 
 /// Drops what is more than there may be since less was set. Returns whether there is more of it.
 pub(super) fn shrink(parts: &mut Parts<'_>, left: &mut u32) -> Result<bool, Error> {
-    if parts.settings.overflow == Overflow::Reject || *left == 0 {
+    if !parts.settings.overflow.makes_room() || *left == 0 {
         return Ok(false);
     }
     let mut dropped = u64::from(*left);
@@ -145,15 +157,14 @@ pub(super) fn shrink(parts: &mut Parts<'_>, left: &mut u32) -> Result<bool, Erro
 
 /// Where one batch has more messages than there may be: the first ones make room for the others.
 pub(super) fn cut(parts: &mut Parts<'_>, left: &mut u64) -> Result<(), Error> {
-    if parts.settings.overflow == Overflow::Reject {
+    if !parts.settings.overflow.makes_room() {
         return Ok(());
     }
     drop_while(parts, left, |parts| is_longer(parts, 0))
 }
 
 fn is_longer(parts: &Parts<'_>, more: u64) -> bool {
-    let messages = parts.queue.state.unsettled - parts.queue.state.moving();
-    over(messages + more, parts.settings.length_max)
+    over(length(&parts.queue.state, &parts.settings) + more, parts.settings.length_max)
 }
 
 /// Drops messages, or moves them to the dead-letter queue.
@@ -176,7 +187,9 @@ impl Parts<'_> {
     pub(super) fn make_room(&mut self, next: Next) -> Result<(), Error> {
         match self.settings.overflow {
             Overflow::DeadLetterHead => self.dispose(next, Transfer::MaxLength),
-            Overflow::DropHead | Overflow::Reject => self.discard(next),
+            Overflow::DropHead | Overflow::Reject | Overflow::RejectDeadLetter => {
+                self.discard(next)
+            }
         }
     }
 }

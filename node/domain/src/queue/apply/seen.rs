@@ -71,6 +71,7 @@ fn read(parts: &mut Parts<'_>, id: [u8; 16]) -> Result<Option<Seen>, Error> {
 /// The message that was sent with an id within the window.
 pub(super) fn known(parts: &mut Parts<'_>, id: [u8; 16]) -> Result<Option<Offset>, Error> {
     let seen = read(parts, id)?;
+    let seen = seen.filter(|seen| seen.offset.0 >= parts.queue.state.seen_from);
     let counts = seen.filter(|seen| seen.until_ms > parts.work.stamp.time_ms);
     Ok(counts.map(|seen| seen.offset))
 }

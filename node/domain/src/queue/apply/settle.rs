@@ -159,7 +159,7 @@ fn settle(
             let Held { message, base, .. } = held;
             parts.queue.let_go(offset);
             let place = Place::Leased { lease, until_ms };
-            parts.queue.hold(&mut parts.work, offset, Held { message, base, place });
+            parts.queue.hold(&mut parts.work, offset, Held { message, base, place, attempt: None });
             return Ok(Settled::Extended { until_ms });
         }
     }

@@ -71,7 +71,7 @@ fn commands() -> Vec<(&'static str, Command)> {
         settle(Action::Reject),
         settle(Action::Extend { lease_ms: 8 }),
     ];
-    let wanted = vec![Acquire { max: 10, lease_ms: 30_000 }];
+    let wanted = vec![Acquire { max: 10, lease_ms: 30_000, ..Acquire::default() }];
     let spans = Attributes { delay_ms: Some(5), time_to_live_ms: Some(6), ..Attributes::default() };
     let spans = Enqueue {
         queue,
@@ -128,8 +128,14 @@ fn saying() -> Command {
 }
 
 fn replies() -> Vec<(&'static str, Reply)> {
-    let grant =
-        Grant { offset: Offset(3), lease: 5, until_ms: 1_700_000_000_000, acquired: 2, failed: 1 };
+    let grant = Grant {
+        offset: Offset(3),
+        lease: 5,
+        until_ms: 1_700_000_000_000,
+        acquired: 2,
+        failed: 1,
+        first_ms: None,
+    };
     let enqueued = Enqueued {
         base_offset: Offset(12),
         append_time_ms: 1_700_000_000_000,

@@ -1,13 +1,16 @@
 //! Queues by themselves: what each rule says, and a model for any order of commands.
 
 mod altered;
+mod attempts;
 mod costs;
 mod done;
 mod failures;
 mod frozen;
+mod immediate;
 mod model;
 mod moved;
 mod parking;
+mod purges;
 mod redrive;
 mod replay;
 mod restoring;
@@ -128,7 +131,10 @@ impl Bench {
     }
 
     fn receive_for(&mut self, wanted: &[u32]) -> Vec<Vec<Grant>> {
-        let wanted = wanted.iter().map(|max| Acquire { max: *max, lease_ms: 0 }).collect();
+        let wanted = wanted
+            .iter()
+            .map(|max| Acquire { max: *max, lease_ms: 0, ..Acquire::default() })
+            .collect();
         let reply = self.apply(Command::Acquire { queue: QUEUE, wanted }, &[]).unwrap();
         let Reply::Acquired(granted) = reply else { panic!("{reply:?}") };
         granted

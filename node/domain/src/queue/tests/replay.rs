@@ -162,7 +162,7 @@ impl Run {
             0..7 => self.send(),
             7..13 => {
                 let max = u32::try_from(1 + self.numbers.below(3)).unwrap();
-                let wanted = vec![Acquire { max, lease_ms: 0 }; 2];
+                let wanted = vec![Acquire { max, lease_ms: 0, ..Acquire::default() }; 2];
                 self.apply(Command::Acquire { queue: QUEUE, wanted }, &[]);
             }
             13..19 => self.settle(),

@@ -208,3 +208,13 @@ proptest! {
         prop_assert_eq!(bench.state().passed, 0);
     }
 }
+
+#[test]
+fn peers_get_equal_shares_of_what_is_there() {
+    let mut bench = Bench::new(QueueSettings::default());
+    bench.send(7);
+    let wanted = [2, 1, 0].map(|peers| super::Acquire { max: 100, peers, ..Default::default() });
+    let reply = bench.apply(super::Command::Acquire { queue: QUEUE, wanted: wanted.into() }, &[]);
+    let Ok(super::Reply::Acquired(granted)) = reply else { panic!("{reply:?}") };
+    assert_eq!(granted.iter().map(Vec::len).collect::<Vec<_>>(), [3, 2, 2]);
+}

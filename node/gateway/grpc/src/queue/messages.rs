@@ -57,7 +57,8 @@ impl Service {
         let wait = deadline.bounds(Duration::from_millis(wait_ms.into()));
         let wait_ms = if wait_ms == 0 { 0 } else { u32::try_from(wait.as_millis()).unwrap_or(0) };
         let max = max_messages.max(1);
-        let receive = Receive { queue, max, lease_ms, wait_ms, consumer, priority };
+        let receive =
+            Receive { queue, max, lease_ms, wait_ms, consumer, priority, ..Receive::default() };
         let received = deadline.within("Receive", self.session.receive(receive)).await?;
         Ok(v1::ReceiveResponse { messages: received.into_iter().map(incoming).collect() })
     }

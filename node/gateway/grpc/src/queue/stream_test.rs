@@ -190,6 +190,7 @@ fn message(number: usize, bytes: usize) -> Message {
         sent_ms: 0,
         acquired: 1,
         failed: 0,
+        first_received_ms: BEGIN_MS,
         lease_until_ms: BEGIN_MS + 30_000,
         group: String::new(),
         priority: 0,

@@ -8,38 +8,39 @@
 //! Memory: some 300 bytes for each receiver that waits, of whom there are at most
 //! `broker.fetch.waiting_max` on a node.
 
+mod rest;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::poll_fn;
 use kontiki_domain::partition::read as partitions;
 use kontiki_domain::queue::{
     Acquire, Command, Grant, QueueSettings, QueueState, Reply, read as rows,
 };
 use kontiki_domain::shard::{self, decode_outcome};
-use kontiki_raft::{Applied, Pending, ProposeError, Shard};
+use kontiki_raft::{Applied, ProposeError, Shard};
 use kontiki_shards::{Code, Error, Kind, Missing, Watch};
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use self::rest::Event;
 use crate::consumers::{OfQueue, Plan};
 use crate::leased::Leased;
-use crate::prepared::{Left, Place};
+use crate::prepared::Place;
 use crate::state::Queues;
 use crate::waiting::ReceiveWaiter;
 
 /// Receivers whose waiters are not taken over by the task yet.
-const QUEUED_MAX: usize = 4_096;
+const QUEUED_MAX: usize = 32_768;
+/// Receivers that one command serves.
+const SERVED_AT_ONCE: usize = 256;
 /// Messages that one command leases.
 const LEASED_AT_ONCE: u32 = 4_096;
 /// How long the task of a queue waits for another receiver.
 const IDLE: Duration = Duration::from_secs(1);
-/// How often what should be announced is looked at nevertheless.
-const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// How long a queue that the catalog knows, but its shard doesn't yet, is waited for.
 const CREATION: Duration = Duration::from_secs(2);
 /// How often it is looked for meanwhile.
@@ -125,18 +126,6 @@ struct Dispatcher {
 struct Order {
     places: Vec<usize>,
     wanted: Vec<Acquire>,
-}
-
-/// What a dispatcher at rest is woken by.
-enum Event {
-    /// What it had left has gone behind what may bring something.
-    Submitted(Pending),
-    /// Something is different, or somebody has gone, or it is time.
-    Changed,
-    /// Somebody else wants something; or nobody ever will.
-    Receiver(Option<ReceiveWaiter>),
-    /// Another replica leads, or the node stops.
-    Moved,
 }
 
 /// A queue, as its rows say.
@@ -270,7 +259,12 @@ impl Dispatcher {
     /// Takes over a waiter, behind those of its priority.
     fn take(&mut self, waiter: ReceiveWaiter) {
         let mut attached = self.consumers.of_term(self.term);
-        let may = attached.attend(Instant::now(), &waiter.consumer, waiter.priority, true);
+        let may = if waiter.passing {
+            attached.pass(Instant::now());
+            Ok(())
+        } else {
+            attached.attend(Instant::now(), &waiter.consumer, waiter.priority, true)
+        };
         drop(attached);
         if let Err(error) = may {
             // Whoever asked may have gone.
@@ -291,7 +285,9 @@ impl Dispatcher {
     fn answer(&self, waiter: ReceiveWaiter, answer: Result<Vec<Grant>, Error>) {
         let mut attached = self.consumers.of_term(self.term);
         let grants = answer.as_deref().unwrap_or(&[]);
-        attached.answered(Instant::now(), &waiter.consumer, grants);
+        if !waiter.passing {
+            attached.answered(Instant::now(), &waiter.consumer, grants);
+        }
         drop(attached);
         let shard = self.replica.id();
         let leased = answer.map(|grants| Leased::new(&self.queues.node, shard, self.queue, grants));
@@ -385,87 +381,6 @@ impl Dispatcher {
         }
     }
 
-    /// Nothing is there for those who wait: until something has changed, or it is time to plan
-    /// anew. What comes meanwhile brings them what they have asked for.
-    async fn rest(&mut self, watch: &Watch, plan: &Plan, looked: Looked) {
-        let again = Instant::now() + LOOK_AGAIN;
-        let again = plan.again.map_or(again, |sooner| sooner.min(again));
-        // A queue that delivers only so many, or to nobody now, is asked when it is known what is
-        // there.
-        let may_be_left = !self.held_up && plan.at_most.is_none();
-        let mut order = may_be_left.then(|| self.order(plan, &looked));
-        let mut left = None;
-        if let Some(order) = &mut order {
-            let turns = looked.state.counts().available > 0;
-            let command = self.command(std::mem::take(&mut order.wanted));
-            left = self.place.leave(command, turns);
-            if left.is_none() {
-                self.acquire(plan, looked).await;
-                return;
-            }
-        }
-        let first = self.waiting.iter().map(|waiter| waiter.until).min();
-        let until = first.map_or(again, |first| first.min(again));
-        let event = self.wait(watch, left.as_mut(), until).await;
-        let (submitted, event) = match (event, &mut left) {
-            (Event::Submitted(pending), _) => (Some(pending), Event::Changed),
-            (event, Some(left)) => (left.take_back().await, event),
-            (event, None) => (None, event),
-        };
-        drop(left);
-        // Before others are taken over: the order knows its receivers by their places.
-        let asking = match (&submitted, order) {
-            (Some(_), Some(order)) => self.split(&order),
-            _ => Vec::new(),
-        };
-        let moved = matches!(event, Event::Moved);
-        if let Event::Receiver(Some(waiter)) = event {
-            self.take(waiter);
-        }
-        if moved || again <= Instant::now() {
-            self.empty_at = None;
-        }
-        if let Some(pending) = submitted {
-            match pending.await {
-                Err(error) if error != ProposeError::Unknown => {
-                    // It was never done: they go on waiting, and whatever is wrong is found out
-                    // when they are asked for again.
-                    self.put_back(asking);
-                    self.empty_at = None;
-                }
-                outcome => self.acquired(asking, outcome, looked.state),
-            }
-        }
-    }
-
-    /// Until something has changed, one of those who wait has gone, or it is time.
-    async fn wait(&mut self, watch: &Watch, left: Option<&mut Left>, until: Instant) -> Event {
-        let mut role = self.replica.watch();
-        role.mark_unchanged();
-        let submitted = async {
-            match left {
-                Some(left) => Event::Submitted(left.submitted().await),
-                None => std::future::pending().await,
-            }
-        };
-        let waiting = &mut self.waiting;
-        let somebody_gone = poll_fn(|context| {
-            let gone =
-                waiting.iter_mut().any(|waiter| waiter.answer.poll_closed(context).is_ready());
-            if gone { Poll::Ready(()) } else { Poll::Pending }
-        });
-        tokio::select! {
-            biased;
-            event = submitted => event,
-            () = watch.changed() => Event::Changed,
-            _ = role.changed() => Event::Moved,
-            () = self.queues.node.stopped() => Event::Moved,
-            waiter = self.waiters.recv() => Event::Receiver(waiter),
-            () = somebody_gone => Event::Changed,
-            () = tokio::time::sleep_until(until) => Event::Changed,
-        }
-    }
-
     /// Messages for which there is room in one answer, by their average size: nobody leases many
     /// more, only to give them back.
     fn fitting(&self, looked: &Looked) -> u32 {
@@ -480,15 +395,22 @@ impl Dispatcher {
         let mut left = plan.at_most.map_or(LEASED_AT_ONCE, |most| most.min(LEASED_AT_ONCE));
         let mut order = Order { places: Vec::new(), wanted: Vec::new() };
         for (place, waiter) in self.waiting.iter().enumerate() {
-            if left == 0 {
+            if left == 0 || order.places.len() == SERVED_AT_ONCE {
                 break;
             }
             if self.may(waiter, plan) {
-                let max = waiter.max.min(left).min(fitting);
+                let max = waiter.wanted.max.min(left).min(fitting);
                 left -= max;
                 order.places.push(place);
-                order.wanted.push(Acquire { max, lease_ms: waiter.lease_ms });
+                order.wanted.push(Acquire { max, ..waiter.wanted });
             }
+        }
+        let mut behind: Option<(i32, u32)> = None;
+        for (place, wanted) in order.places.iter().zip(&mut order.wanted).rev() {
+            let ReceiveWaiter { priority, evenly, .. } = self.waiting[*place];
+            let peers = behind.filter(|(of, _)| *of == priority).map_or(0, |(_, count)| count);
+            wanted.peers = if evenly { peers } else { 0 };
+            behind = Some((priority, peers + 1));
         }
         order
     }

@@ -1,0 +1,38 @@
+//! Settings that a cluster takes only when all of its nodes know them.
+
+use super::{LengthCounted, Overflow, PurgeScope, QueueSettings, Scope};
+use crate::catalog::{FeatureLevel, validate_name};
+use crate::rejection::Rejection;
+
+impl QueueSettings {
+    /// Checks that a cluster at `level` can have a queue with these settings.
+    ///
+    /// # Errors
+    /// [`Rejection::InvalidArgument`] names the first one that needs a higher level.
+    pub fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
+        let needed = FeatureLevel::SQS_AMQP;
+        if level >= needed {
+            return Ok(());
+        }
+        let (queue, exchange) = (self.dead_letter.as_deref(), self.dead_letter_exchange.as_deref());
+        let newer = [
+            ("label", !self.labels.is_empty()),
+            ("deduplication_scope", self.deduplication_scope != Scope::Queue),
+            ("send_rate_max", self.send_rate_max != 0),
+            ("send_rate_scope", self.send_rate_scope != Scope::Queue),
+            ("purge_interval_ms", self.purge_interval_ms != 0),
+            ("purge_scope", self.purge_scope != PurgeScope::Waiting),
+            ("length_counted", self.length_counted != LengthCounted::All),
+            ("length_max", self.length_max == 0),
+            ("time_to_live_ms", self.time_to_live_ms == 0),
+            ("overflow", self.overflow == Overflow::RejectDeadLetter),
+            ("expires_ms", self.expires_ms.is_some_and(|expires_ms| expires_ms < 1_000)),
+            ("dead_letter", queue.is_some_and(|name| validate_name(name).is_err())),
+            ("dead_letter_exchange", exchange.is_some_and(|name| name.len() > 255)),
+            ("dead_letter_to_self", self.dead_letter_to_self),
+        ];
+        let Some((name, _)) = newer.into_iter().find(|(_, used)| *used) else { return Ok(()) };
+        let expected = format!("{needed} for this value of {name}: upgrade all nodes first");
+        Err(Rejection::invalid("the feature level of the cluster", level, &expected))
+    }
+}

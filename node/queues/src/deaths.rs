@@ -1,0 +1,117 @@
+//! When a dead letter left each queue of its path, and how it had come there: the header
+//! `kontiki.dlq.routes`. Together with the path, that is AMQP's `x-death`.
+//!
+//! `1700000000000 routed orders eu.paid, ...` has for each step the time, whether the message went
+//! on `direct` or `routed` by an exchange, and the exchange and keys that it had come with.
+
+use kontiki_records::Header;
+
+use crate::exchanges::keys::{self, EXCHANGE, ROUTING_KEY};
+use crate::path::{PATH, Path, Step, escape, unescape};
+
+/// The header's name.
+const ROUTES: &str = "kontiki.dlq.routes";
+
+/// A queue that a message has left as a dead letter, for one reason.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Death {
+    /// The queue.
+    pub queue: String,
+    /// `rejected`, `expired`, `maxlen` or `delivery_limit`.
+    pub reason: String,
+    /// How often.
+    pub count: u64,
+    /// When it did so last, in milliseconds since 1970; 0: not known.
+    pub time_ms: i64,
+    /// It went on to a queue that `dead_letter` names, and through no exchange.
+    pub direct: bool,
+    /// The exchange through which it had come.
+    pub exchange: String,
+    /// Its routing key then, and its CC keys.
+    pub routing_keys: Vec<String>,
+}
+
+fn text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
+    let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;
+    std::str::from_utf8(header.value.as_deref()?).ok()
+}
+
+/// The queues that a message has left as a dead letter, the latest first.
+#[must_use]
+pub fn deaths(headers: &[Header]) -> Vec<Death> {
+    let Path(steps) = Path::of(headers);
+    let mut routes = text(headers, ROUTES).unwrap_or_default().split(", ");
+    let death = |Step { queue, reason, count }| {
+        let mut words = routes.next().unwrap_or_default().split(' ');
+        let time_ms = words.next().and_then(|word| word.parse().ok()).unwrap_or(0);
+        let direct = words.next() == Some("direct");
+        let exchange = words.next().map(unescape).unwrap_or_default();
+        let routing_keys = words.map(unescape).collect();
+        Death { queue, reason, count, time_ms, direct, exchange, routing_keys }
+    };
+    steps.into_iter().map(death).collect()
+}
+
+/// The message has been nowhere.
+pub(crate) fn forget(headers: &mut Vec<Header>) {
+    headers.retain(|header| header.name != PATH.as_bytes() && header.name != ROUTES.as_bytes());
+}
+
+/// The message leaves one more queue.
+pub(crate) fn add(
+    headers: &mut Vec<Header>,
+    queue: &str,
+    reason: &str,
+    time_ms: i64,
+    direct: bool,
+) {
+    let mut former = deaths(headers);
+    let came_direct = former.first().is_some_and(|last| last.direct);
+    let (exchange, routing_keys) = match text(headers, ROUTING_KEY).filter(|_| !came_direct) {
+        Some(key) => {
+            let all = std::iter::once(key.to_owned()).chain(keys::kept(headers));
+            (text(headers, EXCHANGE).unwrap_or_default().to_owned(), all.collect())
+        }
+        None => (String::new(), vec![queue.to_owned()]),
+    };
+    former.retain(|death| death.queue != queue || death.reason != reason);
+    let latest = Death { time_ms, direct, exchange, routing_keys, ..Death::default() };
+    let mut path = Path::of(headers);
+    path.leave(queue, reason);
+    let all = std::iter::once(&latest).chain(&former).take(path.0.len());
+    let routes: Vec<String> = all.map(route).collect();
+    forget(headers);
+    headers.extend([path.header(), Header::new(ROUTES, routes.join(", "))]);
+}
+
+fn route(death: &Death) -> String {
+    let way = if death.direct { "direct" } else { "routed" };
+    let start = format!("{} {way} {}", death.time_ms, escape(&death.exchange));
+    death.routing_keys.iter().fold(start, |text, key| text + " " + &escape(key))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_death_keeps_its_route_whatever_the_names_are() {
+        let odd = "a, b %20 ü";
+        let mut headers = vec![Header::new(EXCHANGE, odd), Header::new(ROUTING_KEY, "")];
+        add(&mut headers, odd, "rejected", 1, true);
+        add(&mut headers, "retry", "expired", 2, false);
+        add(&mut headers, odd, "rejected", 3, true);
+        let all = deaths(&headers);
+        let seen = all.iter().map(|one| (&*one.queue, one.count, one.time_ms, &*one.exchange));
+        assert_eq!(seen.collect::<Vec<_>>(), [(odd, 2, 3, odd), ("retry", 1, 2, "")]);
+        assert_eq!([&all[0].routing_keys, &all[1].routing_keys], [&[""], &["retry"]]);
+    }
+
+    #[test]
+    fn a_path_of_an_earlier_release_goes_on() {
+        let mut headers = vec![Header::new(PATH, "jobs rejected 2")];
+        add(&mut headers, "retry", "expired", 5, false);
+        let seen = deaths(&headers).into_iter().map(|one| (one.count, one.time_ms));
+        assert_eq!(seen.collect::<Vec<_>>(), [(1, 5), (2, 0)]);
+    }
+}
