@@ -44,6 +44,10 @@ pub enum Mutant {
     GroupLosesCommit,
     /// The stored offset is one more than the committed one.
     GroupCommitsAhead,
+    /// Now and then, a message that a consumer gives back is dropped.
+    RequeueDrops,
+    /// A message that a consumer gives back comes again as if it were new.
+    RequeueLooksNew,
 }
 
 /// Whether this process has the bug.
@@ -59,7 +63,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -79,6 +83,8 @@ impl Mutant {
         Self::GroupKeepsSilent,
         Self::GroupLosesCommit,
         Self::GroupCommitsAhead,
+        Self::RequeueDrops,
+        Self::RequeueLooksNew,
     ];
 
     /// Its name on a command line.
@@ -104,6 +110,8 @@ impl Mutant {
             Self::GroupKeepsSilent => "group-keeps-silent",
             Self::GroupLosesCommit => "group-loses-commit",
             Self::GroupCommitsAhead => "group-commits-ahead",
+            Self::RequeueDrops => "amqp-requeue-drops",
+            Self::RequeueLooksNew => "amqp-requeue-looks-new",
         }
     }
 }

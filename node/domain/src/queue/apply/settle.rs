@@ -131,8 +131,15 @@ fn settle(
             let next = parts.let_go(offset);
             acknowledge(parts, &next)?;
         }
-        Action::Release { delay_ms, failed } => {
+        Action::Release { .. } if mutant::is(Mutant::RequeueDrops) && offset.0 % 5 == 2 => {
             let next = parts.let_go(offset);
+            parts.discard(next)?;
+        }
+        Action::Release { delay_ms, failed } => {
+            let mut next = parts.let_go(offset);
+            if mutant::is(Mutant::RequeueLooksNew) {
+                next.message.acquired = 0;
+            }
             let failure = Failure { how: How::Released, said };
             let ended = if failed { Ended::Failed(failure) } else { Ended::Released };
             parts.return_or_dispose(next, ended, delay_ms)?;
