@@ -155,7 +155,7 @@ impl Queues {
 
     /// Whether receivers wait for a queue with a command that goes behind the next message.
     #[must_use]
-    pub fn is_awaited(&self, queue: PartitionId) -> bool {
+    pub fn has_receivers(&self, queue: PartitionId) -> bool {
         self.prepared.is_left(queue)
     }
 }
