@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kontiki_domain::catalog::access::{Kind, Right};
+use kontiki_domain::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 
 use crate::Usage;
@@ -38,7 +38,7 @@ impl fmt::Display for Principal {
 }
 
 /// What is the same for all connections of somebody.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Known {
     pub(crate) principal: Principal,
     /// Those that a token has named; others are in the catalog.
@@ -138,6 +138,21 @@ impl Client {
              allow`"
         );
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
+    }
+
+    /// The same client for one request, with a right that a thing's own policy gives. A rule that
+    /// denies it still wins.
+    #[must_use]
+    pub fn with_right(&self, right: Right, kind: Kind, name: &str) -> Self {
+        let mut known = Known::clone(&self.known);
+        known.grants.add(&Rule {
+            who: Who::Everybody,
+            allow: true,
+            rights: Rights::of(&[right]),
+            kind: Some(kind),
+            names: Names::Exactly(name.to_owned()),
+        });
+        Self { known: Arc::new(known), ..self.clone() }
     }
 
     /// Resolves when what they may do is not what it was: whatever goes on for long has to begin

@@ -1,5 +1,7 @@
 //! Lets clients in: finds out who they are, and what they may do.
 
+mod signed;
+
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};

@@ -67,7 +67,7 @@ impl Grants {
         grants
     }
 
-    fn add(&mut self, rule: &Rule) {
+    pub(crate) fn add(&mut self, rule: &Rule) {
         let masks = match &rule.names {
             Names::Exactly(name) => self.names.entry(name.clone()).or_default(),
             Names::Prefix(prefix) => {

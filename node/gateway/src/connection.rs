@@ -61,6 +61,12 @@ impl Connection {
         &self.line
     }
 
+    /// Whether it has TLS.
+    #[must_use]
+    pub fn is_encrypted(&self) -> bool {
+        matches!(self.wire, Wire::Tls(_))
+    }
+
     /// Waits until it may go on.
     fn poll_pause(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if let Some(pause) = &mut self.pause {

@@ -1,0 +1,37 @@
+//! Lets in the owner of an access key who has signed a request, and doesn't send the secret.
+
+use std::net::IpAddr;
+
+use kontiki_shards::Error;
+
+use super::{Door, refused};
+use crate::client::Client;
+
+impl Door {
+    /// Lets in the owner of the key `id` if `verify` accepts its secret. Failures cause no pause:
+    /// secrets are random, and too long to guess.
+    ///
+    /// # Errors
+    /// Denied, with code `NOT_AUTHENTICATED`; unavailable while this node may not know the key yet.
+    pub fn enter_signed(
+        &self,
+        id: &str,
+        from: Option<IpAddr>,
+        verify: impl FnOnce(&str) -> bool,
+    ) -> Result<Client, Error> {
+        let access = self.access();
+        let owner = access.user_with_key(id);
+        let key = owner.and_then(|user| user.keys.iter().find(|key| key.id == id));
+        let found = match owner.zip(key.map(|key| verify(&key.secret))) {
+            Some((user, true)) => self.find(&user.name, &[]),
+            Some((_, false)) => Err(refused(format!("the signature of key {id:?} is wrong"))),
+            None if !self.is_sure() => Err(Error::not_caught_up()),
+            None => Err(refused(format!(
+                "there is no access key {id:?}: an administrator can make one with `kontiki user`"
+            ))),
+        };
+        // Every request is signed: only refusals count as logins.
+        let known = found.or_else(|error| self.noted(Err(error), id, from))?;
+        Ok(self.entry(known, from, None).client)
+    }
+}
