@@ -25,6 +25,7 @@
 //!   10 role        [name]
 //!   11 rule        [rule u64]
 //!   12 subscription [subscription u64]
+//!   13 parameter   [component u8][virtual host][0][name]
 //!   16 partition   [partition u64]
 //!   17 batch       [partition u64][base offset u64]             refers to a payload
 //!   18 producer    [partition u64][producer u64]
@@ -46,6 +47,7 @@
 
 pub mod access;
 pub mod group;
+pub mod parameter;
 pub mod queue;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -79,6 +81,7 @@ const USER: u8 = 9;
 const ROLE: u8 = 10;
 const RULE: u8 = 11;
 const SUBSCRIPTION: u8 = 12;
+const PARAMETER: u8 = 13;
 const PARTITION: u8 = 16;
 const BATCH: u8 = 17;
 const PRODUCER: u8 = 18;

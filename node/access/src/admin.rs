@@ -91,6 +91,18 @@ impl Door {
         self.change(Command::AlterUser(alter)).await
     }
 
+    /// Gives a user the password of which RabbitMQ has this hash.
+    ///
+    /// # Errors
+    /// No such user, a hash that is none, or the catalog can't be asked.
+    pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
+        let expected = "Base64 of a salt of 4 bytes and a SHA-256 or SHA-512 hash";
+        let how = password::imported(hash);
+        let how = how.ok_or_else(|| Error::invalid("password_hash", "something else", expected))?;
+        let password = Some(Password { imported: Some(how), ..self.hashed(hash).await? });
+        self.change(Command::AlterUser(AlterUser { name, password, ..AlterUser::default() })).await
+    }
+
     /// Deletes a user.
     ///
     /// # Errors
@@ -182,7 +194,9 @@ impl Door {
 
     async fn change(&self, command: Command) -> Result<(), Error> {
         let deadline = self.node().default_deadline();
-        self.node().ask_catalog(command, deadline).await.map(drop)
+        self.node().ask_catalog(command, deadline).await?;
+        self.node().catalog_everywhere().await;
+        Ok(())
     }
 
     async fn hashed(&self, text: &str) -> Result<Password, Error> {

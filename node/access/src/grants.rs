@@ -5,6 +5,12 @@ use std::collections::BTreeMap;
 use kontiki_domain::catalog::access::{
     ADMINISTRATOR, Access, Kind, Names, READER, Right, Rights, Rule, WRITER, Who,
 };
+use kontiki_domain::catalog::host;
+
+use crate::Permission;
+
+/// The kinds of things that are in virtual hosts.
+const HOSTED: [Kind; 3] = [Kind::Queue, Kind::Exchange, Kind::Topic];
 
 /// Rights that are allowed and denied, for each kind of thing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,6 +26,8 @@ pub(crate) struct Grants {
     everything: bool,
     names: BTreeMap<String, Masks>,
     prefixes: Vec<(String, Masks)>,
+    /// By virtual host.
+    permissions: BTreeMap<String, Permission>,
 }
 
 impl Grants {
@@ -53,6 +61,11 @@ impl Grants {
                     names: Names::Prefix(String::new()),
                 });
             }
+        }
+        for row in access.permissions(name) {
+            // One that this release can't compile permits nothing.
+            let permission = Permission::parse(&row.value).ok();
+            grants.permissions.extend(permission.map(|it| (row.key.host.clone(), it)));
         }
         for row in access.rules() {
             let applies = match &row.rule.who {
@@ -100,6 +113,11 @@ impl Grants {
             allowed |= masks.allowed[kind as usize].0;
             denied |= masks.denied[kind as usize].0;
         }
+        if !self.permissions.is_empty() && HOSTED.contains(&kind) {
+            let (host, name) = host::split(name);
+            let name = if name.is_empty() && kind == Kind::Exchange { "amq.default" } else { name };
+            allowed |= self.permissions.get(&*host).map_or(0, |it| it.rights(name).0);
+        }
         let left = Rights(allowed & !denied);
         match right {
             Right::Describe => left.0 != 0 && !Rights(denied).has(Right::Describe),
@@ -107,6 +125,30 @@ impl Grants {
                 left.has(right)
             }
         }
+    }
+
+    /// The names and prefixes of all rules.
+    fn masks(&self) -> impl Iterator<Item = (&String, &Masks)> {
+        self.names.iter().chain(self.prefixes.iter().map(|(prefix, masks)| (prefix, masks)))
+    }
+
+    pub(crate) fn may_enter(&self, host: &str) -> bool {
+        if self.everything || self.permissions.contains_key(host) {
+            return true;
+        }
+        let allows = |masks: &Masks| HOSTED.iter().any(|kind| masks.allowed[*kind as usize].0 != 0);
+        let all = host::prefix(host);
+        self.masks().any(|(name, masks)| allows(masks) && host::split(name).0 == host)
+            || self.prefixes.iter().any(|(prefix, masks)| allows(masks) && all.starts_with(prefix))
+    }
+
+    /// Only a permission allows it, and only while no rule denies a write that it could evade.
+    pub(crate) fn may_use_default_exchange(&self, host: &str) -> bool {
+        let denies = |masks: &Masks| masks.denied.iter().any(|rights| rights.has(Right::Write));
+        let permits = |permission: &Permission| permission.rights("amq.default").has(Right::Write);
+        self.everything
+            || self.permissions.get(host).is_some_and(permits)
+                && !self.masks().any(|(_, masks)| denies(masks))
     }
 
     /// Whether there is nothing that it would refuse.
@@ -157,6 +199,23 @@ mod tests {
         assert!(may(Right::Read, "orders.old") && !may(Right::Write, "orders.old"));
         assert!(!may(Right::Read, "orders") && !may(Right::Delete, "orders.new"));
         assert!(!grants.allow(Right::Read, Kind::Queue, "orders.new"), "another kind");
+    }
+
+    #[test]
+    fn a_permission_holds_in_its_host_and_yields_to_a_denial() {
+        let mut grants = Grants::default();
+        let permission = Permission::parse(r#"{"configure":"","write":".*","read":"^a"}"#);
+        grants.permissions.insert("shop".to_owned(), permission.unwrap());
+        let may = |right, name| grants.allow(right, Kind::Queue, name);
+        assert!(may(Right::Read, "vhost:shop:a") && !may(Right::Read, "vhost:shop:b"));
+        assert!(!may(Right::Create, "vhost:shop:a") && !may(Right::Write, "a"));
+        assert!(grants.may_enter("shop") && !grants.may_enter("/"));
+        assert!(grants.may_use_default_exchange("shop") && !grants.may_use_default_exchange("/"));
+        grants.add(&rule(false, &[Right::Write], None, exactly("vhost:shop:a")));
+        assert!(!grants.allow(Right::Write, Kind::Queue, "vhost:shop:a"));
+        assert!(!grants.may_use_default_exchange("shop"));
+        grants.add(&rule(true, &[Right::Read], None, prefix("jobs.")));
+        assert!(grants.may_enter("/") && !grants.may_enter("other"));
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! * `scram`: a login that doesn't need the password itself
 //! * `password`, `tokens`: what clients prove themselves by; `files`: secrets that are in files
 //! * `grants`: what rules permit somebody
+//! * `permissions`, `pattern`: what a user may do in a virtual host, by regular expressions
 //! * `usage`: connections, requests and bytes of somebody, against limits
 //! * `audit`: what administrators did, and what was refused
 //! * `admin`: changes users, roles and rules
@@ -21,6 +22,8 @@ mod files;
 mod grants;
 mod options;
 mod password;
+mod pattern;
+mod permissions;
 mod scram;
 mod tokens;
 mod usage;
@@ -34,5 +37,8 @@ pub use self::audit::Event;
 pub use self::client::{Client, Principal};
 pub use self::door::{Credentials, Door, Entry};
 pub use self::options::Options;
+pub use self::password::{is_rabbitmq_hash_of, rabbitmq_hash};
+pub use self::pattern::Pattern;
+pub use self::permissions::Permission;
 pub use self::scram::{Scram, ScramHash};
 pub use self::usage::{Occupied, Usage};

@@ -3,7 +3,9 @@
 
 use std::num::NonZeroU32;
 
-use kontiki_domain::catalog::access::{Password, ScramKeys};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kontiki_domain::catalog::access::{ImportedHash, Password, ScramKeys};
 use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq as _;
 
@@ -31,7 +33,35 @@ pub(crate) fn new(text: &str, iterations: u32) -> Password {
         let salt = super::door::random::<SALT_BYTES>().to_vec();
         scheme.keys(text, salt, iterations)
     };
-    Password { sha256: keys(sha256()), sha512: keys(sha512()) }
+    Password { sha256: keys(sha256()), sha512: keys(sha512()), imported: None }
+}
+
+/// A password as RabbitMQ stores it by default, with a new salt.
+#[must_use]
+pub fn rabbitmq_hash(text: &str) -> String {
+    hash_as(ImportedHash { salt: super::door::random(), sha512: false }, text)
+}
+
+/// Whether one of RabbitMQ's hashes is that of this password.
+#[must_use]
+pub fn is_rabbitmq_hash_of(hash: &str, text: &str) -> bool {
+    imported(hash).is_some_and(|how| same(hash_as(how, text).as_bytes(), hash.as_bytes()))
+}
+
+/// Base64 of the salt and of the hash of salt and password.
+fn hash_as(ImportedHash { salt, sha512 }: ImportedHash, text: &str) -> String {
+    let algorithm = if sha512 { &digest::SHA512 } else { &digest::SHA256 };
+    let hash = digest::digest(algorithm, &[&salt[..], text.as_bytes()].concat());
+    STANDARD.encode([&salt[..], hash.as_ref()].concat())
+}
+
+/// How one of RabbitMQ's hashes was made; its length tells the function.
+pub(crate) fn imported(hash: &str) -> Option<ImportedHash> {
+    let bytes = STANDARD.decode(hash).ok()?;
+    let (salt, digest) = bytes.split_first_chunk()?;
+    [32, 64]
+        .contains(&digest.len())
+        .then_some(ImportedHash { salt: *salt, sha512: digest.len() == 64 })
 }
 
 /// Whether a text is this password. Takes as long where it isn't, and where there is none.
@@ -40,7 +70,8 @@ pub(crate) fn fits(known: Option<&Password>, text: &str, iterations: u32) -> boo
         Some(Password { sha256: keys, .. }) => (keys.salt.clone(), keys.iterations),
         None => (vec![0; SALT_BYTES], iterations),
     };
-    let given = sha256().keys(text, salt, iterations);
+    let hash = known.and_then(|known| known.imported).map(|how| hash_as(how, text));
+    let given = sha256().keys(hash.as_deref().unwrap_or(text), salt, iterations);
     known.is_some_and(|known| same(&known.sha256.stored_key, &given.stored_key))
 }
 
@@ -64,9 +95,6 @@ impl Scheme {
 
 #[cfg(test)]
 mod tests {
-    use base64::Engine as _;
-    use base64::engine::general_purpose::STANDARD;
-
     use super::*;
 
     /// The example of RFC 7677, section 3: user `user`, password `pencil`.

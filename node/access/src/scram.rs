@@ -119,7 +119,8 @@ impl Scram {
 fn keys(door: &Door, hash: ScramHash, name: &str) -> (ScramKeys, bool) {
     let (secrets, access) = (door.secrets(), door.access());
     let of_user = access.user(name).and_then(|user| user.password.as_ref());
-    let known = secrets.keys(name).or(of_user);
+    // With the keys of an imported password, its hash would do in place of the password.
+    let known = secrets.keys(name).or(of_user.filter(|known| known.imported.is_none()));
     let keys = known.map(|known| match hash {
         ScramHash::Sha256 => known.sha256.clone(),
         ScramHash::Sha512 => known.sha512.clone(),

@@ -88,18 +88,6 @@ pub enum Error {
         /// The routing key.
         key: String,
     },
-    /// A binding between exchanges that would lead messages in a circle.
-    #[error(
-        "binding exchange {:?} to {:?} would make a loop, {}: unbind one of these first",
-        .path.first().map_or("", String::as_str),
-        .path.get(1).map_or("", String::as_str),
-        .path.join(" -> ")
-    )]
-    Loop {
-        /// The exchanges of the circle, from the source of the refused binding through its
-        /// destination back to the source.
-        path: Vec<String>,
-    },
     /// The table, or a binding, is full.
     #[error("{what}: at most {limit} are allowed: {advice}")]
     TooMany {

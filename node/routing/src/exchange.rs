@@ -1,6 +1,6 @@
 //! An exchange: what was declared, and the index of its bindings.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use foldhash::fast::FixedState;
@@ -9,8 +9,10 @@ use hashbrown::HashMap;
 use crate::Error;
 use crate::arguments::{Arguments, Demand};
 use crate::binding::{Binding, Place, Record};
+use crate::choice::Choice;
+use crate::hash::xxh64;
 use crate::headers::{HeaderIndex, Headers};
-use crate::limits::{NAME_BYTES_MAX, WEIGHT_MAX};
+use crate::limits::{ARGUMENT_NAME_BYTES_MAX, NAME_BYTES_MAX, WEIGHT_MAX};
 use crate::pattern::Pattern;
 use crate::ring::Ring;
 use crate::routed::Scratch;
@@ -41,6 +43,10 @@ pub enum Kind {
         /// routing key.
         header: Option<Box<str>>,
     },
+    /// One of them, by the number of [`Routed::draw`](crate::Routed::draw).
+    Random,
+    /// One of them: the hash of the routing key, modulo their number.
+    ModulusHash,
 }
 
 impl fmt::Display for Kind {
@@ -49,6 +55,8 @@ impl fmt::Display for Kind {
             Self::Direct => f.write_str("direct"),
             Self::Topic => f.write_str("topic"),
             Self::Fanout => f.write_str("fanout"),
+            Self::Random => f.write_str("random"),
+            Self::ModulusHash => f.write_str("modulus-hash"),
             Self::Headers => f.write_str("headers"),
             Self::ConsistentHash { header: None } => f.write_str("consistent-hash"),
             Self::ConsistentHash { header: Some(header) } => {
@@ -88,7 +96,7 @@ impl Declaration {
     pub(crate) fn check(&self) -> Result<(), Error> {
         check_alternate(self.alternate.as_deref())?;
         if let Kind::ConsistentHash { header: Some(header) } = &self.kind {
-            Error::check_length("name of the header to hash", header, NAME_BYTES_MAX)?;
+            Error::check_length("name of the header to hash", header, ARGUMENT_NAME_BYTES_MAX)?;
         }
         Ok(())
     }
@@ -130,8 +138,6 @@ pub(crate) struct Exchange {
     pub(crate) target: u32,
     /// The bindings whose source it is.
     pub(crate) outgoing: Vec<u32>,
-    /// The exchanges to which it is bound, by number, with how many bindings lead there.
-    pub(crate) downstream: BTreeMap<u32, u32>,
     /// The gates in front of it, by their numbers as destinations.
     pub(crate) gates: BTreeSet<u32>,
     pub(crate) index: Index,
@@ -145,6 +151,8 @@ pub(crate) enum Index {
     Fanout(Sinks),
     Headers(HeaderIndex),
     ConsistentHash(Ring, Option<Box<str>>),
+    Random(Choice),
+    ModulusHash(Choice),
 }
 
 /// A binding that has been checked against the kind of its source.
@@ -170,6 +178,8 @@ impl Index {
             Kind::Direct => Self::Direct(HashMap::with_hasher(hasher)),
             Kind::Topic => Self::Topic(Trie::new(hasher)),
             Kind::Fanout => Self::Fanout(Sinks::Empty),
+            Kind::Random => Self::Random(Choice::default()),
+            Kind::ModulusHash => Self::ModulusHash(Choice::default()),
             Kind::Headers => Self::Headers(HeaderIndex::new(hasher)),
             Kind::ConsistentHash { header } => {
                 Self::ConsistentHash(Ring::new(hasher), header.clone())
@@ -186,7 +196,7 @@ impl Index {
         match self {
             Self::Direct(_) => Ok(Plan::Key(binding.key)),
             Self::Topic(_) => Ok(Plan::Pattern(Pattern::compile(binding.key, binding.syntax)?)),
-            Self::Fanout(_) => Ok(Plan::Always),
+            Self::Fanout(_) | Self::Random(_) | Self::ModulusHash(_) => Ok(Plan::Always),
             Self::Headers(_) => Ok(Plan::Headers(arguments.demand(binding.source)?)),
             Self::ConsistentHash(..) => {
                 let (exchange, key) = (binding.source.to_owned(), binding.key.to_owned());
@@ -216,6 +226,10 @@ impl Index {
                 ring.insert(sink.target, identity, *weight);
                 Place::default()
             }
+            (Self::Random(choice) | Self::ModulusHash(choice), Plan::Always) => {
+                choice.insert(sink.target, identity);
+                Place::default()
+            }
             (index, plan) => unreachable!("{plan:?} was made by another index than {index:?}"),
         }
     }
@@ -231,6 +245,10 @@ impl Index {
                     keys.remove(&*record.key);
                 }
                 moved
+            }
+            Self::Random(choice) | Self::ModulusHash(choice) => {
+                choice.remove(record.target);
+                None
             }
             Self::Topic(trie) => trie.remove(part, position, id),
             Self::Fanout(sinks) => sinks.remove(position, id),
@@ -261,6 +279,16 @@ impl Index {
             }
             Self::Fanout(sinks) => all(sinks.as_slice()),
             Self::Headers(index) => index.route(headers, &mut scratch.present, all),
+            Self::Random(choice) => {
+                // Mixed anew, or a second random exchange would repeat the choice of the first.
+                scratch.draw = xxh64(&scratch.draw.to_le_bytes(), 0);
+                choice.route(scratch.draw).into_iter().for_each(found);
+            }
+            Self::ModulusHash(choice) => {
+                keys.iter()
+                    .filter_map(|key| choice.route(xxh64(key.as_bytes(), 0)))
+                    .for_each(found);
+            }
             Self::ConsistentHash(ring, None) => {
                 keys.iter().filter_map(|key| ring.route(key.as_bytes())).for_each(found);
             }

@@ -10,6 +10,7 @@
 //! | `trie`, `words` | all patterns of an exchange, matched at once |
 //! | [`headers`](Headers), `arguments` | what bindings ask of headers, and who asks for what |
 //! | `ring`, `hash` | consistent hashing; the hash function is frozen |
+//! | `choice` | one destination of many, by a number |
 //! | [`routed`](Routed) | the queues of one message, and memory that is used again |
 //! | [`limits`] | how large things may be |
 //! | `slab`, `sinks`, `marks` | small numbers instead of names |
@@ -19,13 +20,14 @@
 //! whether a queue exists is not known. The default exchange `""` is not in a table; see [`Table`].
 //!
 //! Semantics: AMQP 0-9-1 with RabbitMQ's extensions (exchange-to-exchange bindings, alternate
-//! exchanges, `x-match` with `-with-x`, consistent-hash exchanges), with one difference: a binding
-//! that would make a loop of exchanges is refused.
+//! exchanges, `x-match` with `-with-x`, consistent-hash exchanges). Bindings may form loops: a message
+//! passes each exchange once.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod arguments;
 mod binding;
+mod choice;
 mod error;
 mod exchange;
 mod hash;

@@ -1,7 +1,7 @@
 //! How large things may be. All of them are checked before anything changes.
 
-/// The longest name of an exchange, in bytes (AMQP 0-9-1: a short string).
-pub const NAME_BYTES_MAX: usize = 255;
+/// The longest name of an exchange, in bytes: it has room for that of a virtual host.
+pub const NAME_BYTES_MAX: usize = 1_024;
 
 /// The longest routing key and the longest pattern, in bytes (AMQP 0-9-1: a short string).
 pub const KEY_BYTES_MAX: usize = 255;

@@ -24,6 +24,11 @@ impl Routed {
         Self::default()
     }
 
+    /// Sets the number by which random exchanges choose for the next message. A counter will do.
+    pub fn draw(&mut self, number: u64) {
+        self.scratch.draw = number;
+    }
+
     /// The queues that the last message goes to, each once, in no particular order. After an error
     /// there are none.
     #[must_use]
@@ -56,4 +61,5 @@ pub(crate) struct Scratch {
     pub(crate) present: Present,
     /// The value of the header that is hashed.
     pub(crate) value: Vec<u8>,
+    pub(crate) draw: u64,
 }

@@ -7,7 +7,7 @@
 mod bind;
 mod route;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
@@ -36,16 +36,6 @@ enum Node {
         gate: GateId,
         exchange: u32,
     },
-}
-
-impl Node {
-    /// The exchange that it is, or leads to.
-    fn exchange(self) -> Option<u32> {
-        match self {
-            Self::Queue(_) => None,
-            Self::Exchange(exchange) | Self::Gate { exchange, .. } => Some(exchange),
-        }
-    }
 }
 
 /// The exchanges of one virtual host with their bindings, compiled for routing.
@@ -135,7 +125,6 @@ impl Table {
             name: name.into(),
             target: 0,
             outgoing: Vec::new(),
-            downstream: BTreeMap::new(),
             gates: BTreeSet::new(),
             index: Index::new(&declaration.kind, self.hasher),
             declaration,

@@ -65,7 +65,15 @@ fn commands() -> [Command; 3] {
     };
     let exchange = |name: &str| {
         let (name, kind) = (name.to_owned(), ExchangeKind::Fanout);
-        Command::CreateExchange(CreateExchange { name, kind, alternate: None, internal: false })
+        Command::CreateExchange(CreateExchange {
+            name,
+            kind,
+            alternate: None,
+            internal: false,
+            auto_delete: false,
+            delayed: false,
+            labels: Default::default(),
+        })
     };
     [Command::InitCluster(init), exchange("a"), exchange("b")]
 }

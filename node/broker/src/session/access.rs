@@ -10,7 +10,7 @@ use crate::counts::Verb;
 use crate::session::Session;
 
 /// What users, roles and rules are called where a rule is about them.
-const ACCESS: &str = "access";
+pub(super) const ACCESS: &str = "access";
 
 impl Session {
     /// Counts that somebody asked who they are. [`Session::client`] knows.
@@ -43,6 +43,17 @@ impl Session {
             self.caller.may(Verb::AlterUser, ACCESS)?;
         }
         let done = self.caller.door.alter_user(change).await;
+        self.caller.done(Verb::AlterUser, done)
+    }
+
+    /// Gives a user the password of which RabbitMQ has this hash.
+    ///
+    /// # Errors
+    /// No such user, a hash that is none, or the catalog can't be asked.
+    pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
+        self.caller.may(Verb::AlterUser, ACCESS)?;
+        self.rooms.queues.check_amqp_level("an imported password")?;
+        let done = self.caller.door.import_password(name, hash).await;
         self.caller.done(Verb::AlterUser, done)
     }
 

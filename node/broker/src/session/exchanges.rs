@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
+use kontiki_domain::catalog::host;
 use kontiki_queues::exchanges::{
-    self, Bound, CreateExchange, Description, Ends, Exchange, Listed, Publication, Publish,
-    Published, To,
+    self, AlterExchange, Bound, CreateExchange, Description, Ends, Exchange, Listed, Publication,
+    Publish, Published, To,
 };
-use kontiki_shards::Error;
+use kontiki_shards::{Error, Node};
 
 use crate::counts::Verb;
 use crate::headers;
@@ -23,6 +24,25 @@ impl Session {
         self.caller.may(Verb::CreateExchange, &create.name)?;
         let done = self.rooms.queues.create_exchange(create).await;
         self.caller.done(Verb::CreateExchange, done)
+    }
+
+    /// Replaces the alternate exchange and the labels of an exchange.
+    ///
+    /// # Errors
+    /// No such exchange, a value that can't be, or the catalog can't be asked.
+    pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
+        self.caller.may(Verb::AlterExchange, &alter.name)?;
+        let done = self.rooms.queues.alter_exchange(alter).await;
+        self.caller.done(Verb::AlterExchange, done)
+    }
+
+    /// An exchange, as this node knows it. Not counted as a request.
+    ///
+    /// # Errors
+    /// No such exchange, or the client has no right to it.
+    pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
+        self.caller.permit(Verb::DescribeExchange, name)?;
+        self.rooms.queues.exchange_info(name)
     }
 
     /// Deletes an exchange: how many bindings went with it.
@@ -64,7 +84,7 @@ impl Session {
     /// Binds; when it returns, it counts on every node. False: it was bound already.
     ///
     /// # Errors
-    /// No such exchange or queue, what can't be, a loop, a limit, or the catalog can't be asked.
+    /// No such exchange or queue, what can't be, a limit, or the catalog can't be asked.
     pub async fn bind(&self, bound: Bound) -> Result<bool, Error> {
         let done = match self.may_bind(Verb::Bind, &bound) {
             Ok(()) => self.rooms.queues.bind(bound).await,
@@ -101,7 +121,7 @@ impl Session {
     /// # Errors
     /// No such exchange, a reserved header, or a limit: nothing is stored then.
     pub async fn publish(&self, publish: Publish) -> Result<Vec<Result<Published, Error>>, Error> {
-        let published = match may_publish(&self.caller, &publish) {
+        let published = match may_publish(&self.rooms.node, &self.caller, &publish) {
             Ok(()) => self.rooms.queues.publish(publish).await,
             Err(error) => Err(error),
         };
@@ -113,6 +133,7 @@ impl Session {
         self.caller.check(verb, &bound.source)?;
         let (kind, name) = match &bound.to {
             To::Queue(name) => (Kind::Queue, name),
+            To::Topic(name) => (Kind::Topic, name),
             To::Exchange(name) => (Kind::Exchange, name),
         };
         self.caller.permit_to(verb, Right::Write, kind, name)
@@ -120,7 +141,11 @@ impl Session {
 
     /// Publishes in the order of its calls, many of which may be under way.
     pub fn publisher(&self) -> Publisher {
-        Publisher { publisher: self.rooms.queues.publisher(), caller: self.caller.clone() }
+        Publisher {
+            publisher: self.rooms.queues.publisher(),
+            caller: self.caller.clone(),
+            node: Arc::clone(&self.rooms.node),
+        }
     }
 }
 
@@ -128,6 +153,7 @@ impl Session {
 pub struct Publisher {
     publisher: exchanges::Publisher,
     caller: Caller,
+    node: Arc<Node>,
 }
 
 impl Publisher {
@@ -136,7 +162,7 @@ impl Publisher {
         &self,
         publish: Publish,
     ) -> impl Future<Output = Many<Published>> + Send + use<> {
-        let checked = may_publish(&self.caller, &publish);
+        let checked = may_publish(&self.node, &self.caller, &publish);
         let begun = checked.map(|()| self.publisher.publish(publish));
         let caller = self.caller.clone();
         async move {
@@ -150,17 +176,26 @@ impl Publisher {
 }
 
 /// The default exchange leads to each queue by its name: it is as if one sent to them.
-fn may_publish(caller: &Caller, publish: &Publish) -> Result<(), Error> {
+fn may_publish(node: &Node, caller: &Caller, publish: &Publish) -> Result<(), Error> {
     caller.begin()?;
-    if !publish.exchange.is_empty() {
+    let host = host::of_default_exchange(&publish.exchange);
+    if host.is_none() && !publish.exchange.is_empty() {
         caller.permit(Verb::Publish, &publish.exchange)?;
-    } else if !caller.client.may_do_everything() {
+    } else if !caller.client.may_do_everything()
+        && !host.as_ref().is_some_and(|host| caller.client.may_use_default_exchange(host))
+    {
         let keys = |one: &Publication| {
             let further = one.cc.iter().chain(&one.bcc).cloned();
             further.chain([one.routing_key.clone()]).collect::<Vec<_>>()
         };
-        for queue in publish.messages.iter().flat_map(keys) {
-            caller.permit_to(Verb::Publish, Right::Write, Kind::Queue, &queue)?;
+        for key in publish.messages.iter().flat_map(keys) {
+            let queue = host.as_ref().map_or(key.as_str().into(), |host| host::native(host, &key));
+            let is_stream = host.is_some()
+                && node.catalog.look(|catalog| {
+                    catalog.topic_named(&queue).is_some_and(|it| it.queue.is_none())
+                });
+            let kind = if is_stream { Kind::Topic } else { Kind::Queue };
+            caller.permit_to(Verb::Publish, Right::Write, kind, &queue)?;
         }
     }
     headers::check_all(

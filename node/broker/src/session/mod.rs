@@ -8,6 +8,7 @@
 //! | `replies` | addresses that take many replies |
 //! | `groups` | consumer groups and their offsets |
 //! | `exchanges` | exchanges, bindings, and what is published |
+//! | `hosts` | virtual hosts, their permissions and policies |
 //! | `cluster` | nodes and shards |
 //! | `access` | users, roles and rules |
 //! | `backup` | copies of the cluster, and their way into a new one |
@@ -23,6 +24,7 @@ mod caller;
 mod cluster;
 mod exchanges;
 mod groups;
+mod hosts;
 mod log;
 mod queues;
 mod replies;

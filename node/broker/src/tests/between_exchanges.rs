@@ -43,9 +43,6 @@ async fn a_filter_between_exchanges_holds_back_what_does_not_match() {
     assert_eq!(copies(&publish(&node, "all", sent).await), [1, 2]);
     assert_eq!(node.figure("broker_binding_filter_errors_total") - before, 1);
 
-    let looped = node.broker.bind(filtered("huge", "all", "#", "true")).await;
-    let looped = looped.expect_err("a loop");
-    assert_eq!((looped.kind, looped.code), (Kind::Invalid, Code(264)));
     let other = node.broker.bind(filtered("all", "big", "n.#", "body.n > 11")).await;
     assert_eq!(other.expect_err("another filter").code, Code(266));
     let wrong = node.broker.bind(filtered("all", "huge", "#", "body.n >")).await;

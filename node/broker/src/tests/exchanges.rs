@@ -28,7 +28,15 @@ pub(super) async fn queue(node: &TestNode, name: &str, settings: &[(&str, &str)]
 
 pub(super) async fn exchange(node: &TestNode, name: &str, kind: ExchangeKind) {
     let (name, alternate, internal) = (name.to_owned(), None, false);
-    let create = CreateExchange { name, kind, alternate, internal };
+    let create = CreateExchange {
+        name,
+        kind,
+        alternate,
+        internal,
+        auto_delete: false,
+        delayed: false,
+        labels: Default::default(),
+    };
     assert!(node.broker.create_exchange(create).await.expect("the exchange is made"));
 }
 
@@ -40,6 +48,7 @@ pub(super) fn bound(source: &str, queue: &str, key: &str) -> Bound {
         syntax: PatternSyntax::Amqp,
         arguments: Vec::new(),
         filter: None,
+        labels: Default::default(),
     }
 }
 
@@ -155,6 +164,9 @@ async fn what_no_queue_gets_is_returned_where_it_is_mandatory() {
         kind: ExchangeKind::Direct,
         alternate: Some("late".to_owned()),
         internal: false,
+        auto_delete: false,
+        delayed: false,
+        labels: Default::default(),
     };
     node.broker.create_exchange(create).await.expect("the exchange is made");
     let mandatory = || Publication { mandatory: true, ..publication("none", "m") };
@@ -238,8 +250,6 @@ async fn filters_of_bindings_choose_and_are_checked_when_they_are_bound() {
     let (listed, more) = node.broker.list_bindings(&Ends::default()).expect("a page");
     assert_eq!((listed[0].bound.clone(), more), (with(Language::Cel, "body.n > 1"), false));
 
-    let wrong = Bound { to: To::Exchange("all".to_owned()), ..bound("all", "", "") };
-    assert_eq!(node.broker.bind(wrong).await.expect_err("a loop").code, Code(1000));
     exchange(&node, "hash", ExchangeKind::ConsistentHash { header: None }).await;
     let wrong = node.broker.bind(bound("hash", "a", "much")).await.expect_err("no weight");
     assert!(wrong.detail.contains("is the weight"), "{wrong}");
@@ -337,6 +347,9 @@ async fn exchanges_are_listed_described_and_deleted() {
         kind: ExchangeKind::Direct,
         alternate: None,
         internal: true,
+        auto_delete: false,
+        delayed: false,
+        labels: Default::default(),
     };
     node.broker.create_exchange(create).await.expect("the exchange is made");
     let (exchange, timeout) = ("hidden".to_owned(), Duration::from_secs(5));

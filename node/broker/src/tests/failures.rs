@@ -99,6 +99,9 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
         kind: ExchangeKind::Fanout,
         alternate: None,
         internal: false,
+        auto_delete: false,
+        delayed: false,
+        labels: Default::default(),
     };
     node.broker.create_exchange(graveyard).await.expect("it is created");
     for name in ["dead", "audit"] {
@@ -110,6 +113,7 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
             syntax: PatternSyntax::Amqp,
             arguments: Vec::new(),
             filter: None,
+            labels: Default::default(),
         };
         node.broker.bind(bound).await.expect("it is bound");
     }

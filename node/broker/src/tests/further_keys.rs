@@ -118,6 +118,9 @@ async fn what_none_of_the_keys_leads_anywhere_goes_to_the_alternate_or_back() {
         kind: ExchangeKind::Direct,
         alternate: Some("late".to_owned()),
         internal: false,
+        auto_delete: false,
+        delayed: false,
+        labels: Default::default(),
     };
     node.broker.create_exchange(create).await.expect("the exchange is made");
     bind(&node, "direct", "a", "a").await;

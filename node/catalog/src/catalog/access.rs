@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 
+use super::parameter::Parameter;
+
 /// Users that a cluster may have; all of them are in memory on every node.
 pub const USERS_MAX: usize = 10_000;
 /// Roles that a cluster may have, on top of those that are always there.
@@ -225,6 +227,20 @@ pub struct Password {
     /// With SHA-512.
     #[n(1)]
     pub sha512: ScramKeys,
+    /// Set where only RabbitMQ's hash of the password was known: the keys are made of that hash.
+    #[n(2)]
+    pub imported: Option<ImportedHash>,
+}
+
+/// How RabbitMQ hashed a password: once, behind a salt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct ImportedHash {
+    /// The salt.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub salt: [u8; 4],
+    /// With SHA-512 instead of SHA-256.
+    #[n(1)]
+    pub sha512: bool,
 }
 
 /// A key with a secret, for programs. The secret itself is stored: requests are signed with it.
@@ -306,6 +322,8 @@ pub struct Access {
     pub(super) keys: BTreeMap<String, String>,
     pub(super) roles: BTreeMap<String, Role>,
     pub(super) rules: BTreeMap<u64, Arc<RuleRow>>,
+    /// By user and virtual host.
+    pub(super) permissions: BTreeMap<(String, String), Arc<Parameter>>,
 }
 
 impl Access {
@@ -341,6 +359,12 @@ impl Access {
     /// All rules, by number.
     pub fn rules(&self) -> impl Iterator<Item = &Arc<RuleRow>> {
         self.rules.values()
+    }
+
+    /// What a user may do in virtual hosts, by host.
+    pub fn permissions(&self, user: &str) -> impl Iterator<Item = &Arc<Parameter>> {
+        let rest = self.permissions.range((user.to_owned(), String::new())..);
+        rest.map(|(_, row)| row).take_while(move |row| row.key.name == user)
     }
 
     pub(super) fn insert_user(&mut self, user: User) {

@@ -10,8 +10,9 @@ use minicbor::{Decode, Encode};
 
 use super::access::{Password, Quota, Rule};
 use super::cluster::{FeatureLevel, Limits};
-use super::exchange::{ExchangeKind, Route};
+use super::exchange::{Exchange, ExchangeKind, Labels, Route};
 use super::node::NodeSpec;
+use super::parameter::{Parameter, ParameterKey};
 use super::placement::PlacementVersion;
 use super::subscription::Start;
 use super::topic::RequestId;
@@ -223,6 +224,15 @@ pub enum Command {
         #[n(0)]
         number: u64,
     },
+    /// Changes an exchange.
+    #[n(30)]
+    AlterExchange(#[n(0)] AlterExchange),
+    /// Creates or replaces a parameter.
+    #[n(31)]
+    SetParameter(#[n(0)] Parameter),
+    /// Deletes a parameter, if it is there. A virtual host is deleted with everything in it.
+    #[n(32)]
+    ClearParameter(#[n(0)] ParameterKey),
 }
 
 /// See [`Command::CreateUser`].
@@ -378,7 +388,7 @@ pub struct AlterTopic {
 /// See [`Command::CreateExchange`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateExchange {
-    /// 1 to 255 bytes; names that begin with `kontiki.` or `amq.` are reserved.
+    /// 1 to 1,024 bytes; names that begin with `kontiki.` or `amq.` are reserved.
     #[n(0)]
     pub name: String,
     /// How it chooses among its bindings.
@@ -390,6 +400,50 @@ pub struct CreateExchange {
     /// Clients may not publish to it.
     #[n(3)]
     pub internal: bool,
+    /// It is deleted when the last binding that leads from it is removed.
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub auto_delete: bool,
+    /// A message that is published to it waits for the milliseconds in its header `x-delay`.
+    #[cbor(n(5), with = "crate::codec::unset", has_nil)]
+    pub delayed: bool,
+    /// Free text that is kept with it.
+    #[cbor(n(6), with = "crate::codec::unset", has_nil)]
+    pub labels: Labels,
+}
+
+impl CreateExchange {
+    /// An exchange with nothing but a name and a kind.
+    pub fn new(name: impl Into<String>, kind: ExchangeKind) -> Self {
+        Self {
+            name: name.into(),
+            kind,
+            alternate: None,
+            internal: false,
+            auto_delete: false,
+            delayed: false,
+            labels: Labels::new(),
+        }
+    }
+
+    /// The exchange that it creates.
+    pub fn at(self, created_ms: i64) -> Exchange {
+        let Self { name, kind, alternate, internal, auto_delete, delayed, labels } = self;
+        Exchange { name, kind, alternate, internal, created_ms, auto_delete, delayed, labels }
+    }
+}
+
+/// See [`Command::AlterExchange`].
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct AlterExchange {
+    /// Its name.
+    #[n(0)]
+    pub name: String,
+    /// The alternate exchange that it is to have.
+    #[n(1)]
+    pub alternate: Option<String>,
+    /// All labels that it is to have.
+    #[n(2)]
+    pub labels: Labels,
 }
 
 /// See [`Command::Bind`].
@@ -401,4 +455,7 @@ pub struct Bind {
     /// Which of these messages; only where it leads to a queue.
     #[n(1)]
     pub filter: Option<FilterText>,
+    /// Free text that is kept with it. Unless empty, it replaces that of the same binding.
+    #[cbor(n(2), with = "crate::codec::unset", has_nil)]
+    pub labels: Labels,
 }

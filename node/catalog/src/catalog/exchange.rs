@@ -1,23 +1,40 @@
 //! Exchanges and bindings: what is declared. How a message finds its way through them is compiled
 //! elsewhere, from the same rows on every node.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use kontiki_storage::id::TopicId;
 use minicbor::{Decode, Encode};
 
+use super::{CreateExchange, FeatureLevel, host};
 use crate::filter::{FilterText, PatternSyntax};
 use crate::rejection::{ExchangeRefusal, Rejection};
 
-/// Longest name of an exchange, routing key of a binding, and name of an argument, in bytes (AMQP
-/// 0-9-1: a short string).
-pub const EXCHANGE_NAME_BYTES_MAX: usize = 255;
+/// Longest name of an exchange, in bytes: it has room for that of a virtual host.
+pub const EXCHANGE_NAME_BYTES_MAX: usize = 1_024;
+/// Longest routing key of a binding and name of an argument, in bytes (AMQP: a short string).
+const TEXT_BYTES_MAX: usize = 255;
+/// Bytes of all labels of an exchange or binding.
+const LABEL_BYTES_MAX: usize = 64 << 10;
 /// The most arguments of one binding.
 const ARGUMENTS_MAX: usize = 64;
 /// The longest value of an argument, in bytes.
 const ARGUMENT_BYTES_MAX: usize = 4_096;
 /// Names that begin so are not for clients to declare.
 const RESERVED_PREFIXES: [&str; 2] = ["kontiki.", "amq."];
+
+/// The exchanges that every virtual host has. One gets a row when it is first bound or altered.
+pub const BUILT_IN_EXCHANGES: [(&str, ExchangeKind); 5] = [
+    ("amq.direct", ExchangeKind::Direct),
+    ("amq.fanout", ExchangeKind::Fanout),
+    ("amq.headers", ExchangeKind::Headers),
+    ("amq.match", ExchangeKind::Headers),
+    ("amq.topic", ExchangeKind::Topic),
+];
+
+/// Free text by name, such as the arguments that a client declared.
+pub type Labels = BTreeMap<String, String>;
 
 /// How an exchange chooses among its bindings.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -41,6 +58,12 @@ pub enum ExchangeKind {
         #[n(0)]
         header: Option<String>,
     },
+    /// One of them, at random.
+    #[n(5)]
+    Random,
+    /// One of them: the hash of the routing key, modulo their number.
+    #[n(6)]
+    ModulusHash,
 }
 
 impl fmt::Display for ExchangeKind {
@@ -49,6 +72,8 @@ impl fmt::Display for ExchangeKind {
             Self::Direct => f.write_str("direct"),
             Self::Topic => f.write_str("topic"),
             Self::Fanout => f.write_str("fanout"),
+            Self::Random => f.write_str("random"),
+            Self::ModulusHash => f.write_str("modulus-hash"),
             Self::Headers => f.write_str("headers"),
             Self::ConsistentHash { header: None } => f.write_str("consistent-hash"),
             Self::ConsistentHash { header: Some(header) } => {
@@ -76,6 +101,24 @@ pub struct Exchange {
     /// When it was created, in milliseconds since 1970.
     #[n(4)]
     pub created_ms: i64,
+    /// It is deleted when the last binding that leads from it is removed.
+    #[cbor(n(5), with = "crate::codec::unset", has_nil)]
+    pub auto_delete: bool,
+    /// A message that is published to it waits for the milliseconds in its header `x-delay`.
+    #[cbor(n(6), with = "crate::codec::unset", has_nil)]
+    pub delayed: bool,
+    /// Free text that is kept with it.
+    #[cbor(n(7), with = "crate::codec::unset", has_nil)]
+    pub labels: Labels,
+}
+
+impl Exchange {
+    /// The built-in exchange of this name.
+    pub fn built_in(name: &str) -> Option<Self> {
+        let local = host::local(name);
+        let (_, kind) = BUILT_IN_EXCHANGES.into_iter().find(|(known, _)| *known == local)?;
+        Some(CreateExchange::new(name, kind).at(0))
+    }
 }
 
 /// Numbers bindings; never used again.
@@ -86,7 +129,7 @@ pub struct BindingId(#[n(0)] pub u64);
 /// Where a binding leads.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum Destination {
-    /// A queue.
+    /// A queue, or the first partition of a topic.
     #[n(0)]
     Queue(#[cbor(n(0), with = "crate::codec::id")] TopicId),
     /// The exchange of this name.
@@ -140,25 +183,58 @@ pub struct Binding {
     /// When it was made, in milliseconds since 1970.
     #[n(3)]
     pub created_ms: i64,
+    /// Free text that is kept with it.
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub labels: Labels,
 }
 
 /// Checks a name that a client wants to declare, delete or bind.
 ///
 /// # Errors
 /// It is reserved, or no name.
-pub(super) fn check_name(name: &str) -> Result<(), Rejection> {
-    if name.is_empty() || RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        let name = name.chars().take(EXCHANGE_NAME_BYTES_MAX).collect();
+pub(super) fn check_name(name: &str, level: FeatureLevel) -> Result<(), Rejection> {
+    let local = if level >= FeatureLevel::SQS_AMQP { host::local(name) } else { name };
+    if local.is_empty() || RESERVED_PREFIXES.iter().any(|prefix| local.starts_with(prefix)) {
+        let name = name.chars().take(TEXT_BYTES_MAX).collect();
         return Err(ExchangeRefusal::Reserved { name }.into());
     }
-    check_text("name of an exchange", name)
+    check_name_text("name of an exchange", name, level)
+}
+
+/// The same for an end of a binding, which may be a built-in exchange.
+pub(super) fn check_end(name: &str, level: FeatureLevel) -> Result<(), Rejection> {
+    if level >= FeatureLevel::SQS_AMQP && Exchange::built_in(name).is_some() {
+        return check_name_text("name of an exchange", name, level);
+    }
+    check_name(name, level)
+}
+
+pub(super) fn check_name_text(
+    what: &str,
+    name: &str,
+    level: FeatureLevel,
+) -> Result<(), Rejection> {
+    let is_long = level >= FeatureLevel::SQS_AMQP;
+    check_within(what, name, if is_long { EXCHANGE_NAME_BYTES_MAX } else { TEXT_BYTES_MAX })
+}
+
+pub(super) fn check_labels(labels: &Labels) -> Result<(), Rejection> {
+    let bytes: usize = labels.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if bytes > LABEL_BYTES_MAX {
+        let expected = format!("at most {LABEL_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("the length of the labels", bytes, &expected));
+    }
+    Ok(())
 }
 
 /// Checks the length of a name or key, and that it can be shown.
 pub fn check_text(what: &str, text: &str) -> Result<(), Rejection> {
-    if text.len() > EXCHANGE_NAME_BYTES_MAX || text.chars().any(char::is_control) {
-        let expected =
-            format!("at most {EXCHANGE_NAME_BYTES_MAX} bytes without control characters");
+    check_within(what, text, TEXT_BYTES_MAX)
+}
+
+fn check_within(what: &str, text: &str, bytes_max: usize) -> Result<(), Rejection> {
+    if text.len() > bytes_max || text.chars().any(char::is_control) {
+        let expected = format!("at most {bytes_max} bytes without control characters");
         return Err(Rejection::invalid(what, text, &expected));
     }
     Ok(())

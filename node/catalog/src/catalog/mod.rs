@@ -10,7 +10,9 @@ pub mod backup;
 mod cluster;
 mod command;
 mod exchange;
+pub mod host;
 mod node;
+mod parameter;
 mod placement;
 pub mod plan;
 mod reply;
@@ -26,17 +28,18 @@ pub use self::cluster::{
     REPLICATION_FACTOR_MAX, SHARDS_MAX,
 };
 pub use self::command::{
-    AlterTopic, AlterUser, Bind, Command, CreateExchange, CreateSubscription, CreateTopic,
-    CreateUser, InitCluster, PRODUCER_IDS_MAX,
+    AlterExchange, AlterTopic, AlterUser, Bind, Command, CreateExchange, CreateSubscription,
+    CreateTopic, CreateUser, InitCluster, PRODUCER_IDS_MAX,
 };
 pub use self::exchange::check_text;
 pub use self::exchange::{
-    Argument, Binding, BindingId, Destination, EXCHANGE_NAME_BYTES_MAX, Exchange, ExchangeKind,
-    Route,
+    Argument, BUILT_IN_EXCHANGES, Binding, BindingId, Destination, EXCHANGE_NAME_BYTES_MAX,
+    Exchange, ExchangeKind, Labels, Route,
 };
 pub use self::node::{
     DiskId, ENTRIES_MAX, KAFKA_LISTENER, Node, NodeSpec, NodeState, TEXT_BYTES_MAX,
 };
+pub use self::parameter::{Component, Parameter, ParameterKey, Parameters};
 pub use self::placement::{Placement, PlacementVersion};
 pub use self::reply::{LostReplica, Reply};
 pub use self::routes::{Routes, RoutingChange};

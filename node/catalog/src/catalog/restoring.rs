@@ -13,7 +13,7 @@ use minicbor::Decode;
 
 use super::exchange::{Binding, BindingId, Exchange};
 use super::state::Counters;
-use super::{Catalog, Cluster, Subscription, Topic};
+use super::{Catalog, Cluster, Parameter, ParameterKey, Subscription, Topic};
 use crate::codec;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, RestoredRow, unreadable};
@@ -68,6 +68,7 @@ pub(super) struct Contents {
     pub exchanges: BTreeMap<String, Exchange>,
     pub bindings: BTreeMap<BindingId, Binding>,
     pub subscriptions: BTreeMap<SubscriptionId, Subscription>,
+    pub parameters: BTreeMap<ParameterKey, Parameter>,
 }
 
 impl Contents {
@@ -79,13 +80,14 @@ impl Contents {
         space: Space,
         rows: impl Iterator<Item = &'a RestoredRow>,
     ) -> Result<Self, Rejection> {
-        let ranges: [KeyRange; 4] = [
+        let ranges: [KeyRange; 5] = [
             key::topics(space),
             key::exchanges(space),
             key::bindings(space),
             key::subscriptions(space),
+            key::parameter::all(space),
         ];
-        let [topics, exchanges, bindings, subscriptions] = &ranges;
+        let [topics, exchanges, bindings, subscriptions, parameters] = &ranges;
         let (counters, cluster) = (key::counters(space), key::cluster(space));
         let mut found = Self::default();
         for RestoredRow { key: stripped, value, .. } in rows {
@@ -106,6 +108,9 @@ impl Contents {
             } else if subscriptions.contains(&full) {
                 let subscription: Subscription = decode("subscription", value)?;
                 found.subscriptions.insert(subscription.id, subscription).is_some()
+            } else if parameters.contains(&full) {
+                let parameter: Parameter = decode("parameter", value)?;
+                found.parameters.insert(parameter.key.clone(), parameter).is_some()
             } else {
                 false
             };

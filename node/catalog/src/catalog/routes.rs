@@ -18,6 +18,8 @@ use crate::rejection::{ExchangeRefusal, Rejection};
 pub enum RoutingChange {
     /// There is one more.
     ExchangeCreated(Arc<Exchange>),
+    /// It has another alternate exchange, or other labels.
+    ExchangeAltered(Arc<Exchange>),
     /// It is gone; its bindings went before it.
     ExchangeDeleted(Arc<Exchange>),
     /// There is one more.
@@ -133,15 +135,6 @@ impl Routes {
         rest.map(|binding| &binding.0).take_while(move |binding| binding.route.source == source)
     }
 
-    /// The known exchange of this name.
-    ///
-    /// # Errors
-    /// There is none.
-    pub(super) fn known(&self, name: &str) -> Result<&Arc<Exchange>, Rejection> {
-        let unknown = || ExchangeRefusal::Unknown { name: name.to_owned() };
-        self.exchange(name).ok_or_else(|| unknown().into())
-    }
-
     /// Refuses a binding between exchanges if messages could come back to its source.
     pub(super) fn check_loop(&self, source: &str, destination: &str) -> Result<(), Rejection> {
         // Breadth first: the path that is named is a shortest one.
@@ -172,9 +165,9 @@ impl Routes {
         Ok(())
     }
 
-    pub(super) fn insert_exchange(&mut self, exchange: Arc<Exchange>) {
-        let former = self.exchanges.insert(exchange.name.clone(), exchange);
-        assert!(former.is_none(), "an exchange was inserted over another");
+    /// Returns the exchange that it replaces.
+    pub(super) fn insert_exchange(&mut self, exchange: Arc<Exchange>) -> Option<Arc<Exchange>> {
+        self.exchanges.insert(exchange.name.clone(), exchange)
     }
 
     pub(super) fn take_exchange(&mut self, name: &str) -> Arc<Exchange> {

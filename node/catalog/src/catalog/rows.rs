@@ -12,6 +12,7 @@ use minicbor::Decode;
 
 use super::access::{Access, Role, RuleRow, User};
 use super::exchange::{Binding, BindingId, Exchange};
+use super::parameter::{Component, Parameter, ParameterKey};
 use super::restoring::Restoring;
 use super::routes::RoutingChange;
 use super::{Catalog, Cluster, Node, Placement, Subscription, Topic};
@@ -78,8 +79,43 @@ impl Catalog {
             access.rules.insert(rule.number, Arc::new(rule));
             Ok(())
         })?;
+        each(view, key::parameter::all(space), |row| {
+            catalog.insert_parameter(decode(space, "parameter", row)?);
+            Ok(())
+        })?;
         catalog.restoring = Restoring::load(view, space)?;
         Ok(catalog)
+    }
+
+    pub(super) fn put_parameter(&mut self, row: Parameter, batch: &mut WriteBatch) {
+        batch.put(Family::State, self.parameter_key(&row.key), codec::encode(VERSION, &row));
+        self.insert_parameter(row);
+        self.changed = true;
+    }
+
+    /// Removes a parameter, if it is there.
+    pub(super) fn remove_parameter(&mut self, key: &ParameterKey, batch: &mut WriteBatch) {
+        if self.parameters.0.remove(key).is_none() {
+            return;
+        }
+        batch.delete(Family::State, self.parameter_key(key));
+        if key.component == Component::Permission {
+            self.change_access().permissions.remove(&(key.name.clone(), key.host.clone()));
+        }
+        self.changed = true;
+    }
+
+    fn parameter_key(&self, key: &ParameterKey) -> Bytes {
+        key::parameter::one(self.space, key.component as u8, &key.host, &key.name)
+    }
+
+    fn insert_parameter(&mut self, row: Parameter) {
+        let (key, row) = (row.key.clone(), Arc::new(row));
+        if key.component == Component::Permission {
+            let permissions = &mut Arc::make_mut(&mut self.access).permissions;
+            permissions.insert((key.name.clone(), key.host.clone()), Arc::clone(&row));
+        }
+        self.parameters.0.insert(key, row);
     }
 
     pub(super) fn put_user(&mut self, user: User, batch: &mut WriteBatch) {
@@ -162,8 +198,10 @@ impl Catalog {
         let row_key = key::exchange(self.space, &exchange.name);
         batch.put(Family::State, row_key, codec::encode(VERSION, &exchange));
         let exchange = Arc::new(exchange);
-        self.routes.insert_exchange(Arc::clone(&exchange));
-        self.rerouted.push(RoutingChange::ExchangeCreated(exchange));
+        self.rerouted.push(match self.routes.insert_exchange(Arc::clone(&exchange)) {
+            Some(_) => RoutingChange::ExchangeAltered(exchange),
+            None => RoutingChange::ExchangeCreated(exchange),
+        });
         self.changed = true;
     }
 

@@ -13,8 +13,10 @@ use minicbor::{Decode, Encode};
 
 use super::access::Access;
 use super::cluster::{CatalogVersion, Cluster};
-use super::exchange::BindingId;
+use super::exchange::{BindingId, Exchange};
+use super::host;
 use super::node::Node;
+use super::parameter::Parameters;
 use super::placement::Placement;
 use super::restoring::Restoring;
 use super::routes::{Routes, RoutingChange};
@@ -86,6 +88,7 @@ pub struct Catalog {
     pub(super) routes: Box<Routes>,
     /// Shared with whoever decides what clients may do.
     pub(super) access: Arc<Access>,
+    pub(super) parameters: Box<Parameters>,
     /// What the command being applied has changed among them.
     pub(super) rerouted: Vec<RoutingChange>,
     /// A backup that is restored, or was.
@@ -112,6 +115,7 @@ impl Catalog {
             hosted: BTreeMap::new(),
             routes: Box::default(),
             access: Arc::default(),
+            parameters: Box::default(),
             rerouted: Vec::new(),
             restoring: None,
             changed: false,
@@ -147,6 +151,11 @@ impl Catalog {
     /// Users, roles and rules.
     pub fn access(&self) -> &Arc<Access> {
         &self.access
+    }
+
+    /// Virtual hosts with their permissions and policies.
+    pub fn parameters(&self) -> &Parameters {
+        &self.parameters
     }
 
     /// A node, in any state.
@@ -222,6 +231,14 @@ impl Catalog {
     /// Exchanges and bindings.
     pub fn routes(&self) -> &Routes {
         &self.routes
+    }
+
+    /// An exchange that has a row, or is built into a virtual host that exists.
+    pub fn exchange(&self, name: &str) -> Option<Arc<Exchange>> {
+        self.routes.exchange(name).cloned().or_else(|| {
+            let built_in = Exchange::built_in(name)?;
+            self.parameters.has_host(&host::split(name).0).then(|| Arc::new(built_in))
+        })
     }
 
     /// The placement of a shard.

@@ -35,7 +35,7 @@ fn password(salt: u8) -> Password {
         stored_key: vec![number; 4],
         server_key: vec![number + 1; 4],
     };
-    Password { sha256: keys(1), sha512: keys(5) }
+    Password { sha256: keys(1), sha512: keys(5), imported: None }
 }
 
 fn create(name: &str, salt: u8, roles: &[&str]) -> Command {

@@ -233,6 +233,9 @@ fn catalog() -> Shard {
         kind: ExchangeKind::Fanout,
         alternate: None,
         internal: false,
+        auto_delete: false,
+        delayed: false,
+        labels: Default::default(),
     };
     let route = Route {
         source: "all".to_owned(),
@@ -246,7 +249,7 @@ fn catalog() -> Shard {
         topic("jobs", Some(QueueSettings::default())),
         topic("letters", None),
         C::CreateExchange(exchange),
-        C::Bind(Bind { route, filter: None }),
+        C::Bind(Bind { route, filter: None, labels: Default::default() }),
         subscription("reader"),
         C::DeleteTopic { topic: TopicId(2) },
         C::AllocateProducerIds { count: 50 },

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use kontiki_domain::catalog::{Command, CreateExchange, Exchange, Reply};
+use kontiki_domain::catalog::{
+    AlterExchange, Command, CreateExchange, Exchange, ExchangeKind, FeatureLevel, Reply,
+};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, Seen};
+use kontiki_shards::{Code, Error, Kind, Seen};
 
 use crate::exchanges::unknown::other_answer;
 use crate::exchanges::unknown::unknown_exchange;
@@ -28,8 +30,53 @@ impl Queues {
     /// It exists and is another one, a name that can't be, a limit, or the catalog can't be asked.
     pub async fn create_exchange(self: &Arc<Self>, create: CreateExchange) -> Result<bool, Error> {
         let name = create.name.clone();
+        let is_new_kind = matches!(create.kind, ExchangeKind::Random | ExchangeKind::ModulusHash);
+        if is_new_kind || create.auto_delete || create.delayed || !create.labels.is_empty() {
+            self.check_amqp_level("such an exchange")?;
+        }
         let changed = self.reroute(&name, Command::CreateExchange(create)).await?;
         Ok(changed.here)
+    }
+
+    /// Replaces the alternate exchange and the labels of an exchange.
+    ///
+    /// # Errors
+    /// No such exchange, a value that can't be, or the catalog can't be asked.
+    pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
+        self.check_amqp_level("changing an exchange")?;
+        let name = alter.name.clone();
+        self.reroute(&name, Command::AlterExchange(alter)).await.map(drop)
+    }
+
+    /// An exchange, as this node's copy of the catalog has it.
+    ///
+    /// # Errors
+    /// No such exchange, or no catalog yet.
+    pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
+        self.node.catalog.look(|catalog| {
+            catalog.cluster().ok_or_else(Error::not_ready)?;
+            catalog.exchange(name).ok_or_else(|| unknown_exchange(name))
+        })
+    }
+
+    /// Refuses a command that nodes of earlier releases would apply differently.
+    ///
+    /// # Errors
+    /// The cluster's feature level is too low for `what`.
+    pub fn check_amqp_level(&self, what: &str) -> Result<(), Error> {
+        let needed = FeatureLevel::SQS_AMQP;
+        if self.node.is_at(needed) {
+            return Ok(());
+        }
+        self.node
+            .catalog
+            .look(|catalog| catalog.cluster().map(drop))
+            .ok_or_else(Error::not_ready)?;
+        let detail = format!(
+            "{what} needs feature level {needed}: run this release on every node, then `kontiki \
+             cluster raise-feature-level`"
+        );
+        Err(Error::new(Kind::Invalid, Code::NOT_OFFERED, detail))
     }
 
     /// Deletes an exchange with all bindings that lead from it and to it; answers how many.
@@ -55,7 +102,7 @@ impl Queues {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         self.node.catalog.look(|catalog| {
             let routes = catalog.routes();
-            let exchange = Arc::clone(routes.exchange(name).ok_or_else(|| unknown_exchange(name))?);
+            let exchange = catalog.exchange(name).ok_or_else(|| unknown_exchange(name))?;
             let bindings_from = routes.bindings_from(name).count() as u64;
             Ok(Description { exchange, bindings_from })
         })

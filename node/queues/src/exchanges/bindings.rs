@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kontiki_domain::Rejection;
 use kontiki_domain::catalog::{
-    Argument, Bind, Binding, BindingId, Catalog, Command, Destination, Route,
+    Argument, Bind, Binding, BindingId, Catalog, Command, Destination, Labels, Route,
 };
 use kontiki_domain::filter::{FilterText, PatternSyntax};
 use kontiki_shards::options::bounds;
@@ -22,6 +22,8 @@ pub enum To {
     Queue(String),
     /// The exchange of this name.
     Exchange(String),
+    /// The first partition of the topic of this name: a stream.
+    Topic(String),
 }
 
 /// A binding, by names.
@@ -39,6 +41,8 @@ pub struct Bound {
     pub arguments: Vec<Argument>,
     /// Which of the messages.
     pub filter: Option<FilterText>,
+    /// Free text that is kept with it. Unless empty, it replaces that of the same binding.
+    pub labels: Labels,
 }
 
 /// Bindings to be listed.
@@ -69,18 +73,21 @@ impl Queues {
     /// Binds; when it returns, it counts on every node. False: it was bound already.
     ///
     /// # Errors
-    /// No such exchange or queue, a key, argument or filter that can't be, a loop of exchanges, a
-    /// limit, or the catalog can't be asked.
+    /// No such exchange or queue, a key, argument or filter that can't be, a limit, or the
+    /// catalog can't be asked.
     pub async fn bind(self: &Arc<Self>, bound: Bound) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let name = bound.source.clone();
-        let filter = bound.filter.clone();
+        let (filter, labels) = (bound.filter.clone(), bound.labels.clone());
+        if !labels.is_empty() {
+            self.check_amqp_level("a binding with labels")?;
+        }
         let to = bound.to.clone();
         let (route, kind) = self.node.catalog.look(|catalog| {
-            let kind = catalog.routes().exchange(&name).map(|exchange| exchange.kind.clone());
+            let kind = catalog.exchange(&name).map(|exchange| exchange.kind.clone());
             Ok::<_, Error>((route(catalog, bound)?, kind))
         })?;
-        let bind = Bind { route, filter };
+        let bind = Bind { route, filter, labels };
         // Where the exchange isn't known, the catalog says what is wrong with its name.
         if let Some(kind) = kind {
             check(&bind, &kind)?;
@@ -115,7 +122,7 @@ impl Queues {
         self.node.catalog.look(|catalog| {
             let routes = catalog.routes();
             if let Some(source) = &ends.source {
-                routes.exchange(source).ok_or_else(|| unknown_exchange(source))?;
+                catalog.exchange(source).ok_or_else(|| unknown_exchange(source))?;
             }
             let mut found: Vec<Listed> = Vec::new();
             let mut take = |binding: &Binding| {
@@ -161,19 +168,26 @@ fn destination(catalog: &Catalog, to: &To) -> Result<Destination, Error> {
             let (place, _) = crate::lookup::find(catalog, name)?;
             Ok(Destination::Queue(place.topic))
         }
+        To::Topic(name) => {
+            let topic = catalog.topic_named(name).filter(|topic| topic.queue.is_none());
+            Ok(Destination::Queue(topic.ok_or_else(|| Error::unknown_topic(name))?.topic))
+        }
         To::Exchange(name) => Ok(Destination::Exchange(name.clone())),
     }
 }
 
 /// `None`: its queue was deleted this moment.
 fn listed(catalog: &Catalog, binding: &Binding) -> Option<Listed> {
-    let Binding { id, route, filter, created_ms } = binding.clone();
+    let Binding { id, route, filter, created_ms, labels } = binding.clone();
     let Route { source, destination, key, syntax, arguments } = route;
     let to = match destination {
-        Destination::Queue(topic) => To::Queue(catalog.topic(topic)?.name.clone()),
+        Destination::Queue(topic) => match catalog.topic(topic)? {
+            queue if queue.queue.is_some() => To::Queue(queue.name.clone()),
+            topic => To::Topic(topic.name.clone()),
+        },
         Destination::Exchange(name) => To::Exchange(name),
     };
-    let bound = Bound { source, to, key, syntax, arguments, filter };
+    let bound = Bound { source, to, key, syntax, arguments, filter, labels };
     Some(Listed { id: id.0, bound, created_ms })
 }
 
@@ -182,6 +196,6 @@ fn by_name(to: &To, error: Error) -> Error {
     let gone = Rejection::UnknownTopic { topic: TopicId(0) }.code();
     match to {
         To::Queue(name) if error.code == Code(gone.into()) => crate::lookup::unknown(name),
-        To::Queue(_) | To::Exchange(_) => error,
+        To::Queue(_) | To::Topic(_) | To::Exchange(_) => error,
     }
 }

@@ -1,7 +1,7 @@
 //! What a table or a filter can't be made of is refused before the catalog is asked: what is in
 //! the catalog is followed by every node.
 
-use kontiki_domain::catalog::{Bind, Destination, Exchange, ExchangeKind};
+use kontiki_domain::catalog::{Bind, CreateExchange, Destination, ExchangeKind};
 use kontiki_routing::{Declaration, Kind, Table};
 use kontiki_shards::{Code, Error, Kind as ErrorKind, filters};
 
@@ -13,13 +13,7 @@ use crate::exchanges::compiled::{compiled, declaration, refused};
 /// A key that is no pattern or no weight, arguments that ask for nothing that can be, or a filter
 /// that can't be compiled; with the place in its text.
 pub(super) fn check(bind: &Bind, kind: &ExchangeKind) -> Result<(), Error> {
-    let source = Exchange {
-        name: bind.route.source.clone(),
-        kind: kind.clone(),
-        alternate: None,
-        internal: false,
-        created_ms: 0,
-    };
+    let source = CreateExchange::new(&bind.route.source, kind.clone()).at(0);
     let mut table = Table::new(0);
     table.declare_exchange(&source.name, declaration(&source)).map_err(|error| refused(&error))?;
     if let Destination::Exchange(name) = &bind.route.destination

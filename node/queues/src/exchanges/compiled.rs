@@ -54,6 +54,8 @@ struct Filtered {
 #[derive(Default)]
 struct Scratch {
     routed: Routed,
+    /// For random exchanges: the same in all rounds of one message.
+    draw: u64,
     /// By the numbers of bindings.
     verdicts: HashMap<u64, Verdict>,
     pending: Vec<(u64, Option<Filter>)>,
@@ -102,6 +104,7 @@ impl Compiled {
         for change in changes {
             match change {
                 RoutingChange::ExchangeCreated(exchange) => routing.declare(&exchange),
+                RoutingChange::ExchangeAltered(exchange) => routing.alter(&exchange),
                 RoutingChange::ExchangeDeleted(exchange) => routing.delete(&exchange),
                 RoutingChange::Bound(binding) => routing.bind(&binding),
                 RoutingChange::Unbound(binding) => routing.unbind(&binding),
@@ -142,6 +145,7 @@ impl Compiled {
         turn: &mut Turn,
     ) -> Result<Ways, Error> {
         scratch.verdicts.clear();
+        scratch.draw = scratch.draw.wrapping_add(self.seed | 1);
         let mut filter_errors = 0;
         // Each round decides about filters that no round before has met, so there is a last one.
         let mut queues = loop {
@@ -169,7 +173,8 @@ impl Compiled {
         content: Content<'_>,
         scratch: &mut Scratch,
     ) -> Result<Option<Vec<TopicId>>, Error> {
-        let Scratch { routed, verdicts, pending } = scratch;
+        let Scratch { routed, draw, verdicts, pending } = scratch;
+        routed.draw(*draw);
         pending.clear();
         let routing = self.routing.read().expect("an invariant of the table is broken");
         let accept = |candidate: Candidate| {
@@ -238,6 +243,13 @@ impl Routing {
         }
     }
 
+    fn alter(&mut self, exchange: &Exchange) {
+        if let Err(error) = self.table.set_alternate(&exchange.name, exchange.alternate.as_deref())
+        {
+            tracing::warn!(exchange = exchange.name, %error, "this release can't follow it");
+        }
+    }
+
     fn delete(&mut self, exchange: &Exchange) {
         // Only the default exchange can't be, and it is not in the catalog.
         let _ = self.table.delete_exchange(&exchange.name);
@@ -289,6 +301,8 @@ pub(super) fn declaration(exchange: &Exchange) -> Declaration {
         ExchangeKind::Direct => Kind::Direct,
         ExchangeKind::Topic => Kind::Topic,
         ExchangeKind::Fanout => Kind::Fanout,
+        ExchangeKind::Random => Kind::Random,
+        ExchangeKind::ModulusHash => Kind::ModulusHash,
         ExchangeKind::Headers => Kind::Headers,
         ExchangeKind::ConsistentHash { header } => {
             Kind::ConsistentHash { header: header.as_deref().map(Into::into) }

@@ -14,6 +14,9 @@ fn exchange(name: &str, kind: ExchangeKind, alternate: Option<&str>) -> RoutingC
         alternate: alternate.map(str::to_owned),
         internal: false,
         created_ms: 0,
+        auto_delete: false,
+        delayed: false,
+        labels: Default::default(),
     }))
 }
 
@@ -26,7 +29,13 @@ fn binding(id: u64, key: &str, queue: u64, filter: Option<&str>) -> Arc<catalog:
         arguments: Vec::new(),
     };
     let cel = |text: &str| FilterText { language: Language::Cel, text: text.to_owned() };
-    Arc::new(catalog::Binding { id: BindingId(id), route, filter: filter.map(cel), created_ms: 0 })
+    Arc::new(catalog::Binding {
+        id: BindingId(id),
+        route,
+        filter: filter.map(cel),
+        created_ms: 0,
+        labels: Default::default(),
+    })
 }
 
 fn table() -> Compiled {

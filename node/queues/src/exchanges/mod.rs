@@ -6,6 +6,7 @@
 //!
 //! * `admin`: create, delete, look at; `bindings`: bind, unbind, list
 //! * `publish`: route messages and send them to their queues; `keys`: the keys that count
+//! * `route`: default, built-in and declared exchanges; `streams`: topics as destinations
 //! * `publisher`: many such calls, in their order
 //! * `compiled`: the table, and the filters of bindings beside it
 //! * `check`: what can't be compiled is refused before it is asked for
@@ -17,10 +18,13 @@ pub(crate) mod compiled;
 pub(crate) mod keys;
 mod publish;
 mod publisher;
+mod route;
+mod streams;
 mod unknown;
 
 pub use kontiki_domain::catalog::{
-    Argument, Bind, BindingId, CreateExchange, Exchange, ExchangeKind,
+    AlterExchange, Argument, BUILT_IN_EXCHANGES, Bind, BindingId, CreateExchange, Exchange,
+    ExchangeKind, Labels,
 };
 pub use kontiki_domain::filter::{FilterText, Language, PatternSyntax};
 

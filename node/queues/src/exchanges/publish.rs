@@ -1,12 +1,13 @@
 //! Publishes messages: routes them, and sends each queue all that it gets in as few batches as can
 //! be. What a queue refuses, other queues may have.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_domain::catalog::host;
 use kontiki_domain::mutant::{self, Mutant};
 use kontiki_domain::queue::QueueSettings;
 use kontiki_records::Header;
@@ -20,7 +21,6 @@ use crate::exchanges::compiled::{Content, Ways};
 use crate::exchanges::keys;
 use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
 use crate::exchanges::publisher::Line;
-use crate::exchanges::unknown::unknown_exchange;
 use crate::limits::within;
 use crate::lookup::of_queue;
 use crate::message::BATCH_BYTES;
@@ -75,7 +75,8 @@ pub(super) type Outcome = Result<Vec<Result<Published, Error>>, Error>;
 struct Delivery {
     name: String,
     place: Place,
-    settings: Arc<QueueSettings>,
+    /// `None` for a stream.
+    settings: Option<Arc<QueueSettings>>,
     bytes_max: usize,
     messages: Vec<usize>,
 }
@@ -120,7 +121,9 @@ impl Queues {
         let queues = self;
         let Publish { exchange, mut messages, timeout: _ } = publish;
         within("messages", messages.len())?;
-        queues.may_publish(&exchange)?;
+        if queues.may_publish(&exchange)? {
+            messages.iter_mut().for_each(|publication| delay(&mut publication.message));
+        }
         queues.metrics.published_messages.inc_by(messages.len() as u64);
         let now_ms = queues.node.time_ms();
         let late = || Error::not_done_in_time(&format!("exchange {exchange:?}"));
@@ -185,9 +188,21 @@ fn mark(publication: &mut Publication, exchange: &str) {
     let mut own = |name: &'static str, text: &str| {
         message.headers.push(Header::new(name, text.to_owned()));
     };
-    own(EXCHANGE, exchange);
+    own(EXCHANGE, if host::local(exchange).is_empty() { "" } else { exchange });
     own(ROUTING_KEY, routing_key);
     cc.iter().for_each(|key| own(keys::CC, key));
+}
+
+/// Delays a message by its header `x-delay`. Its own time to live begins after the delay.
+fn delay(message: &mut Outgoing) {
+    let header = message.headers.iter().find(|header| header.name == b"x-delay"[..]);
+    let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());
+    // Some clients send every number as a float.
+    let whole = text.and_then(|text| text.split('.').next()?.parse::<i64>().ok());
+    if let Some(delay_ms) = whole.filter(|delay_ms| *delay_ms > 0) {
+        message.delay_ms = Some(delay_ms);
+        message.time_to_live_ms = message.time_to_live_ms.map(|ms| ms.saturating_add(delay_ms));
+    }
 }
 
 /// The catalog has this queue, and its shard has not opened it.
@@ -211,24 +226,20 @@ fn few(ways: Ways, copies: &mut usize) -> Result<Ways, Error> {
 }
 
 impl Queues {
-    fn may_publish(&self, exchange: &str) -> Result<(), Error> {
-        self.node.catalog.look(|catalog| {
-            if catalog.cluster().is_none() {
-                return Err(Error::not_ready());
-            }
-            if exchange.is_empty() {
-                return Ok(());
-            }
-            let known =
-                catalog.routes().exchange(exchange).ok_or_else(|| unknown_exchange(exchange))?;
-            if known.internal {
-                let detail = format!(
-                    "exchange {exchange:?} is internal: publish to one that leads to it instead"
-                );
-                return Err(Error::new(Kind::Denied, Code::INTERNAL_EXCHANGE, detail));
-            }
-            Ok(())
-        })
+    /// Checks that clients may publish to an exchange, and returns whether it delays messages.
+    fn may_publish(&self, exchange: &str) -> Result<bool, Error> {
+        if host::local(exchange).is_empty() {
+            let founded = self.node.catalog.look(|catalog| catalog.cluster().is_some());
+            return if founded { Ok(false) } else { Err(Error::not_ready()) };
+        }
+        let known = self.exchange_info(exchange)?;
+        if known.internal {
+            let detail = format!(
+                "exchange {exchange:?} is internal: publish to one that leads to it instead"
+            );
+            return Err(Error::new(Kind::Denied, Code::INTERNAL_EXCHANGE, detail));
+        }
+        Ok(known.delayed)
     }
 
     /// Where a message goes.
@@ -240,13 +251,6 @@ impl Queues {
         turn: &mut Turn,
     ) -> Result<Ways, Error> {
         let keys = publication.keys();
-        if exchange.is_empty() {
-            let named: BTreeSet<TopicId> = self.node.catalog.look(|catalog| {
-                let named = keys.iter().filter_map(|key| catalog.topic_named(key));
-                named.filter(|topic| topic.queue.is_some()).map(|topic| topic.topic).collect()
-            });
-            return Ok(Ways { queues: named.into_iter().collect(), filter_errors: 0 });
-        }
         let message = &publication.message;
         let content = Content {
             headers: &message.headers,
@@ -255,7 +259,7 @@ impl Queues {
             timestamp_ms: now_ms,
             priority: message.priority,
         };
-        self.exchanges.route(exchange, &keys, content, turn).await
+        self.route(exchange, &keys, content, turn).await
     }
 
     /// Adds a message to what its queues get. Queues that are gone get nothing.
@@ -266,10 +270,24 @@ impl Queues {
                 delivery.messages.push(at);
                 continue;
             }
-            let found = self.queue_by_id(queue);
-            let Some((name, place, settings, bytes_max)) = found else { continue };
-            all.insert(queue, Delivery { name, place, settings, bytes_max, messages: vec![at] });
+            let Some(delivery) = self.delivery_to(queue) else { continue };
+            all.insert(queue, Delivery { messages: vec![at], ..delivery });
         }
+    }
+
+    /// A delivery without messages, if the queue or stream exists.
+    fn delivery_to(&self, topic: TopicId) -> Option<Delivery> {
+        self.node.catalog.look(|catalog| {
+            let found = catalog.topic(topic).filter(|found| found.is_active())?;
+            let at = found.partitions.first()?;
+            Some(Delivery {
+                name: found.name.clone(),
+                place: Place { topic, partition: at.partition, shard: at.shard },
+                settings: found.queue.clone(),
+                bytes_max: found.settings().message_bytes_max as usize,
+                messages: Vec::new(),
+            })
+        })
     }
 
     /// How many queues are sent to at a time, and the memory for that.
@@ -306,7 +324,9 @@ impl Queues {
         for at in messages {
             let message = &all[at].message;
             // One that this queue can't have must not keep others from it.
-            if let Err(error) = send::check(message, &settings) {
+            if let Some(settings) = &settings
+                && let Err(error) = send::check(message, settings)
+            {
                 outcomes.push((at, Err(error.about(format_args!("queue {name}")))));
                 continue;
             }
@@ -321,7 +341,12 @@ impl Queues {
         }
         let begun = batches.into_iter().map(|(_, batch)| {
             let messages = batch.iter().map(|at| all[*at].message.clone()).collect();
-            let sent = self.enqueue(place, &settings, messages, deadline, Arc::clone(share));
+            let sent = match &settings {
+                Some(settings) => self
+                    .enqueue(place, settings, messages, deadline, Arc::clone(share))
+                    .left_future(),
+                None => self.append(place, messages, deadline).right_future(),
+            };
             (batch, sent)
         });
         let begun: Vec<_> = begun.collect();
@@ -330,7 +355,7 @@ impl Queues {
                 match sent.await {
                     Ok(sent) => outcomes.extend(batch.into_iter().zip(sent.into_iter().map(Ok))),
                     Err(error) => {
-                        let is_there = || queues.queue_by_id(place.topic).is_some();
+                        let is_there = || queues.delivery_to(place.topic).is_some();
                         let error = if error.kind == Kind::NotFound && is_there() {
                             being_made(&name)
                         } else {

@@ -1,6 +1,5 @@
 //! Bindings come and go.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
@@ -42,16 +41,13 @@ impl Table {
     /// # Errors
     /// [`Error::UnknownExchange`] for its source and its destination, [`Error::DefaultExchange`],
     /// [`Error::TooLong`] for its key, what [`Pattern::compile`](crate::Pattern::compile) says of
-    /// a pattern, [`Error::BadArgument`], [`Error::BadWeight`], [`Error::Loop`] if messages could
-    /// come back to its source, and [`Error::TooMany`] above [`BINDINGS_MAX`].
+    /// a pattern, [`Error::BadArgument`], [`Error::BadWeight`], and [`Error::TooMany`] above
+    /// [`BINDINGS_MAX`].
     pub fn bind(&mut self, binding: &Binding<'_>) -> Result<bool, Error> {
         let source = self.find_exchange(binding.source)?;
-        let onward = match binding.destination {
-            Destination::Queue(_) => None,
-            Destination::Exchange(name) | Destination::Gate(_, name) => {
-                Some(self.find_exchange(name)?)
-            }
-        };
+        if let Destination::Exchange(name) | Destination::Gate(_, name) = binding.destination {
+            self.find_exchange(name)?;
+        }
         Error::check_length("routing key of binding", binding.key, KEY_BYTES_MAX)?;
         let arguments = Arguments::new(binding.source, binding.arguments)?;
         let plan = self.exchanges.get(source).index.plan(binding, &arguments)?;
@@ -66,9 +62,6 @@ impl Table {
             if self.find_binding(&identity).is_some() {
                 return Ok(false);
             }
-        }
-        if let Some(destination) = onward {
-            self.check_loop(source, destination)?;
         }
         if self.bindings.len() >= BINDINGS_MAX {
             return Err(Error::TooMany {
@@ -112,9 +105,6 @@ impl Table {
         exchange.outgoing.push(id);
         let at_source = last_position(&exchange.outgoing);
         let place = exchange.index.insert(plan, Sink { target, owner: id }, identity);
-        if let Some(downstream) = self.targets.get(target).node.exchange() {
-            *exchange.downstream.entry(downstream).or_default() += 1;
-        }
 
         let record = self.bindings.get_mut(id);
         (record.at_source, record.at_target, record.place) = (at_source, at_target, place);
@@ -164,14 +154,6 @@ impl Table {
             self.bindings.get_mut(moved).at_target = record.at_target;
         }
         let (node, is_bare) = (target.node, target.incoming.is_empty());
-        if let Some(downstream) = node.exchange() {
-            let count = exchange.downstream.get_mut(&downstream);
-            let count = count.expect("it was counted when it was bound");
-            *count -= 1;
-            if *count == 0 {
-                exchange.downstream.remove(&downstream);
-            }
-        }
         match node {
             Node::Queue(queue) if is_bare => {
                 self.queues.remove(&queue);
@@ -227,38 +209,6 @@ impl Table {
                 unreachable!("exchange {name:?} was looked up before")
             }
         }
-    }
-
-    /// Refuses a binding from `source` to `destination` if bindings lead from there to `source`.
-    fn check_loop(&self, source: u32, destination: u32) -> Result<(), Error> {
-        // Breadth first: the path that is named is a shortest one.
-        let mut from = BTreeMap::from([(destination, destination)]);
-        let mut waiting = VecDeque::from([destination]);
-        while let Some(at) = waiting.pop_front() {
-            if at == source {
-                return Err(self.loop_through(source, destination, &from));
-            }
-            for next in self.exchanges.get(at).downstream.keys() {
-                from.entry(*next).or_insert_with(|| {
-                    waiting.push_back(*next);
-                    at
-                });
-            }
-        }
-        Ok(())
-    }
-
-    fn loop_through(&self, source: u32, destination: u32, from: &BTreeMap<u32, u32>) -> Error {
-        let name = |id: u32| self.exchanges.get(id).name.clone().into_string();
-        let mut path = vec![name(source)];
-        let mut at = source;
-        while at != destination {
-            at = from[&at];
-            path.push(name(at));
-        }
-        path.push(name(source));
-        path.reverse();
-        Error::Loop { path }
     }
 }
 

@@ -74,26 +74,29 @@ fn another_declaration() {
 fn lengths() {
     let mut table = table("t", Kind::Topic);
     let long = "é".repeat(128);
+    let name = "é".repeat(513);
+    let of_name =
+        format!("{:?}... has 1026 bytes, at most 1024 are allowed: shorten it", &name[..48]);
     let fits = "e".repeat(255);
     let ending = format!("{:?}... has 256 bytes, at most 255 are allowed: shorten it", &long[..48]);
     let binding = Binding::to_queue("t", QueueId(1), &long);
     assert_eq!(refused(&mut table, &binding), format!("routing key of binding {ending}"));
     let error = Pattern::compile(&long, Syntax::Amqp).unwrap_err();
     assert_eq!(error.to_string(), format!("pattern {ending}"));
-    let error = table.declare_exchange(&long, Declaration::new(Kind::Direct)).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of exchange {ending}"));
-    let declaration = Declaration::new(Kind::Direct).with_alternate(&long);
+    let error = table.declare_exchange(&name, Declaration::new(Kind::Direct)).unwrap_err();
+    assert_eq!(error.to_string(), format!("name of exchange {of_name}"));
+    let declaration = Declaration::new(Kind::Direct).with_alternate(&name);
     let error = table.declare_exchange("d", declaration).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of alternate exchange {ending}"));
-    let error = table.set_alternate("t", Some(&long)).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of alternate exchange {ending}"));
+    assert_eq!(error.to_string(), format!("name of alternate exchange {of_name}"));
+    let error = table.set_alternate("t", Some(&name)).unwrap_err();
+    assert_eq!(error.to_string(), format!("name of alternate exchange {of_name}"));
     let hash = Kind::ConsistentHash { header: Some(long.as_str().into()) };
     let error = table.declare_exchange("d", Declaration::new(hash)).unwrap_err();
     assert_eq!(error.to_string(), format!("name of the header to hash {ending}"));
     let error = table.route("t", &long, &(), &mut Routed::new()).unwrap_err();
     assert_eq!(error.to_string(), format!("routing key {ending}"));
-    let error = table.route(&long, "", &(), &mut Routed::new()).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of exchange {ending}"));
+    let error = table.route(&name, "", &(), &mut Routed::new()).unwrap_err();
+    assert_eq!(error.to_string(), format!("name of exchange {of_name}"));
 
     bind(&mut table, "t", 1, &fits);
     table.route("t", &fits, &(), &mut Routed::new()).unwrap();
@@ -176,21 +179,6 @@ fn weights() {
     }
     bind(&mut table, "r", 1, "1");
     bind(&mut table, "r", 1, "1000");
-}
-
-#[test]
-fn loops() {
-    let mut table = Table::new(1);
-    for name in ["a", "b", "c"] {
-        table.declare_exchange(name, Declaration::new(Kind::Fanout)).unwrap();
-    }
-    table.bind(&Binding::to_exchange("a", "b", "")).unwrap();
-    table.bind(&Binding::to_exchange("b", "c", "")).unwrap();
-    assert_eq!(
-        refused(&mut table, &Binding::to_exchange("c", "a", "")),
-        "binding exchange \"c\" to \"a\" would make a loop, c -> a -> b -> c: unbind one of these \
-         first"
-    );
 }
 
 #[test]

@@ -135,31 +135,38 @@ fn an_exchange_that_was_chosen_keeps_the_alternate_away() {
 }
 
 #[test]
-fn loops_are_refused_and_what_is_no_loop_is_not() {
-    let all = ["a", "b", "c", "d"].map(|name| (name, Kind::Fanout));
-    let mut table = exchanges(&all);
-    link(&mut table, "a", "b", "1");
-    link(&mut table, "a", "b", "2");
-    link(&mut table, "b", "c", "");
-    link(&mut table, "a", "c", "");
-    link(&mut table, "c", "d", "");
-    let refused = |table: &mut Table, source, destination| {
-        let before = table.bindings_len();
-        let error = table.bind(&Binding::to_exchange(source, destination, "x")).unwrap_err();
-        assert_eq!(table.bindings_len(), before);
-        let Error::Loop { path } = &error else { panic!("{error}") };
-        path.join(" ")
-    };
-    assert_eq!(refused(&mut table, "a", "a"), "a a");
-    assert_eq!(refused(&mut table, "b", "a"), "b a b");
-    assert_eq!(refused(&mut table, "d", "a"), "d a c d", "the shortest");
-    assert!(table.unbind(&Binding::to_exchange("a", "c", "")));
-    assert_eq!(refused(&mut table, "d", "a"), "d a b c d");
-    assert!(table.unbind(&Binding::to_exchange("a", "b", "1")));
-    assert_eq!(refused(&mut table, "d", "a"), "d a b c d", "another binding still leads there");
-    assert!(table.unbind(&Binding::to_exchange("a", "b", "2")));
-    link(&mut table, "d", "a", "x");
-    assert_eq!(refused(&mut table, "a", "b"), "a b c d a");
+fn a_message_passes_each_exchange_of_a_loop_once() {
+    let mut table = exchanges(&["a", "b"].map(|name| (name, Kind::Fanout)));
+    for (source, destination) in [("a", "a"), ("a", "b"), ("b", "a")] {
+        link(&mut table, source, destination, "");
+    }
+    bind(&mut table, "a", 1, "");
+    bind(&mut table, "b", 2, "");
+    assert_eq!(route(&table, "b", ""), [1, 2]);
+    assert!(table.delete_exchange("a").unwrap());
+    assert_eq!((route(&table, "b", ""), table.bindings_len()), (vec![2], 1));
+}
+
+#[test]
+fn random_and_modulus_exchanges_choose_evenly_whatever_the_order_of_bindings() {
+    for kind in [Kind::Random, Kind::ModulusHash] {
+        let [one, other] = [[1, 2, 9, 3], [9, 3, 1, 2]].map(|queues| {
+            let mut table = exchanges(&[("x", kind.clone())]);
+            queues.into_iter().for_each(|queue| bind(&mut table, "x", queue, ""));
+            table.remove_queue(crate::QueueId(9));
+            let mut routed = crate::Routed::new();
+            let chosen = (0..900).flat_map(|number| {
+                routed.draw(number);
+                table.route("x", &number.to_string(), &(), &mut routed).unwrap();
+                routed.queues().to_vec()
+            });
+            chosen.collect::<Vec<_>>()
+        });
+        assert_eq!((one.len(), &one), (900, &other));
+        for queue in 1..=3 {
+            assert!(one.iter().filter(|chosen| chosen.0 == queue).count() > 250, "{kind}");
+        }
+    }
 }
 
 #[test]

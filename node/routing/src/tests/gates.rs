@@ -108,26 +108,6 @@ fn a_ring_leads_to_a_gate_or_not_at_all() {
 const FROZEN: [u64; 16] = [2, 2, 1, 2, 2, 1, 1, 2, 1, 2, 1, 2, 1, 2, 2, 2];
 
 #[test]
-fn loops_through_gates_are_refused() {
-    let all = ["a", "b", "c"].map(|name| (name, Kind::Fanout));
-    let mut table = exchanges(&all);
-    gate(&mut table, "a", 1, "b", "");
-    assert!(table.bind(&Binding::to_exchange("b", "c", "")).unwrap());
-    let refused = |table: &mut Table, binding: Binding<'_>| {
-        let error = table.bind(&binding).unwrap_err();
-        let Error::Loop { path } = &error else { panic!("{error}") };
-        path.join(" ")
-    };
-    assert_eq!(refused(&mut table, Binding::to_exchange("c", "a", "")), "c a b c");
-    assert_eq!(refused(&mut table, Binding::to_gate("c", GateId(2), "a", "")), "c a b c");
-    assert_eq!(refused(&mut table, Binding::to_gate("c", GateId(1), "b", "")), "c b c");
-    assert_eq!(refused(&mut table, Binding::to_gate("b", GateId(1), "b", "")), "b b");
-    assert!(table.unbind(&Binding::to_gate("a", GateId(1), "b", "")));
-    gate(&mut table, "c", 2, "a", "");
-    assert_eq!(refused(&mut table, Binding::to_gate("a", GateId(1), "b", "")), "a b c a");
-}
-
-#[test]
 fn gates_are_what_their_number_and_their_exchange_say() {
     let mut table = exchanges(&[("a", Kind::Direct), ("b", Kind::Fanout), ("c", Kind::Fanout)]);
     bind(&mut table, "b", 2, "");
@@ -160,7 +140,6 @@ fn gates_go_with_what_they_join() {
     assert_eq!(table.delete_exchange("b"), Ok(true));
     assert_eq!(table.bindings_from("a"), 0);
     assert_eq!(route(&table, "a", &[""], &[1, 2, 3]), (vec![], vec![]));
-    // No loop any more: the way was through what is gone.
     gate(&mut table, "c", 1, "a", "");
     assert!(table.unbind(&Binding::to_gate("c", GateId(1), "a", "")));
     assert_eq!(table.remove_queue(QueueId(1)), 1);

@@ -17,6 +17,9 @@ impl Table {
             match index {
                 Index::Direct(keys) => assert!(keys.is_empty()),
                 Index::Topic(trie) => assert_eq!(trie.sizes(), (0, 0, 0)),
+                Index::Random(choice) | Index::ModulusHash(choice) => {
+                    assert_eq!(choice.route(0), None)
+                }
                 Index::Fanout(sinks) => assert!(sinks.is_empty()),
                 Index::Headers(index) => assert_eq!(index.sizes(), (0, 0, 0)),
                 Index::ConsistentHash(ring, _) => assert_eq!(ring.sizes(), (0, 0)),

@@ -71,14 +71,6 @@ impl Model {
         table
     }
 
-    pub(super) fn reaches(&self, from: &str, goal: &str) -> bool {
-        from == goal
-            || self.bindings.iter().any(|bound| {
-                let mut next = bound.end.exchange().into_iter();
-                bound.source == from && next.any(|next| self.reaches(next, goal))
-            })
-    }
-
     /// Gates below `open` let everything through, others nothing.
     pub(super) fn route(
         &self,
@@ -129,6 +121,7 @@ impl Model {
             return point.map(|(_, end)| (*end).clone()).into_iter().collect();
         }
         let chosen = bindings.filter(|bound| match kind {
+            Kind::Random | Kind::ModulusHash => unreachable!("the model declares none"),
             Kind::Direct => bound.key == key,
             Kind::Topic => matches_naively(&bound.key, bound.syntax, key),
             Kind::Fanout | Kind::ConsistentHash { .. } => true,

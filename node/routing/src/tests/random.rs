@@ -142,20 +142,14 @@ fn bind(table: &mut Table, model: &mut Model, bound: &Bound) {
         bound.syntax = Syntax::Amqp;
     }
     let is_known = model.bindings.contains(&bound);
-    let makes_loop = bound.end.exchange().is_some_and(|end| model.reaches(end, &bound.source));
     match result {
         Ok(is_new) => {
             assert_eq!(is_new, !is_known);
-            assert!(!makes_loop, "{bound:?}");
             if is_new {
                 model.bindings.push(bound);
             }
         }
         Err(Error::UnknownExchange { name }) => assert!(!model.exchanges.contains_key(&name)),
-        Err(Error::Loop { path }) => {
-            assert!(makes_loop, "{path:?}");
-            assert_eq!(path.first(), path.last());
-        }
         Err(Error::BadWeight { key, .. }) => assert!(key.parse::<u16>().is_err()),
         Err(error) => panic!("{error}"),
     }

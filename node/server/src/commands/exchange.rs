@@ -61,12 +61,16 @@ pub enum Kind {
     Headers,
     /// One of them, always the same for the same routing key
     ConsistentHash,
+    /// One of them, at random
+    Random,
+    /// One of them: the hash of the routing key, modulo their number
+    ModulusHash,
 }
 
 /// A new exchange.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Its name: 1 to 255 bytes; names that begin with "kontiki." or "amq." are reserved
+    /// Its name: 1 to 1,024 bytes; names that begin with "kontiki." or "amq." are reserved
     exchange: String,
     /// How it chooses among its bindings
     #[arg(long, value_enum, default_value = "direct")]
@@ -80,6 +84,15 @@ pub struct CreateArgs {
     /// Of a consistent-hash exchange: the header that counts in place of the routing key
     #[arg(long, value_name = "HEADER")]
     hash_header: Option<String>,
+    /// Delete it when its last binding is removed
+    #[arg(long)]
+    auto_delete: bool,
+    /// Messages wait for the milliseconds in their header x-delay
+    #[arg(long)]
+    delayed: bool,
+    /// Free text to keep with it; may be repeated
+    #[arg(long = "label", value_name = "NAME=VALUE")]
+    labels: Vec<String>,
 }
 
 /// A binding.
@@ -97,6 +110,9 @@ pub struct BindArgs {
         required_unless_present = "queue"
     )]
     to_exchange: Option<String>,
+    /// QUEUE names a topic: messages are appended to its first partition
+    #[arg(long, conflicts_with = "to_exchange")]
+    to_topic: bool,
     /// Routing key; of a topic exchange the pattern ("*" is a word, "#" any number of them), of a
     /// consistent-hash exchange the weight
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -139,17 +155,37 @@ pub(super) async fn run(command: ExchangeCommand, globals: &Globals) -> Result<(
 }
 
 async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), CommandError> {
-    let CreateArgs { exchange, kind, alternate, internal, hash_header } = args;
+    let CreateArgs {
+        exchange,
+        kind,
+        alternate,
+        internal,
+        hash_header,
+        auto_delete,
+        delayed,
+        labels,
+    } = args;
     let kind = match kind {
         Kind::Direct => v1::ExchangeKind::Direct,
         Kind::Topic => v1::ExchangeKind::Topic,
         Kind::Fanout => v1::ExchangeKind::Fanout,
+        Kind::Random => v1::ExchangeKind::Random,
+        Kind::ModulusHash => v1::ExchangeKind::ModulusHash,
         Kind::Headers => v1::ExchangeKind::Headers,
         Kind::ConsistentHash => v1::ExchangeKind::ConsistentHash,
     };
     let (name, kind) = (exchange.clone(), kind.into());
-    let declared =
-        v1::Exchange { exchange, kind, alternate, internal, hash_header, ..Default::default() };
+    let declared = v1::Exchange {
+        exchange,
+        kind,
+        alternate,
+        internal,
+        hash_header,
+        auto_delete,
+        delayed,
+        labels,
+        ..Default::default()
+    };
     let request = v1::CreateExchangeRequest { exchange: Some(declared) };
     let created = admin.create_exchange(request).await?.created;
     let is = if created { "is created" } else { "was there already" };
@@ -198,7 +234,13 @@ async fn describe(admin: &Admin, exchange: String, json: bool) -> Result<(), Com
     if exchange.internal {
         line("  internal: messages come through other exchanges only")?;
     }
-    Ok(())
+    if exchange.auto_delete {
+        line("  auto-delete: it goes with its last binding")?;
+    }
+    if exchange.delayed {
+        line("  delayed: messages wait as their header x-delay says")?;
+    }
+    exchange.labels.iter().try_for_each(|label| line(&format!("  label {label}")))
 }
 
 fn kind(exchange: &v1::Exchange) -> String {
@@ -217,6 +259,9 @@ fn document(exchange: &v1::Exchange) -> Value {
         "kind": kind(exchange),
         "alternate": exchange.alternate,
         "internal": exchange.internal,
+        "auto_delete": exchange.auto_delete,
+        "delayed": exchange.delayed,
+        "labels": exchange.labels,
         "created_ms": exchange.created_ms,
     })
 }
@@ -264,6 +309,7 @@ async fn bindings(
 fn destination_of(binding: &v1::Binding) -> String {
     use v1::binding::Destination;
     match &binding.destination {
+        Some(Destination::Queue(name)) if binding.to_topic => format!("topic {name}"),
         Some(Destination::Queue(name)) => format!("queue {name}"),
         Some(Destination::ToExchange(name)) => format!("exchange {name}"),
         None => String::new(),
@@ -324,6 +370,7 @@ fn binding(args: BindArgs) -> v1::Binding {
         destination: queue.map(Destination::Queue).or(to_exchange),
         key,
         syntax: syntax.into(),
+        to_topic: args.to_topic,
         arguments: arguments.collect(),
         filter: filter.map(|filter| v1::ContentFilter { filter: Some(filter) }),
     }

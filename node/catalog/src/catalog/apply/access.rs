@@ -7,7 +7,7 @@ use crate::catalog::access::{
     RULES_MAX, Role, Rule, RuleRow, USERS_MAX, User, Who,
 };
 use crate::catalog::command::{AlterUser, CreateUser};
-use crate::catalog::{Catalog, FeatureLevel, Reply};
+use crate::catalog::{Catalog, Component, FeatureLevel, ParameterKey, Reply};
 use crate::rejection::{AccessRefusal, Rejection};
 use crate::stamp::Stamp;
 
@@ -103,6 +103,8 @@ pub(super) fn delete_user(
 ) -> Result<Reply, Rejection> {
     offered(catalog)?.user(name).ok_or_else(|| unknown("user", name))?;
     catalog.remove_user(name, batch);
+    let theirs = |key: &ParameterKey| key.component == Component::Permission && key.name == name;
+    super::parameter::clear_where(catalog, theirs, batch);
     Ok(Reply::Done)
 }
 

@@ -2,11 +2,13 @@
 
 use kontiki_storage::batch::WriteBatch;
 
-use super::exchange::check_limit;
+use super::exchange::{check_limit, known};
 use crate::catalog::cluster::BINDINGS_MAX;
 use crate::catalog::command::Bind;
-use crate::catalog::exchange::check_name;
-use crate::catalog::{Binding, BindingId, Catalog, Destination, FeatureLevel, Reply, Route};
+use crate::catalog::exchange::{check_end, check_labels};
+use crate::catalog::{
+    Binding, BindingId, Catalog, Destination, Exchange, FeatureLevel, Reply, Route,
+};
 use crate::filter::{FILTER_BYTES_MAX, FilterText};
 use crate::rejection::{ExchangeRefusal, Rejection};
 use crate::stamp::Stamp;
@@ -19,37 +21,58 @@ pub(super) fn bind(
 ) -> Result<Reply, Rejection> {
     let cluster = catalog.founded()?;
     let (limits, level) = (cluster.limits, cluster.feature_level);
-    let Bind { route, filter } = bind;
+    let Bind { route, filter, labels } = bind;
+    check_labels(labels)?;
     let route = normal(catalog, route)?;
     match &route.destination {
         Destination::Queue(topic) => {
-            if catalog.active_topic(*topic)?.queue.is_none() {
+            if catalog.active_topic(*topic)?.queue.is_none() && level < FeatureLevel::SQS_AMQP {
                 return Err(Rejection::TopicNotAQueue(*topic));
             }
         }
         Destination::Exchange(name) => {
-            check_name(name)?;
-            catalog.routes.known(name)?;
+            check_end(name, level)?;
+            known(catalog, name)?;
         }
     }
     check_filter(&route, filter.as_ref(), level)?;
     if let Some(known) = catalog.routes.binding_of(&route) {
         if known.filter == *filter {
+            if !labels.is_empty() && known.labels != *labels {
+                let binding = Binding { labels: labels.clone(), ..Binding::clone(known) };
+                catalog.remove_binding(binding.id, batch);
+                catalog.put_binding(binding, batch);
+            }
             return Ok(Reply::Rerouted { changed: false, unbound: 0 });
         }
         return Err(ExchangeRefusal::OtherFilter { source_name: route.source }.into());
     }
-    if let Destination::Exchange(name) = &route.destination {
+    // Earlier releases can't compile a loop.
+    if let Destination::Exchange(name) = &route.destination
+        && level < FeatureLevel::SQS_AMQP
+    {
         catalog.routes.check_loop(&route.source, name)?;
     }
     let max = limits.bindings_max.unwrap_or(BINDINGS_MAX);
     check_limit("bindings", "bindings_max", catalog.routes.bindings_count(), max)?;
+    put_built_in(catalog, &route.source, batch);
+    if let Destination::Exchange(name) = &route.destination {
+        put_built_in(catalog, name, batch);
+    }
     let last = catalog.counters.last_binding.map_or(0, |last| last.0);
     let id = BindingId(last + 1);
     catalog.counters.last_binding = Some(id);
-    let binding = Binding { id, route, filter: filter.clone(), created_ms: stamp.time_ms };
+    let (filter, labels) = (filter.clone(), labels.clone());
+    let binding = Binding { id, route, filter, labels, created_ms: stamp.time_ms };
     catalog.put_binding(binding, batch);
     Ok(Reply::Rerouted { changed: true, unbound: 0 })
+}
+
+fn put_built_in(catalog: &mut Catalog, name: &str, batch: &mut WriteBatch) {
+    if catalog.routes.exchange(name).is_none() {
+        let exchange = Exchange::built_in(name).expect("only a built-in exchange has no row");
+        catalog.put_exchange(exchange, batch);
+    }
 }
 
 pub(super) fn unbind(
@@ -80,8 +103,8 @@ pub(super) fn unbind_all_to(
 }
 
 fn normal(catalog: &Catalog, route: &Route) -> Result<Route, Rejection> {
-    check_name(&route.source)?;
-    route.normal(&catalog.routes.known(&route.source)?.kind)
+    check_end(&route.source, catalog.founded()?.feature_level)?;
+    route.normal(&known(catalog, &route.source)?.kind)
 }
 
 fn check_filter(

@@ -3,7 +3,7 @@
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::{PartitionId, TopicId};
 
-use crate::catalog::{Catalog, Destination, Reply, Topic, TopicState};
+use crate::catalog::{Catalog, Destination, ParameterKey, Reply, Topic, TopicState};
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
@@ -19,6 +19,7 @@ pub(super) fn delete(
     if known.is_active() {
         let state = TopicState::Deleting { since_ms: stamp.time_ms };
         let row = Topic { state, ..known.clone() };
+        catalog.remove_parameter(&ParameterKey::of_stream(&row.name), batch);
         catalog.put_topic(row, batch);
         // Those that lead to a queue.
         super::bind::unbind_all_to(catalog, &Destination::Queue(topic), batch);

@@ -11,6 +11,7 @@ mod feature_level;
 mod init_cluster;
 mod join_node;
 mod node_state;
+mod parameter;
 mod place_shard;
 mod producer_ids;
 mod restore;
@@ -40,6 +41,7 @@ impl Catalog {
     ) -> Result<Reply, Rejection> {
         let outcome =
             restore::check(self, command).and_then(|()| self.dispatch(stamp, command, batch));
+        exchange::auto_delete(self, batch);
         self.conclude(outcome.is_ok(), batch, effects);
         outcome
     }
@@ -106,6 +108,9 @@ impl Catalog {
             Command::DeleteExchange { name, if_unused } => {
                 exchange::delete(self, name, *if_unused, batch)
             }
+            Command::AlterExchange(alter) => exchange::alter(self, alter, batch),
+            Command::SetParameter(set) => parameter::set(self, set, batch),
+            Command::ClearParameter(key) => parameter::clear(self, stamp, key, batch),
             Command::Bind(bind) => bind::bind(self, stamp, bind, batch),
             Command::Unbind { route } => bind::unbind(self, route, batch),
             Command::CreateSubscription(create) => subscription::create(self, stamp, create, batch),

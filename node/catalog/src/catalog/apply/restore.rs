@@ -26,6 +26,9 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
             | Command::CreateExchange(_)
             | Command::DeleteExchange { .. }
             | Command::Bind(_)
+            | Command::AlterExchange(_)
+            | Command::SetParameter(_)
+            | Command::ClearParameter(_)
             | Command::Unbind { .. }
             | Command::CreateSubscription(_)
             | Command::DeleteSubscription { .. }
@@ -104,6 +107,7 @@ fn finish(catalog: &mut Catalog, batch: &mut WriteBatch) -> Result<(), Rejection
     found.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
     found.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));
     access.add_to(catalog, batch);
+    found.parameters.into_values().for_each(|row| catalog.put_parameter(row, batch));
     if let Some(restoring) = &mut catalog.restoring {
         restoring.parts.clear();
     }

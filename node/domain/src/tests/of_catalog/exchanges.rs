@@ -41,7 +41,15 @@ fn topic(name: &str, queue: Option<QueueSettings>) -> Command {
 }
 
 fn exchange(name: &str, kind: ExchangeKind) -> CreateExchange {
-    CreateExchange { name: name.to_owned(), kind, alternate: None, internal: false }
+    CreateExchange {
+        name: name.to_owned(),
+        kind,
+        alternate: None,
+        internal: false,
+        auto_delete: false,
+        delayed: false,
+        labels: Default::default(),
+    }
 }
 
 fn route(source: &str, destination: Destination, key: &str) -> Route {
@@ -51,12 +59,12 @@ fn route(source: &str, destination: Destination, key: &str) -> Route {
 
 fn to_queue(source: &str, queue: u64, key: &str) -> Command {
     let route = route(source, Destination::Queue(TopicId(queue)), key);
-    Command::Bind(Bind { route, filter: None })
+    Command::Bind(Bind { route, filter: None, labels: Default::default() })
 }
 
 fn to_exchange(source: &str, destination: &str) -> Command {
     let route = route(source, Destination::Exchange(destination.to_owned()), "");
-    Command::Bind(Bind { route, filter: None })
+    Command::Bind(Bind { route, filter: None, labels: Default::default() })
 }
 
 fn catalog_with(limits: Limits) -> Shard {
@@ -128,7 +136,7 @@ fn the_same_declaration_is_no_change_and_another_one_is_refused() {
 
 #[test]
 fn reserved_and_impossible_names_are_refused() {
-    let mut shard = catalog();
+    let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
     for name in ["", "amq.direct", "kontiki.x"] {
         let create = Command::CreateExchange(exchange(name, ExchangeKind::Direct));
         assert_eq!(refused(&mut shard, create).code(), 262, "{name}");
@@ -152,7 +160,7 @@ fn a_binding_is_there_once_and_with_one_filter() {
     let text = "body.a > 1".to_owned();
     let filter = Some(FilterText { language: Language::Cel, text });
     let key = route("direct", Destination::Queue(TopicId(1)), "k");
-    let bind = Bind { route: key.clone(), filter };
+    let bind = Bind { route: key.clone(), filter, labels: Default::default() };
     assert_eq!(refused(&mut shard, Command::Bind(bind.clone())).code(), 266);
     assert!(changed(&mut shard, Command::Unbind { route: key.clone() }));
     assert!(!changed(&mut shard, Command::Unbind { route: key }));
@@ -163,7 +171,7 @@ fn a_binding_is_there_once_and_with_one_filter() {
 fn filtered(source: &str, destination: &str, text: &str) -> Command {
     let route = route(source, Destination::Exchange(destination.to_owned()), "");
     let filter = Some(FilterText { language: Language::Cel, text: text.to_owned() });
-    Command::Bind(Bind { route, filter })
+    Command::Bind(Bind { route, filter, labels: Default::default() })
 }
 
 #[test]
@@ -194,7 +202,11 @@ fn arguments_have_one_order_and_syntax_counts_for_patterns_only() {
     let one = |name: &str| Argument { name: name.to_owned(), value: Some(b"v".to_vec()) };
     let bind = |source: &str, syntax, arguments: Vec<Argument>| {
         let route = route(source, Destination::Queue(TopicId(1)), "a.>");
-        Command::Bind(Bind { route: Route { syntax, arguments, ..route }, filter: None })
+        Command::Bind(Bind {
+            route: Route { syntax, arguments, ..route },
+            filter: None,
+            labels: Default::default(),
+        })
     };
     let (amqp, nats) = (PatternSyntax::Amqp, PatternSyntax::Nats);
     assert!(changed(&mut shard, bind("direct", amqp, vec![one("a"), one("b")])));
@@ -214,12 +226,13 @@ fn unknown_ends_are_named() {
     let delete = Command::DeleteExchange { name: "nowhere".to_owned(), if_unused: false };
     assert_eq!(refused(&mut shard, delete).code(), 260);
     assert_eq!(refused(&mut shard, to_queue("all", 9, "")).code(), 221);
+    let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
     assert_eq!(refused(&mut shard, to_queue("all", 2, "")), Rejection::TopicNotAQueue(TopicId(2)));
 }
 
 #[test]
-fn loops_of_exchanges_are_refused_with_the_way_they_take() {
-    let mut shard = catalog();
+fn loops_of_exchanges_are_refused_while_a_node_may_not_follow_them() {
+    let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
     assert!(changed(&mut shard, to_exchange("direct", "topics")));
     assert!(changed(&mut shard, to_exchange("topics", "all")));
     // Two ways to the same exchange are no loop.
@@ -312,7 +325,7 @@ fn commands_rows_and_refusals_keep_their_bytes() {
         ..route("topics", Destination::Queue(TopicId(1)), "a.>")
     };
     let filter = FilterText { language: Language::PolicyOnBody, text: "{}".to_owned() };
-    let bind = Bind { route: nats.clone(), filter: Some(filter) };
+    let bind = Bind { route: nats.clone(), filter: Some(filter), labels: Default::default() };
     let commands = [
         Command::CreateExchange(create),
         Command::Bind(bind),

@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::exchanges::{
-    Argument, Bound, CreateExchange, Exchange, ExchangeKind, PatternSyntax, To,
+    Argument, Bound, CreateExchange, Exchange, ExchangeKind, Labels, PatternSyntax, To,
 };
 use kontiki_proto::v1;
 use v1::binding::{Destination, PatternSyntax as WireSyntax};
@@ -13,8 +13,11 @@ pub(super) fn declared(exchange: Option<v1::Exchange>) -> Result<CreateExchange,
     let exchange = exchange.unwrap_or_default();
     fields::present("exchange", &exchange.exchange)?;
     let kind = kind(&exchange)?;
-    let v1::Exchange { exchange: name, alternate, internal, .. } = exchange;
-    Ok(CreateExchange { name, kind, alternate, internal })
+    let v1::Exchange { exchange: name, alternate, internal, auto_delete, delayed, labels, .. } =
+        exchange;
+    let labels = labels.iter().map(|label| label.split_once('=').unwrap_or((label, "")));
+    let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    Ok(CreateExchange { name, kind, alternate, internal, auto_delete, delayed, labels })
 }
 
 fn kind(exchange: &v1::Exchange) -> Result<ExchangeKind, Error> {
@@ -23,10 +26,13 @@ fn kind(exchange: &v1::Exchange) -> Result<ExchangeKind, Error> {
         v1::ExchangeKind::Direct => ExchangeKind::Direct,
         v1::ExchangeKind::Topic => ExchangeKind::Topic,
         v1::ExchangeKind::Fanout => ExchangeKind::Fanout,
+        v1::ExchangeKind::Random => ExchangeKind::Random,
+        v1::ExchangeKind::ModulusHash => ExchangeKind::ModulusHash,
         v1::ExchangeKind::Headers => ExchangeKind::Headers,
         v1::ExchangeKind::ConsistentHash => return Ok(ExchangeKind::ConsistentHash { header }),
         v1::ExchangeKind::Unspecified => {
-            let expected = "direct, topic, fanout, headers or consistent-hash";
+            let expected =
+                "direct, topic, fanout, headers, consistent-hash, random or modulus-hash";
             return Err(Error::invalid("exchange.kind", exchange.kind, expected));
         }
     };
@@ -38,16 +44,30 @@ fn kind(exchange: &v1::Exchange) -> Result<ExchangeKind, Error> {
 }
 
 pub(super) fn exchange(exchange: &Exchange) -> v1::Exchange {
-    let Exchange { name, kind, alternate, internal, created_ms } = exchange.clone();
+    let Exchange { name, kind, alternate, internal, created_ms, auto_delete, delayed, labels } =
+        exchange.clone();
+    let labels = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let (kind, hash_header) = match kind {
         ExchangeKind::Direct => (v1::ExchangeKind::Direct, None),
         ExchangeKind::Topic => (v1::ExchangeKind::Topic, None),
         ExchangeKind::Fanout => (v1::ExchangeKind::Fanout, None),
+        ExchangeKind::Random => (v1::ExchangeKind::Random, None),
+        ExchangeKind::ModulusHash => (v1::ExchangeKind::ModulusHash, None),
         ExchangeKind::Headers => (v1::ExchangeKind::Headers, None),
         ExchangeKind::ConsistentHash { header } => (v1::ExchangeKind::ConsistentHash, header),
     };
     let kind = kind.into();
-    v1::Exchange { exchange: name, kind, alternate, internal, hash_header, created_ms }
+    v1::Exchange {
+        exchange: name,
+        kind,
+        alternate,
+        internal,
+        hash_header,
+        created_ms,
+        auto_delete,
+        delayed,
+        labels,
+    }
 }
 
 pub(super) fn bound(binding: Option<v1::Binding>) -> Result<Bound, Error> {
@@ -59,8 +79,9 @@ pub(super) fn bound(binding: Option<v1::Binding>) -> Result<Bound, Error> {
             return Err(Error::invalid("binding.syntax", binding.syntax, "one that is listed"));
         }
     };
-    let v1::Binding { exchange, destination, key, arguments, filter, .. } = binding;
+    let v1::Binding { exchange, destination, key, arguments, filter, to_topic, .. } = binding;
     let to = match destination {
+        Some(Destination::Queue(name)) if to_topic => To::Topic(name),
         Some(Destination::Queue(name)) => To::Queue(name),
         Some(Destination::ToExchange(name)) => To::Exchange(name),
         None => return Err(Error::invalid("binding.destination", "empty", "a queue or exchange")),
@@ -71,13 +92,14 @@ pub(super) fn bound(binding: Option<v1::Binding>) -> Result<Bound, Error> {
     });
     let filter = filters::text("binding.filter", filter)?;
     let arguments = arguments.collect();
-    Ok(Bound { source: exchange, to, key, syntax, arguments, filter })
+    Ok(Bound { source: exchange, to, key, syntax, arguments, filter, labels: Labels::new() })
 }
 
 pub(super) fn binding(bound: Bound) -> v1::Binding {
-    let Bound { source, to, key, syntax, arguments, filter } = bound;
+    let Bound { source, to, key, syntax, arguments, filter, labels: _ } = bound;
+    let to_topic = matches!(to, To::Topic(_));
     let destination = match to {
-        To::Queue(name) => Destination::Queue(name),
+        To::Queue(name) | To::Topic(name) => Destination::Queue(name),
         To::Exchange(name) => Destination::ToExchange(name),
     };
     let syntax = match syntax {
@@ -96,6 +118,7 @@ pub(super) fn binding(bound: Bound) -> v1::Binding {
         syntax: syntax.into(),
         arguments: arguments.collect(),
         filter,
+        to_topic,
     }
 }
 
@@ -120,6 +143,7 @@ mod tests {
             value: value.map(Into::into),
         };
         let asked = v1::Binding {
+            to_topic: true,
             exchange: "x".to_owned(),
             destination: Some(Destination::Queue("q".to_owned())),
             key: "a.>".to_owned(),

@@ -1,0 +1,150 @@
+//! Virtual hosts, their permissions and policies.
+
+use std::sync::Arc;
+
+use kontiki_access::{Kind, Permission, Right};
+use kontiki_domain::catalog::{Command, Component, Parameter, ParameterKey, host};
+use kontiki_shards::{Error, Repeat};
+
+use crate::counts::Verb;
+use crate::session::Session;
+use crate::session::access::ACCESS;
+use crate::session::cluster::CLUSTER;
+
+/// Users with this role set the policies of the virtual hosts that they may enter.
+const POLICYMAKER: &str = "policymaker";
+
+impl Session {
+    /// Whether a virtual host exists.
+    ///
+    /// # Errors
+    /// The node isn't ready, or the cluster's feature level is too low.
+    pub fn has_host(&self, name: &str) -> Result<bool, Error> {
+        let catalog = &self.rooms.node.catalog;
+        self.rooms.queues.check_amqp_level("a virtual host")?;
+        let found = catalog.look(|catalog| catalog.parameters().has_host(name));
+        if found || catalog.has_caught_up() { Ok(found) } else { Err(Error::not_caught_up()) }
+    }
+
+    /// The parameters of a component that the client may see, in one virtual host or in all.
+    #[must_use]
+    pub fn parameters(&self, component: Component, host: Option<&str>) -> Vec<Arc<Parameter>> {
+        let mut all: Vec<_> = self
+            .rooms
+            .node
+            .catalog
+            .look(|catalog| catalog.parameters().of(component, host).cloned().collect());
+        all.retain(|row| self.may_see(&row.key));
+        all
+    }
+
+    /// One parameter, if it is there and the client may see it.
+    #[must_use]
+    pub fn parameter(&self, key: &ParameterKey) -> Option<Arc<Parameter>> {
+        let found = self.rooms.node.catalog.look(|catalog| catalog.parameters().get(key).cloned());
+        found.filter(|_| self.may_see(key))
+    }
+
+    /// Creates or replaces a parameter; when it returns, it counts on every node.
+    ///
+    /// # Errors
+    /// No such virtual host, a value that can't be, a limit, or the catalog can't be asked.
+    pub async fn set_parameter(&self, parameter: Parameter) -> Result<(), Error> {
+        let done = async {
+            self.may_change(Verb::SetParameter, &parameter.key)?;
+            if parameter.key.component == Component::Permission {
+                Permission::parse(&parameter.value)?;
+            }
+            self.change_parameters(Command::SetParameter(parameter)).await
+        };
+        self.caller.done(Verb::SetParameter, done.await)
+    }
+
+    /// Deletes a parameter, if it is there. A virtual host is deleted with everything in it.
+    ///
+    /// # Errors
+    /// The virtual host `/`, or the catalog can't be asked.
+    pub async fn clear_parameter(&self, key: ParameterKey) -> Result<(), Error> {
+        let done = async {
+            self.may_change(Verb::ClearParameter, &key)?;
+            self.change_parameters(Command::ClearParameter(key)).await
+        };
+        self.caller.done(Verb::ClearParameter, done.await)
+    }
+
+    /// The id of a topic that is no queue, if it is there and the client may see it.
+    #[must_use]
+    pub fn stream_id(&self, name: &str) -> Option<u64> {
+        let id = self.rooms.node.catalog.look(|catalog| {
+            catalog.topic_named(name).filter(|it| it.queue.is_none()).map(|it| it.topic.0)
+        });
+        id.filter(|_| self.client().allowed(Right::Describe, Kind::Topic, name))
+    }
+
+    /// How often this node's copy of the catalog has changed.
+    #[must_use]
+    pub fn catalog_version(&self) -> u64 {
+        self.rooms.node.catalog.look(|catalog| catalog.version().0)
+    }
+
+    /// Waits until this node knows every change of the catalog that was answered before the call.
+    ///
+    /// # Errors
+    /// The catalog's leader doesn't answer in time.
+    pub async fn catalog_barrier(&self) -> Result<(), Error> {
+        self.rooms.node.catalog_barrier(self.rooms.node.default_deadline()).await
+    }
+
+    /// A name that nobody else has or can guess.
+    #[must_use]
+    pub fn unique_name(&self) -> String {
+        self.rooms.node.random_name()
+    }
+
+    async fn change_parameters(&self, command: Command) -> Result<(), Error> {
+        self.rooms.queues.check_amqp_level("a virtual host")?;
+        let node = &self.rooms.node;
+        node.propose_to_catalog(command, Repeat::IfNotDone, node.default_deadline())
+            .await
+            .done()?;
+        node.catalog_everywhere().await;
+        Ok(())
+    }
+
+    fn may_see(&self, key: &ParameterKey) -> bool {
+        let client = self.client();
+        match key.component {
+            Component::Permission => client.allowed(Right::Describe, Kind::Access, ACCESS),
+            Component::Global => client.allowed(Right::Alter, Kind::Cluster, CLUSTER),
+            Component::Stream => {
+                client.allowed(Right::Describe, Kind::Topic, &host::native(&key.host, &key.name))
+            }
+            Component::Host | Component::Policy | Component::OperatorPolicy | Component::Limit => {
+                client.may_enter(&key.host)
+            }
+        }
+    }
+
+    fn may_change(&self, verb: Verb, key: &ParameterKey) -> Result<(), Error> {
+        self.caller.begin()?;
+        let client = self.client();
+        let is_policymaker = client.roles().iter().any(|role| role == POLICYMAKER);
+        match key.component {
+            Component::Permission => {
+                self.caller.permit_to(verb, Right::Alter, Kind::Access, ACCESS)
+            }
+            Component::Stream => {
+                let topic = host::native(&key.host, &key.name);
+                self.caller.permit_to(verb, Right::Create, Kind::Topic, &topic)
+            }
+            Component::Policy if is_policymaker && client.may_enter(&key.host) => Ok(()),
+            Component::Host
+            | Component::Policy
+            | Component::OperatorPolicy
+            | Component::Limit
+            | Component::Global => {
+                self.caller.permit_to(verb, Right::Alter, Kind::Cluster, CLUSTER)
+            }
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Sets and clears parameters. A virtual host is deleted with everything in it.
+
+use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::id::TopicId;
+
+use super::{delete_topic, exchange};
+use crate::catalog::parameter::{PARAMETER_BYTES_MAX, PARAMETERS_MAX};
+use crate::catalog::{Catalog, Component, Parameter, ParameterKey, Reply, check_text, host};
+use crate::rejection::{AccessRefusal, Rejection};
+use crate::stamp::Stamp;
+
+pub(super) fn set(
+    catalog: &mut Catalog,
+    parameter: &Parameter,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    catalog.founded()?;
+    let Parameter { key, value } = parameter;
+    check_text("name of a virtual host", &key.host)?;
+    check_text("name of a parameter", &key.name)?;
+    if key.host.is_empty() {
+        return Err(Rejection::invalid("name of a virtual host", "empty", "1 to 255 bytes"));
+    }
+    if value.len() > PARAMETER_BYTES_MAX {
+        let expected = format!("at most {PARAMETER_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("the length of the definition", value.len(), &expected));
+    }
+    if key.component != Component::Host && !catalog.parameters.has_host(&key.host) {
+        let what = "virtual host".to_owned();
+        return Err(AccessRefusal::Unknown { what, name: key.host.clone() }.into());
+    }
+    let known = catalog.parameters.get(key);
+    if known.is_none() && catalog.parameters.0.len() >= PARAMETERS_MAX as usize {
+        let what = "virtual hosts, permissions, policies and streams".to_owned();
+        return Err(AccessRefusal::Limit { what, max: PARAMETERS_MAX }.into());
+    }
+    if known.is_none_or(|known| known.value != *value) {
+        catalog.put_parameter(parameter.clone(), batch);
+    }
+    Ok(Reply::Done)
+}
+
+pub(super) fn clear(
+    catalog: &mut Catalog,
+    stamp: Stamp,
+    key: &ParameterKey,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    catalog.founded()?;
+    if key.component == Component::Host {
+        if key.host == host::DEFAULT {
+            let expected = "another one: / has the queues and topics of all other protocols";
+            return Err(Rejection::invalid("the virtual host to delete", &key.host, expected));
+        }
+        if catalog.parameters.get(key).is_some() {
+            delete_contents(catalog, stamp, &key.host, batch);
+        }
+    }
+    catalog.remove_parameter(key, batch);
+    Ok(Reply::Done)
+}
+
+fn delete_contents(catalog: &mut Catalog, stamp: Stamp, name: &str, batch: &mut WriteBatch) {
+    let prefix = host::prefix(name);
+    let topics = catalog.active_topics_after(&prefix);
+    let topics = topics.take_while(|topic| topic.name.starts_with(&prefix));
+    for topic in topics.map(|topic| topic.topic).collect::<Vec<TopicId>>() {
+        delete_topic::delete(catalog, stamp, topic, batch).expect("the topic was just found");
+    }
+    let exchanges = catalog.routes.exchanges_from(&prefix, true).map(|one| one.name.clone());
+    for name in exchanges.take_while(|name| name.starts_with(&prefix)).collect::<Vec<_>>() {
+        exchange::remove(catalog, &name, batch);
+    }
+    clear_where(catalog, |key| key.host == name, batch);
+}
+
+pub(super) fn clear_where(
+    catalog: &mut Catalog,
+    matches: impl Fn(&ParameterKey) -> bool,
+    batch: &mut WriteBatch,
+) {
+    let keys: Vec<_> = catalog.parameters.0.keys().filter(|key| matches(key)).cloned().collect();
+    keys.iter().for_each(|key| catalog.remove_parameter(key, batch));
+}
