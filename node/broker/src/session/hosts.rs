@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kontiki_access::{Kind, Permission, Right};
 use kontiki_domain::catalog::{Command, Component, Parameter, ParameterKey, host};
 use kontiki_shards::{Error, Repeat};
+use kontiki_storage::id::TopicId;
 
 use crate::counts::Verb;
 use crate::session::Session;
@@ -79,6 +80,22 @@ impl Session {
             catalog.topic_named(name).filter(|it| it.queue.is_none()).map(|it| it.topic.0)
         });
         id.filter(|_| self.client().allowed(Right::Describe, Kind::Topic, name))
+    }
+
+    /// Deletes the queue or topic with this id, if it exists; never a later one of the same name.
+    ///
+    /// # Errors
+    /// The client may not, or the catalog can't be asked.
+    pub async fn delete_by_id(&self, id: u64) -> Result<(), Error> {
+        let (node, id) = (&self.rooms.node, TopicId(id));
+        let found = node
+            .catalog
+            .look(|catalog| catalog.topic(id).map(|it| (it.name.clone(), it.queue.is_some())));
+        let Some((name, is_queue)) = found else { return Ok(()) };
+        let verb = if is_queue { Verb::DeleteQueue } else { Verb::DeleteTopic };
+        self.caller.may(verb, &name)?;
+        let done = self.rooms.topics.delete_of(id, &name, node.default_deadline()).await;
+        self.caller.done(verb, done)
     }
 
     /// How often this node's copy of the catalog has changed.

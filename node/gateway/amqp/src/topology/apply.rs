@@ -1,0 +1,64 @@
+//! Brings the settings of queues and exchanges in line with the policies. Each of them remembers
+//! what it was given last, so this can be repeated, and leaves other changes of settings alone.
+//! Those that another protocol has created have no policies.
+
+use futures_util::stream::{self, StreamExt as _};
+use kontiki_broker::exchanges::AlterExchange;
+use kontiki_broker::{Error, Kind};
+
+use super::exchange::DeclareExchange;
+use super::queue::{DECLARED, Declaration};
+use super::{Arguments, Queue, QueueType, Refusal, VirtualHost};
+
+/// Queues that are changed at a time.
+const AT_ONCE: usize = 16;
+
+impl VirtualHost {
+    /// Applies the policies as they are now, whatever the client may do itself.
+    ///
+    /// # Errors
+    /// The last change that failed; the others are made.
+    pub async fn apply_policies(&self) -> Result<(), Refusal> {
+        let host = &self.as_system();
+        let policies = host.policies();
+        let mut changes = Vec::new();
+        for queue in host.queues()?.into_iter().filter(Queue::is_declared) {
+            let policy = policies.of_queue(&queue.name, queue.kind).definition;
+            if policy != queue.declaration.policy {
+                changes.push((queue, policy));
+            }
+        }
+        let changes = stream::iter(changes).map(|(queue, policy)| host.apply_to(queue, policy));
+        let mut done: Vec<_> = changes.buffer_unordered(AT_ONCE).collect().await;
+        for exchange in host.native_exchanges()? {
+            let declared = DeclareExchange::of(&exchange);
+            let alternate = host.alternate(&declared, &policies);
+            let is_declared = exchange.labels.contains_key(DECLARED) || declared.is_built_in();
+            if is_declared && alternate != exchange.alternate {
+                let (name, labels) = (exchange.name.clone(), exchange.labels.clone());
+                done.push(
+                    host.system.alter_exchange(AlterExchange { name, alternate, labels }).await,
+                );
+            }
+        }
+        let mut failures = done.into_iter().filter_map(Result::err);
+        failures.rfind(|error| error.kind != Kind::NotFound).map_or(Ok(()), |it| Err(it.into()))
+    }
+
+    async fn apply_to(&self, queue: Queue, policy: Arguments) -> Result<(), Error> {
+        // While others were changed, its name may have become that of another queue.
+        if self.find(&queue.name)?.is_none_or(|now| now.id != queue.id) {
+            return Ok(());
+        }
+        let before = queue.declaration.settings(self.name());
+        let declaration = Declaration { policy, ..queue.declaration };
+        let mut set = declaration.settings(self.name());
+        let reset = before.keys().filter(|name| !set.contains_key(*name)).cloned().collect();
+        set.retain(|name, value| before.get(name) != Some(value));
+        if queue.kind == QueueType::Stream {
+            self.system.alter_topic(&queue.native, set, reset, false).await?;
+            return self.mark_stream(&queue.native, &declaration).await;
+        }
+        self.system.alter_queue(&queue.native, set, reset, false).await.map(drop)
+    }
+}

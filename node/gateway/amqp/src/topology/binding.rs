@@ -1,0 +1,131 @@
+//! Binding and unbinding of queues, streams and exchanges.
+
+use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::exchanges::{Argument, Bound, Ends, PatternSyntax, To};
+use kontiki_broker::host::local;
+use serde_json::Value;
+
+use super::exchange::not_default;
+use super::queue::{DECLARED, PAGE};
+use super::tables::text;
+use super::{Arguments, QueueType, Refusal, VirtualHost};
+
+/// Where a binding leads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Destination {
+    /// The queue or stream of this name.
+    Queue(String),
+    /// The exchange of this name.
+    Exchange(String),
+}
+
+/// The fields of `queue.bind` and `exchange.bind`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Binding {
+    /// The exchange that it leads from.
+    pub source: String,
+    /// Where it leads.
+    pub destination: Destination,
+    /// Its routing key or pattern.
+    pub key: String,
+    /// Its arguments.
+    pub arguments: Arguments,
+}
+
+impl VirtualHost {
+    /// Adds a binding, unless it exists.
+    ///
+    /// # Errors
+    /// As RabbitMQ: 403, 404, 405 or 406.
+    pub async fn bind(&self, binding: Binding) -> Result<(), Refusal> {
+        let bound = self.bound(binding).await?;
+        Box::pin(self.session.bind(bound)).await?;
+        Ok(())
+    }
+
+    /// Removes a binding, if it exists.
+    ///
+    /// # Errors
+    /// As RabbitMQ: 403 or 405.
+    pub async fn unbind(&self, binding: Binding) -> Result<(), Refusal> {
+        let unbound = match self.bound(binding).await {
+            Ok(bound) => Box::pin(self.session.unbind(bound)).await.map_err(Refusal::from),
+            Err(refusal) => Err(refusal),
+        };
+        match unbound {
+            Err(refusal) if refusal.code != Refusal::NOT_FOUND => Err(refusal),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// The bindings that the client may see, without those that AMQP can't express: with a filter,
+    /// with a pattern of NATS, or into another virtual host.
+    ///
+    /// # Errors
+    /// The node isn't ready.
+    pub fn bindings(&self) -> Result<Vec<Binding>, Refusal> {
+        let (mut all, mut ends) = (Vec::new(), Ends { limit: PAGE, ..Ends::default() });
+        loop {
+            let (page, more) = self.session.list_bindings(&ends)?;
+            ends.after = page.last().map_or(0, |last| last.id);
+            all.extend(page.into_iter().filter_map(|listed| self.binding(listed.bound)));
+            if !more {
+                return Ok(all);
+            }
+        }
+    }
+
+    async fn bound(&self, binding: Binding) -> Result<Bound, Refusal> {
+        let Binding { source, destination, key, arguments } = binding;
+        not_default(&source)?;
+        self.may(Right::Read, Thing::Exchange, &source)?;
+        self.session.catalog_barrier().await?;
+        let source = self.native_exchange(&source)?.name.clone();
+        let to = match &destination {
+            Destination::Queue(name) => {
+                let queue = self.queue(name)?;
+                self.may(Right::Write, queue.kind.thing(), name)?;
+                match queue.kind {
+                    QueueType::Classic | QueueType::Quorum => To::Queue(queue.native),
+                    QueueType::Stream => To::Topic(queue.native),
+                }
+            }
+            Destination::Exchange(name) => {
+                not_default(name)?;
+                self.may(Right::Write, Thing::Exchange, name)?;
+                To::Exchange(self.native_exchange(name)?.name.clone())
+            }
+        };
+        // Headers are compared as texts. The label keeps the types for an export.
+        let is_typed = !arguments.values().all(Value::is_string);
+        let label =
+            is_typed.then(|| (DECLARED.to_owned(), Value::from(arguments.clone()).to_string()));
+        let argument = |(name, value): (String, Value)| Argument {
+            name,
+            value: (!value.is_null()).then(|| text(&value).into_bytes()),
+        };
+        let arguments = arguments.into_iter().map(argument).collect();
+        let (syntax, labels) = (PatternSyntax::Amqp, label.into_iter().collect());
+        Ok(Bound { source, to, key, syntax, arguments, filter: None, labels })
+    }
+
+    fn binding(&self, bound: Bound) -> Option<Binding> {
+        let Bound { source, to, key, syntax: PatternSyntax::Amqp, arguments, filter: None, labels } =
+            bound
+        else {
+            return None;
+        };
+        let own = |native: &str| self.has(native).then(|| local(native).to_owned());
+        let source = own(&source)?;
+        let destination = match &to {
+            To::Queue(name) | To::Topic(name) => Destination::Queue(own(name)?),
+            To::Exchange(name) => Destination::Exchange(own(name)?),
+        };
+        let plain = arguments.into_iter().map(|Argument { name, value }| {
+            (name, value.as_deref().map(String::from_utf8_lossy).into())
+        });
+        let typed = labels.get(DECLARED).and_then(|json| serde_json::from_str(json).ok());
+        let arguments = typed.unwrap_or_else(|| plain.collect());
+        Some(Binding { source, destination, key, arguments })
+    }
+}

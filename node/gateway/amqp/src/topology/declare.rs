@@ -1,0 +1,234 @@
+//! `queue.declare`.
+
+use std::time::Duration;
+
+use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::{Component, Error, Kind, Parameter, ParameterKey, queues, topics};
+use serde::Deserialize as _;
+
+use super::host::check_name;
+use super::hosts::lock;
+use super::known::{self, same, same_argument};
+use super::queue::Declaration;
+use super::{Arguments, Queue, QueueType, Refusal, VirtualHost};
+
+/// How often a declaration looks again at a queue that others are creating or deleting.
+const ATTEMPTS: u32 = 30;
+/// The pause between two attempts grows by this.
+const PAUSE: Duration = Duration::from_millis(20);
+const TYPE: &str = "x-queue-type";
+
+/// The fields of `queue.declare`.
+#[derive(Debug, Clone, Default)]
+pub struct DeclareQueue {
+    /// Empty: the node chooses one.
+    pub name: String,
+    /// Only look whether it exists.
+    pub passive: bool,
+    /// Kept and compared; every queue is stored.
+    pub durable: bool,
+    /// It belongs to this connection, and is deleted with it.
+    pub exclusive: bool,
+    /// It is deleted when its last consumer has left.
+    pub auto_delete: bool,
+    /// Its arguments.
+    pub arguments: Arguments,
+}
+
+/// The fields of `queue.declare-ok`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Declared {
+    /// The queue's name.
+    pub name: String,
+    /// Messages that can be delivered now.
+    pub messages: u32,
+    /// Its consumers.
+    pub consumers: u32,
+}
+
+impl VirtualHost {
+    /// Creates a queue or stream, or checks the one that exists.
+    ///
+    /// # Errors
+    /// As RabbitMQ: 403, 404, 405 or 406.
+    pub async fn declare_queue(&self, asked: DeclareQueue) -> Result<Declared, Refusal> {
+        let name = if asked.name.is_empty() && !asked.passive {
+            format!("amq.gen-{}", self.session.unique_name())
+        } else {
+            asked.name.replace(['\n', '\r'], "")
+        };
+        let wanted = (!asked.passive).then(|| self.declaration(&name, asked)).transpose()?;
+        let mut attempt = 0;
+        loop {
+            self.session.catalog_barrier().await?;
+            let done = match (self.queue(&name), &wanted) {
+                (Ok(queue), _) => {
+                    wanted.iter().try_for_each(|wanted| self.check_same(&queue, wanted))?;
+                    Box::pin(self.redeclare(&queue, wanted.as_ref())).await
+                }
+                (Err(refusal), Some(wanted)) if refusal.code == Refusal::NOT_FOUND => {
+                    self.check_room(&name)?;
+                    Box::pin(self.create(&name, wanted.clone())).await.map(|()| (0, 0))
+                }
+                (Err(refusal), _) => return Err(refusal),
+            };
+            match done {
+                Ok((messages, consumers)) => return Ok(Declared { name, messages, consumers }),
+                Err(error) if attempt < ATTEMPTS && is_race(&error) => {
+                    tokio::time::sleep(PAUSE * attempt).await;
+                    attempt += 1;
+                }
+                Err(error) => return Err(self.queue_refusal(&name, error)),
+            }
+        }
+    }
+
+    /// Checks what a client asks for.
+    fn declaration(&self, name: &str, asked: DeclareQueue) -> Result<Declaration, Refusal> {
+        let DeclareQueue { durable, exclusive, auto_delete, arguments, .. } = asked;
+        if !asked.name.is_empty() {
+            check_name(Thing::Queue, name)?;
+        }
+        if name.is_empty() {
+            return Err(Refusal::precondition("queue name has nothing but line breaks"));
+        }
+        let thing = self.thing(Thing::Queue, name);
+        let properties = [
+            ("auto-delete", auto_delete),
+            ("exclusive-owner", exclusive),
+            ("non-durable", !durable),
+        ];
+        let transient = properties.into_iter().find_map(|(name, is)| is.then_some(name));
+        let kind = match arguments.get(TYPE) {
+            Some(kind) => QueueType::deserialize(kind)
+                .map_err(|_| known::invalid(TYPE, &thing, "expected classic, quorum or stream"))?,
+            None if transient.is_some() => QueueType::Classic,
+            None => {
+                let host = self.parameter(Component::Host, "");
+                QueueType::deserialize(&host["default_queue_type"]).unwrap_or_default()
+            }
+        };
+        self.may(Right::Create, kind.thing(), name)?;
+        if let Some(property) = transient.filter(|_| kind != QueueType::Classic) {
+            return Err(Refusal::precondition(format!(
+                "invalid property '{property}' for {thing}"
+            )));
+        }
+        known::check(&arguments, kind, &thing)?;
+        if let Some(exchange) = arguments.get("x-dead-letter-exchange").and_then(|it| it.as_str()) {
+            self.may(Right::Read, Thing::Queue, name)?;
+            self.may(Right::Write, Thing::Exchange, exchange)?;
+        }
+        let owner = self.owner.as_ref().filter(|_| exclusive);
+        let owner = owner.map(|owner| (self.session.node().0, owner.id.clone()));
+        Ok(Declaration { kind, durable, auto_delete, owner, arguments, ..Declaration::default() })
+    }
+
+    /// A queue of another protocol has to agree only with the arguments that the client names.
+    fn check_same(&self, queue: &Queue, wanted: &Declaration) -> Result<(), Refusal> {
+        let (thing, current) = (&self.thing(Thing::Queue, &queue.name), &queue.declaration);
+        if wanted.owner != current.owner {
+            return Err(self.locked(&queue.name));
+        }
+        if !current.foreign && !queue.exclusive {
+            same("durable", thing, wanted.durable, current.durable)?;
+        }
+        same("auto_delete", thing, wanted.auto_delete, current.auto_delete)?;
+        let has_type = wanted.arguments.contains_key(TYPE) || current.arguments.contains_key(TYPE);
+        if has_type && !current.foreign || wanted.kind.thing() != current.kind.thing() {
+            same(TYPE, thing, wanted.kind.name(), current.kind.name())?;
+        }
+        if current.foreign && current.kind == QueueType::Stream {
+            return Ok(());
+        }
+        let mut names =
+            known::names().filter(|name| !current.foreign || wanted.arguments.contains_key(name));
+        names
+            .try_for_each(|name| same_argument(&name, thing, &wanted.arguments, &current.arguments))
+    }
+
+    fn check_room(&self, name: &str) -> Result<(), Refusal> {
+        match self.limit("max-queues") {
+            Some(limit) if self.as_system().queues()?.len() >= limit => {
+                Err(Refusal::precondition(format_args!(
+                    "cannot declare queue '{name}': queue limit in vhost '{}' ({limit}) is reached",
+                    self.name
+                )))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    async fn create(&self, name: &str, mut declaration: Declaration) -> Result<(), Error> {
+        declaration.policy = self.policies().of_queue(name, declaration.kind).definition;
+        let (native, settings) = (self.native(name), declaration.settings(self.name()));
+        let (validate_only, if_not_exists) = (false, false);
+        if declaration.kind == QueueType::Stream {
+            let (topic, partitions, queue) = (native.clone(), 1, None);
+            let create =
+                topics::Create { topic, partitions, settings, validate_only, if_not_exists, queue };
+            self.session.create_topic(create).await?;
+            return self.mark_stream(&native, &declaration).await;
+        }
+        if let Some(owner) = self.owner.as_ref().filter(|_| declaration.owner.is_some()) {
+            let mut queues = lock(&owner.queues);
+            // Now and then, forget those that have expired.
+            if queues.len().is_power_of_two() {
+                queues.retain(|name| !matches!(self.find(name), Ok(None)));
+            }
+            queues.insert(name.to_owned());
+        }
+        // The client needs no right to a dead-letter exchange that a policy names.
+        let by_policy = declaration.policy.contains_key("dead-letter-exchange");
+        let session = if by_policy { &self.system } else { &self.session };
+        let create = queues::Create { queue: native, settings, validate_only, if_not_exists };
+        session.create_queue(create).await.map(drop)
+    }
+
+    async fn redeclare(
+        &self,
+        queue: &Queue,
+        wanted: Option<&Declaration>,
+    ) -> Result<(u32, u32), Error> {
+        match wanted {
+            // A topic becomes a stream, and keeps its retention.
+            Some(wanted) if queue.kind == QueueType::Stream && !queue.is_declared() => {
+                self.mark_stream(&queue.native, wanted).await?;
+            }
+            _ if queue.kind == QueueType::Stream => {}
+            _ => self.session.renew_queue(&queue.native).await?,
+        }
+        self.counts(queue).await
+    }
+
+    pub(super) async fn mark_stream(
+        &self,
+        topic: &str,
+        declaration: &Declaration,
+    ) -> Result<(), Error> {
+        let (key, value) = (ParameterKey::of_stream(topic), declaration.json());
+        self.session.set_parameter(Parameter { key, value }).await
+    }
+
+    /// The messages of a queue that can be delivered now, and its consumers.
+    ///
+    /// # Errors
+    /// It is gone, or its leader doesn't answer in time.
+    pub async fn counts(&self, queue: &Queue) -> Result<(u32, u32), Error> {
+        let (messages, consumers) = if queue.kind == QueueType::Stream {
+            let topic = self.session.describe_topic(&queue.native).await?;
+            let size = topic.partitions.first().and_then(|first| first.known);
+            let size = size.ok_or_else(|| Error::unknown_topic(&queue.native))?;
+            (size.high_watermark.saturating_sub(size.log_start_offset), 0)
+        } else {
+            let described = self.session.describe_queue(&queue.native).await?;
+            (described.available, described.consumers)
+        };
+        Ok((u32::try_from(messages).unwrap_or(u32::MAX), consumers))
+    }
+}
+
+/// Whether somebody else has created or deleted the queue since it was looked up.
+fn is_race(error: &Error) -> bool {
+    matches!(error.kind, Kind::Exists | Kind::NotFound)
+}

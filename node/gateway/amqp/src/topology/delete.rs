@@ -1,0 +1,93 @@
+//! `queue.delete` and `queue.purge`, and queues that go with their consumers or their connection.
+
+use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::{Error, Kind};
+
+use super::hosts::lock;
+use super::{Queue, QueueType, Refusal, VirtualHost};
+
+impl VirtualHost {
+    /// Deletes a queue or stream, if it exists: how many messages it had.
+    ///
+    /// # Errors
+    /// As RabbitMQ: 403, 405 or 406.
+    pub async fn delete_queue(
+        &self,
+        name: &str,
+        if_unused: bool,
+        if_empty: bool,
+    ) -> Result<u32, Refusal> {
+        self.session.catalog_barrier().await?;
+        let queue = match self.queue(name) {
+            Err(refusal) if refusal.code == Refusal::NOT_FOUND => return Ok(0),
+            found => found?,
+        };
+        self.may(Right::Delete, queue.kind.thing(), name)?;
+        let (messages, consumers) = match Box::pin(self.counts(&queue)).await {
+            Err(error) if error.kind == Kind::NotFound && !if_empty => (0, 0),
+            counts => counts.map_err(|error| self.queue_refusal(name, error))?,
+        };
+        let thing = self.thing(Thing::Queue, name);
+        if if_empty && messages > 0 {
+            return Err(Refusal::precondition(format!("{thing} not empty")));
+        }
+        if if_unused && consumers > 0 {
+            return Err(Refusal::precondition(format!("{thing} in use")));
+        }
+        self.remove(&queue).await.map_err(|error| self.queue_refusal(name, error))?;
+        Ok(messages)
+    }
+
+    /// Removes the messages that wait in a queue: how many.
+    ///
+    /// # Errors
+    /// As RabbitMQ: 403, 404, 405, or 540 for a stream.
+    pub async fn purge_queue(&self, name: &str) -> Result<u32, Refusal> {
+        let queue = self.queue(name)?;
+        if queue.kind == QueueType::Stream {
+            let thing = self.thing(Thing::Queue, name);
+            let reason = format!("queue.purge not supported by stream queues {thing}");
+            return Err(Refusal::new(Refusal::NOT_IMPLEMENTED, reason));
+        }
+        let purged = Box::pin(self.session.purge_queue(&queue.native)).await;
+        let purged = purged.map_err(|error| self.queue_refusal(name, error))?;
+        Ok(u32::try_from(purged).unwrap_or(u32::MAX))
+    }
+
+    /// A consumer has been detached. If it was the last one of an auto-delete queue, that is
+    /// deleted now: a client that declares it again must get a new one.
+    pub async fn consumer_left(&self, queue: &Queue) {
+        if queue.auto_delete && matches!(Box::pin(self.as_system().counts(queue)).await, Ok((_, 0)))
+        {
+            self.discard(queue).await;
+        }
+    }
+
+    /// The connection ends: deletes its exclusive queues.
+    pub async fn close(&self) {
+        let Some(owner) = &self.owner else { return };
+        let names = std::mem::take(&mut *lock(&owner.queues));
+        for name in names {
+            if let Ok(Some(queue)) = self.as_system().find(&name)
+                && self.owns(&queue)
+            {
+                self.discard(&queue).await;
+            }
+        }
+    }
+
+    /// Deletes an unused queue. After a failure, the upkeep or the queue's leader does it.
+    pub(super) async fn discard(&self, queue: &Queue) {
+        if let Err(error) = self.as_system().remove(queue).await {
+            tracing::debug!(queue = queue.native, %error, "an unused queue is deleted later");
+        }
+    }
+
+    async fn remove(&self, queue: &Queue) -> Result<(), Error> {
+        let removed = self.session.delete_by_id(queue.id);
+        match Box::pin(removed).await {
+            Err(error) if error.kind == Kind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! `exchange.declare` and `exchange.delete`.
+
+use std::sync::Arc;
+
+use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::exchanges::{BUILT_IN_EXCHANGES, CreateExchange, Exchange, ExchangeKind};
+use kontiki_broker::{Kind, host};
+use serde_json::{Value, json};
+
+use super::host::check_name;
+use super::known::{Form, invalid, same, same_argument};
+use super::queue::{DECLARED, PAGE};
+use super::{Arguments, Policies, Refusal, VirtualHost};
+
+const ALTERNATE: &str = "alternate-exchange";
+const DELAYED: &str = "x-delayed-message";
+const DELAYED_TYPE: &str = "x-delayed-type";
+const HASH_HEADER: &str = "hash-header";
+
+const KINDS: [(&str, ExchangeKind); 8] = [
+    ("direct", ExchangeKind::Direct),
+    ("fanout", ExchangeKind::Fanout),
+    ("headers", ExchangeKind::Headers),
+    ("topic", ExchangeKind::Topic),
+    ("x-consistent-hash", ExchangeKind::ConsistentHash { header: None }),
+    ("x-modulus-hash", ExchangeKind::ModulusHash),
+    ("x-random", ExchangeKind::Random),
+    ("x-local-random", ExchangeKind::Random),
+];
+
+/// The fields of `exchange.declare`; also describes an exchange that exists.
+#[derive(Debug, Clone, Default)]
+pub struct DeclareExchange {
+    /// Its name.
+    pub name: String,
+    /// Its type, such as `direct`.
+    pub kind: String,
+    /// Only look whether it exists.
+    pub passive: bool,
+    /// Kept and compared; every exchange is stored.
+    pub durable: bool,
+    /// It is deleted with its last binding.
+    pub auto_delete: bool,
+    /// Clients may not publish to it.
+    pub internal: bool,
+    /// Its arguments.
+    pub arguments: Arguments,
+}
+
+impl DeclareExchange {
+    /// The names of all types.
+    pub fn kinds() -> impl Iterator<Item = &'static str> {
+        KINDS.into_iter().map(|(name, _)| name).chain([DELAYED])
+    }
+
+    /// Whether every virtual host has it.
+    #[must_use]
+    pub fn is_built_in(&self) -> bool {
+        self.name.is_empty() || self.name.starts_with("amq.")
+    }
+
+    /// The declaration that an exchange has, or would have.
+    pub(super) fn of(exchange: &Exchange) -> Self {
+        let label = exchange.labels.get(DECLARED).and_then(|json| serde_json::from_str(json).ok());
+        let label: Value = label.unwrap_or_else(|| label_of_native(exchange));
+        Self {
+            name: host::local(&exchange.name).to_owned(),
+            kind: label["type"].as_str().unwrap_or_default().to_owned(),
+            passive: false,
+            durable: label["durable"] == true,
+            auto_delete: exchange.auto_delete,
+            internal: exchange.internal,
+            arguments: label["arguments"].as_object().cloned().unwrap_or_default(),
+        }
+    }
+
+    fn word(&self, argument: &str) -> Option<&str> {
+        self.arguments.get(argument)?.as_str()
+    }
+
+    fn native_kind(&self, thing: &str) -> Result<ExchangeKind, Refusal> {
+        let named = |name: &str| KINDS.into_iter().find(|(known, _)| *known == name);
+        let (_, mut kind) = if self.kind == DELAYED {
+            let reason = "Invalid argument, 'x-delayed-type' must be an existing exchange type";
+            self.word(DELAYED_TYPE).and_then(named).ok_or_else(|| Refusal::precondition(reason))?
+        } else {
+            let reason = format!("unknown exchange type '{}'", self.kind);
+            named(&self.kind).ok_or_else(|| Refusal::new(Refusal::COMMAND_INVALID, reason))?
+        };
+        for name in [ALTERNATE, HASH_HEADER] {
+            let checked = self.arguments.get(name).map_or(Ok(()), |value| Form::Name.check(value));
+            checked.map_err(|why| invalid(name, thing, &why))?;
+        }
+        if let ExchangeKind::ConsistentHash { header } = &mut kind {
+            if self.arguments.contains_key("hash-property") {
+                return Err(invalid("hash-property", thing, "not offered, use hash-header"));
+            }
+            *header = self.word(HASH_HEADER).map(str::to_owned);
+        }
+        Ok(kind)
+    }
+
+    fn check_same(&self, exchange: &Exchange, thing: &str) -> Result<(), Refusal> {
+        let current = Self::of(exchange);
+        same("type", thing, &*self.kind, &*current.kind)?;
+        if exchange.labels.contains_key(DECLARED) || current.is_built_in() {
+            same("durable", thing, self.durable, current.durable)?;
+        }
+        same("auto_delete", thing, self.auto_delete, current.auto_delete)?;
+        same("internal", thing, self.internal, current.internal)?;
+        same_argument(ALTERNATE, thing, &self.arguments, &current.arguments)
+    }
+}
+
+fn label_of_native(exchange: &Exchange) -> Value {
+    let variant = std::mem::discriminant(&exchange.kind);
+    let found = KINDS.into_iter().find(|(_, kind)| std::mem::discriminant(kind) == variant);
+    let mut label = json!({ "type": found.map(|(name, _)| name), "durable": true });
+    // A built-in exchange has one only from a policy.
+    if let Some(alternate) = &exchange.alternate
+        && Exchange::built_in(&exchange.name).is_none()
+    {
+        label["arguments"][ALTERNATE] = host::local(alternate).into();
+    }
+    if let ExchangeKind::ConsistentHash { header: Some(header) } = &exchange.kind {
+        label["arguments"][HASH_HEADER] = header.as_str().into();
+    }
+    if exchange.delayed {
+        label["arguments"][DELAYED_TYPE] = std::mem::replace(&mut label["type"], DELAYED.into());
+    }
+    label
+}
+
+pub(super) fn not_default(exchange: &str) -> Result<(), Refusal> {
+    let reason = "operation not permitted on the default exchange";
+    if exchange.is_empty() { Err(Refusal::new(Refusal::ACCESS_REFUSED, reason)) } else { Ok(()) }
+}
+
+impl VirtualHost {
+    /// Creates an exchange, or checks the one that exists.
+    ///
+    /// # Errors
+    /// As RabbitMQ: 403, 404, 406, or 503 for an unknown type.
+    pub async fn declare_exchange(&self, mut asked: DeclareExchange) -> Result<(), Refusal> {
+        asked.name.retain(|letter| letter != '\n' && letter != '\r');
+        let (name, thing) = (&asked.name, self.thing(Thing::Exchange, &asked.name));
+        not_default(name)?;
+        self.session.catalog_barrier().await?;
+        if asked.passive {
+            return self.native_exchange(name).map(drop);
+        }
+        let kind = asked.native_kind(&thing)?;
+        self.may(Right::Create, Thing::Exchange, name)?;
+        if let Ok(exchange) = self.native_exchange(name) {
+            return asked.check_same(&exchange, &thing);
+        }
+        check_name(Thing::Exchange, name)?;
+        if let Some(alternate) = asked.word(ALTERNATE) {
+            self.may(Right::Read, Thing::Exchange, name)?;
+            self.may(Right::Write, Thing::Exchange, alternate)?;
+        }
+        let label =
+            json!({ "type": asked.kind, "durable": asked.durable, "arguments": asked.arguments });
+        let create = CreateExchange {
+            name: self.native(name),
+            kind,
+            alternate: self.alternate(&asked, &self.policies()),
+            internal: asked.internal,
+            auto_delete: asked.auto_delete,
+            delayed: asked.kind == DELAYED,
+            labels: [(DECLARED.to_owned(), label.to_string())].into(),
+        };
+        match Box::pin(self.session.create_exchange(create)).await {
+            Ok(true) => Ok(()),
+            Err(error) if error.kind != Kind::Exists => Err(self.exchange_refusal(name, error)),
+            // Somebody else was faster.
+            Ok(false) | Err(_) => {
+                self.session.catalog_barrier().await?;
+                asked.check_same(&*self.native_exchange(name)?, &thing)
+            }
+        }
+    }
+
+    /// Deletes an exchange with its bindings, if it exists.
+    ///
+    /// # Errors
+    /// As RabbitMQ: 403 or 406.
+    pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<(), Refusal> {
+        not_default(name)?;
+        let thing = self.thing(Thing::Exchange, name);
+        if name.starts_with("amq.") {
+            let reason = format!("deletion of system {thing} not allowed");
+            return Err(Refusal::new(Refusal::ACCESS_REFUSED, reason));
+        }
+        match Box::pin(self.session.delete_exchange(&self.native(name), if_unused)).await {
+            Err(error) if error.kind == Kind::Conflict => {
+                Err(Refusal::precondition(format!("{thing} in use")))
+            }
+            Err(error) if error.kind != Kind::NotFound => Err(self.exchange_refusal(name, error)),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Checks that the client can publish to an exchange. For the default exchange, that depends
+    /// on the routing key, and is checked with each message.
+    ///
+    /// # Errors
+    /// As RabbitMQ: 403 or 404.
+    pub fn check_publish(&self, exchange: &str) -> Result<(), Refusal> {
+        if exchange.is_empty() {
+            return Ok(());
+        }
+        self.may(Right::Write, Thing::Exchange, exchange)?;
+        if self.native_exchange(exchange)?.internal { Err(self.internal(exchange)) } else { Ok(()) }
+    }
+
+    /// One exchange.
+    ///
+    /// # Errors
+    /// There is none of that name, or the client has no right to it.
+    pub fn exchange(&self, name: &str) -> Result<DeclareExchange, Refusal> {
+        if name.is_empty() {
+            let kind = "direct".to_owned();
+            return Ok(DeclareExchange { kind, durable: true, ..DeclareExchange::default() });
+        }
+        self.native_exchange(name).map(|exchange| DeclareExchange::of(&exchange))
+    }
+
+    /// The exchanges that the client may see, by name.
+    ///
+    /// # Errors
+    /// The node isn't ready.
+    pub fn exchanges(&self) -> Result<Vec<DeclareExchange>, Refusal> {
+        let named = self.native_exchanges()?.into_iter().map(|one| DeclareExchange::of(&one));
+        Ok([self.exchange("")?].into_iter().chain(named).collect())
+    }
+
+    pub(super) fn native_exchange(&self, name: &str) -> Result<Arc<Exchange>, Refusal> {
+        let found = self.session.exchange_info(&host::native(self.name(), name));
+        found.map_err(|error| self.exchange_refusal(name, error))
+    }
+
+    pub(super) fn native_exchanges(&self) -> Result<Vec<Arc<Exchange>>, Refusal> {
+        let mut all: Vec<Arc<Exchange>> = Vec::new();
+        loop {
+            let after = all.last().map_or("", |last| &last.name);
+            let (page, more) = self.session.list_exchanges(&self.prefix(), after, PAGE)?;
+            all.extend(page);
+            if !more {
+                break;
+            }
+        }
+        all.retain(|exchange| self.has(&exchange.name));
+        for (name, _) in BUILT_IN_EXCHANGES {
+            if self.may(Right::Describe, Thing::Exchange, name).is_ok() {
+                all.extend(self.native_exchange(name));
+            }
+        }
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        all.dedup_by(|one, other| one.name == other.name);
+        Ok(all)
+    }
+
+    /// The native name of the alternate exchange: that of the argument, else that of the policy.
+    pub(super) fn alternate(
+        &self,
+        exchange: &DeclareExchange,
+        policies: &Policies,
+    ) -> Option<String> {
+        let policy = policies.of_exchange(&exchange.name).definition;
+        let name = exchange.word(ALTERNATE).or_else(|| policy.get(ALTERNATE)?.as_str())?;
+        (name != exchange.name).then(|| self.native(name))
+    }
+}

@@ -1,0 +1,177 @@
+//! A virtual host that a client has opened.
+
+use std::sync::Arc;
+
+use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::{
+    Broker, Client, Code, Component, Error, Kind, Listener, ParameterKey, Protocol, Session, host,
+};
+use serde_json::Value;
+
+use super::Refusal;
+use super::hosts::{Owner, is_remote_guest, not_allowed};
+
+/// See the module. Cheap to clone.
+#[derive(Clone)]
+pub struct VirtualHost {
+    pub(super) name: Arc<str>,
+    pub(super) session: Session,
+    /// For what the node does in its own right: it applies policies and deletes unused queues.
+    pub(super) system: Session,
+    /// `None` in the management API.
+    pub(super) owner: Option<Arc<Owner>>,
+}
+
+pub(super) fn system_session(broker: &Broker) -> Session {
+    broker.session(Listener::own(Protocol::Amqp), Client::anonymous())
+}
+
+impl VirtualHost {
+    /// Opens a virtual host for a client that has no connection, and so no exclusive queues.
+    ///
+    /// # Errors
+    /// There is none of that name, or the client may not enter it.
+    pub fn open(broker: &Broker, session: Session, name: &str) -> Result<Self, Refusal> {
+        Self { name: name.into(), session, system: system_session(broker), owner: None }.checked()
+    }
+
+    /// The same for a client whose rights have changed.
+    ///
+    /// # Errors
+    /// The client may not enter it any more.
+    pub fn with_session(&self, session: Session) -> Result<Self, Refusal> {
+        Self { session, ..self.clone() }.checked().map_err(not_allowed)
+    }
+
+    fn checked(self) -> Result<Self, Refusal> {
+        let (name, client) = (self.name(), self.session.client());
+        let exists = self.session.has_host(name)?;
+        // First, so that the refusal doesn't tell which virtual hosts there are.
+        if !client.may_enter(name) || is_remote_guest(client) {
+            return Err(self.refused(&format!("vhost '{name}'")));
+        }
+        if !exists {
+            return Err(Refusal::new(Refusal::NOT_FOUND, format_args!("vhost {name} not found")));
+        }
+        Ok(self)
+    }
+
+    pub(super) fn as_system(&self) -> Self {
+        Self { session: self.system.clone(), ..self.clone() }
+    }
+
+    /// Its name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The client's session.
+    #[must_use]
+    pub fn session(&self) -> &Session {
+        &self.session
+    }
+
+    /// The native name of a queue or exchange; also of the default exchange.
+    #[must_use]
+    pub fn native(&self, name: &str) -> String {
+        host::native(&self.name, name).into_owned()
+    }
+
+    /// The start of all its native names.
+    #[must_use]
+    pub fn prefix(&self) -> String {
+        if self.name() == host::DEFAULT { String::new() } else { host::prefix(&self.name) }
+    }
+
+    /// Whether a native name is one of this host.
+    pub(super) fn has(&self, native: &str) -> bool {
+        host::native(&self.name, host::local(native)) == native
+    }
+
+    /// Resolves when the virtual host of a connection has been deleted.
+    pub async fn deleted(&self) {
+        let Some(owner) = &self.owner else { return std::future::pending().await };
+        let mut deletions = owner.hosts.0.deletions.subscribe();
+        while self.system.has_host(&self.name) != Ok(false) {
+            deletions.changed().await.expect("the owner keeps the sender");
+        }
+    }
+
+    /// The document of one of its parameters; null where there is none.
+    pub(super) fn parameter(&self, component: Component, name: &str) -> Value {
+        let row = self.system.parameter(&ParameterKey::new(component, &self.name, name));
+        row.and_then(|row| serde_json::from_str(&row.value).ok()).unwrap_or_default()
+    }
+
+    pub(super) fn limit(&self, name: &str) -> Option<usize> {
+        self.parameter(Component::Limit, name).as_u64()?.try_into().ok()
+    }
+
+    /// A failure about a queue, in RabbitMQ's words.
+    #[must_use]
+    pub fn queue_refusal(&self, name: &str, error: Error) -> Refusal {
+        self.refusal(Thing::Queue, name, error)
+    }
+
+    /// A failure about an exchange, in RabbitMQ's words.
+    #[must_use]
+    pub fn exchange_refusal(&self, name: &str, error: Error) -> Refusal {
+        self.refusal(Thing::Exchange, name, error)
+    }
+
+    fn refusal(&self, kind: Thing, name: &str, error: Error) -> Refusal {
+        match error.code {
+            Code::NOT_PERMITTED => self.refused(&self.thing(kind, name)),
+            Code::INTERNAL_EXCHANGE => self.internal(name),
+            Code::RETURNED => error.into(),
+            _ if error.kind == Kind::NotFound => self.not_found(kind, name),
+            _ => error.into(),
+        }
+    }
+
+    /// Checks a right that AMQP asks for even where nothing is changed.
+    pub(super) fn may(&self, right: Right, kind: Thing, name: &str) -> Result<(), Refusal> {
+        let permitted = self.session.client().may(right, kind, &host::native(&self.name, name));
+        permitted.map_err(|error| self.refusal(kind, name, error))
+    }
+
+    /// How refusals name a queue or exchange.
+    pub(super) fn thing(&self, kind: Thing, name: &str) -> String {
+        let (kind, name) = match (kind == Thing::Exchange, name) {
+            (true, "") => ("exchange", "amq.default"),
+            (true, name) => ("exchange", name),
+            (false, name) => ("queue", name),
+        };
+        format!("{kind} '{name}' in vhost '{}'", self.name)
+    }
+
+    pub(super) fn not_found(&self, kind: Thing, name: &str) -> Refusal {
+        Refusal::new(Refusal::NOT_FOUND, format_args!("no {}", self.thing(kind, name)))
+    }
+
+    pub(super) fn internal(&self, exchange: &str) -> Refusal {
+        let thing = self.thing(Thing::Exchange, exchange);
+        Refusal::new(Refusal::ACCESS_REFUSED, format_args!("cannot publish to internal {thing}"))
+    }
+
+    fn refused(&self, thing: &str) -> Refusal {
+        let user = self.session.client().principal();
+        Refusal::new(
+            Refusal::ACCESS_REFUSED,
+            format!("access to {thing} refused for user '{user}'"),
+        )
+    }
+}
+
+/// Checks the name of a new queue or exchange.
+pub(super) fn check_name(kind: Thing, name: &str) -> Result<(), Refusal> {
+    if name.starts_with("amq.") {
+        let reason = format!("{kind} name '{name}' contains reserved prefix 'amq.*'");
+        return Err(Refusal::new(Refusal::ACCESS_REFUSED, reason));
+    }
+    if name.len() > 255 {
+        return Err(Refusal::precondition(format_args!("{kind} name has more than 255 bytes")));
+    }
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! What arguments and policies mean in the settings of a queue or topic.
+
+use std::collections::BTreeMap;
+
+use kontiki_broker::host;
+use kontiki_broker::queues::QueueSettings;
+use serde_json::Value;
+
+use super::known::age_ms;
+use super::policy::stricter;
+use super::queue::{DECLARED, Declaration};
+use super::tables::text;
+use super::{Arguments, QueueType};
+
+/// RabbitMQ's largest message, with room for its properties.
+const MESSAGE_BYTES_MAX: usize = (16 << 20) + (512 << 10);
+/// The delivery limit of a quorum queue that names none.
+const DELIVERY_LIMIT: i64 = 20;
+
+/// Settings by name, as texts.
+pub(super) type Texts = BTreeMap<String, String>;
+
+impl Declaration {
+    /// The value in force: the lower of two limits, otherwise the argument before the policy.
+    pub(super) fn value(&self, key: &str) -> Option<&Value> {
+        match (self.arguments.get(&format!("x-{key}")), self.policy.get(key)) {
+            (Some(argument), Some(policy)) => Some(stricter(argument, policy)),
+            (argument, policy) => argument.or(policy),
+        }
+    }
+
+    fn number(&self, key: &str) -> Option<i64> {
+        self.value(key)?.as_i64()
+    }
+
+    fn word(&self, key: &str) -> Option<&str> {
+        self.value(key)?.as_str()
+    }
+
+    /// The settings that differ from those of a new native queue or topic.
+    pub(super) fn settings(&self, host: &str) -> Texts {
+        let mut all = match self.kind {
+            QueueType::Classic | QueueType::Quorum => self.of_queue(host),
+            QueueType::Stream => vec![
+                ("retention_ms", self.word("max-age").and_then(age_ms).unwrap_or(-1).into()),
+                ("retention_bytes", self.number("max-length-bytes").into()),
+            ],
+        };
+        all.push(("message_bytes_max", MESSAGE_BYTES_MAX.into()));
+        let given = all.iter().filter(|(_, value)| !value.is_null());
+        let mut texts: Texts =
+            given.map(|(name, value)| ((*name).to_owned(), text(value))).collect();
+        if self.kind != QueueType::Stream {
+            texts.insert(format!("label.{DECLARED}"), self.json());
+        }
+        texts
+    }
+
+    fn of_queue(&self, host: &str) -> Vec<(&'static str, Value)> {
+        let exchange = self.word("dead-letter-exchange");
+        let overflow = match (self.word("overflow"), exchange) {
+            (Some("reject-publish-dlx"), Some(_)) => "reject-dead-letter",
+            (Some("reject-publish" | "reject-publish-dlx"), _) => "reject",
+            (_, Some(_)) => "dead-letter-head",
+            (_, None) => "drop-head",
+        };
+        let default_limit = (self.kind == QueueType::Quorum).then_some(DELIVERY_LIMIT);
+        // The limit counts redeliveries. No limit is -1 there, and 0 here.
+        let attempts = self.number("delivery-limit").or(default_limit).map(|limit| limit + 1);
+        let retries = self.word("delayed-retry-type").is_some_and(|kind| kind != "disabled");
+        let retry_ms = |key| self.number(key).filter(|_| retries);
+        let lease_ms = self.number("consumer-disconnected-timeout").map(|ms| ms.max(1_000));
+        vec![
+            ("attempts_counted", "failures".into()),
+            ("attempts_max", attempts.into()),
+            ("auto_delete", self.auto_delete.into()),
+            ("backoff_base_ms", retry_ms("delayed-retry-min").unwrap_or(0).into()),
+            ("backoff_factor", retry_ms("delayed-retry-max").map(|_| 2).into()),
+            ("backoff_max_ms", retry_ms("delayed-retry-max").into()),
+            ("bytes_max", self.number("max-length-bytes").map(|bytes| bytes.max(1)).into()),
+            ("dead_letter_exchange", exchange.map(|name| host::native(host, name)).into()),
+            ("dead_letter_routing_key", exchange.and(self.word("dead-letter-routing-key")).into()),
+            ("expires_ms", self.number("expires").into()),
+            ("lease_ms", lease_ms.into()),
+            ("length_counted", "waiting".into()),
+            ("length_max", self.number("max-length").into()),
+            ("overflow", overflow.into()),
+            ("priority_max", self.number("max-priority").into()),
+            ("priority_order", self.word("priority-mode").into()),
+            ("single_active_consumer", self.value("single-active-consumer").cloned().into()),
+            ("time_to_live_ms", self.number("message-ttl").into()),
+        ]
+    }
+}
+
+/// The arguments that describe a queue of another protocol.
+pub(super) fn arguments_of(settings: &QueueSettings) -> Arguments {
+    let limit = |value: i64| Value::from((value >= 0).then_some(value));
+    let all = [
+        (
+            "x-dead-letter-exchange",
+            settings.dead_letter_exchange.as_deref().map(host::local).into(),
+        ),
+        ("x-dead-letter-routing-key", settings.dead_letter_routing_key.clone().into()),
+        ("x-expires", settings.expires_ms.into()),
+        ("x-max-length", limit(settings.length_max)),
+        ("x-max-length-bytes", limit(settings.bytes_max)),
+        ("x-max-priority", Some(settings.priority_max).filter(|max| *max > 0).into()),
+        ("x-message-ttl", limit(settings.time_to_live_ms)),
+        ("x-single-active-consumer", settings.single_active_consumer.then_some(true).into()),
+    ];
+    let given = all.into_iter().filter(|(_, value)| !value.is_null());
+    given.map(|(name, value)| (name.to_owned(), value)).collect()
+}
