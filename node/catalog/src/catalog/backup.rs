@@ -9,12 +9,12 @@ use super::access::User;
 use super::rows::VERSION;
 use crate::codec;
 
-/// Whether a row of the catalog is a user, a role or a rule. The key is one without its space.
+/// Whether a row of the catalog may give rights to somebody. The key is one without its space.
 #[must_use]
 pub fn is_about_access(stripped: &[u8]) -> bool {
     let space = Space::first(ShardId::CATALOG);
     let full = key::with_space(space, stripped);
-    let ranges = [key::access::users(space), key::access::roles(space), key::access::rules(space)];
+    let ranges = [key::access::users(space), key::access::roles(space), key::access::rules(space), key::parameter::all(space)];
     ranges.iter().any(|range| range.contains(&full))
 }
 

@@ -2,6 +2,7 @@
 
 pub mod options;
 pub mod registry;
+pub mod topology;
 
 use kontiki_broker::Broker;
 use kontiki_gateway::accept::Acceptor;

@@ -9,7 +9,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_domain::catalog::host;
 use kontiki_domain::mutant::{self, Mutant};
-use kontiki_domain::queue::QueueSettings;
+use kontiki_domain::queue::{Overflow, QueueSettings};
 use kontiki_records::Header;
 use kontiki_shards::filters::Turn;
 use kontiki_shards::options::bounds;
@@ -205,6 +205,11 @@ fn delay(message: &mut Outgoing) {
     }
 }
 
+fn refuses_when_full(settings: &QueueSettings) -> bool {
+    let drops = matches!(settings.overflow, Overflow::DropHead | Overflow::DeadLetterHead);
+    !drops && (settings.length_max >= 0 || settings.bytes_max >= 0)
+}
+
 /// The catalog has this queue, and its shard has not opened it.
 fn being_made(queue: &str) -> Error {
     let detail = format!("queue {queue} is being created: try again");
@@ -321,6 +326,8 @@ impl Queues {
         let Delivery { name, place, settings, bytes_max, messages } = delivery;
         let mut outcomes = Vec::with_capacity(messages.len());
         let mut batches: Vec<(usize, Vec<usize>)> = Vec::new();
+        // A batch is stored whole or not at all, and a queue that is nearly full takes the first.
+        let singly = settings.as_deref().is_some_and(refuses_when_full);
         for at in messages {
             let message = &all[at].message;
             // One that this queue can't have must not keep others from it.
@@ -332,7 +339,7 @@ impl Queues {
             }
             let bytes = bytes_of(message);
             match batches.last_mut() {
-                Some((sum, batch)) if *sum + bytes <= bytes_max => {
+                Some((sum, batch)) if !singly && *sum + bytes <= bytes_max => {
                     *sum += bytes;
                     batch.push(at);
                 }

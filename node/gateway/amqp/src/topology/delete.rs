@@ -1,4 +1,4 @@
-//! `queue.delete` and `queue.purge`, and queues that go with their consumers or their connection.
+//! `queue.delete` and `queue.purge`, and queues that go with their connection.
 
 use kontiki_broker::access::{Kind as Thing, Right};
 use kontiki_broker::{Error, Kind};
@@ -54,15 +54,6 @@ impl VirtualHost {
         Ok(u32::try_from(purged).unwrap_or(u32::MAX))
     }
 
-    /// A consumer has been detached. If it was the last one of an auto-delete queue, that is
-    /// deleted now: a client that declares it again must get a new one.
-    pub async fn consumer_left(&self, queue: &Queue) {
-        if queue.auto_delete && matches!(Box::pin(self.as_system().counts(queue)).await, Ok((_, 0)))
-        {
-            self.discard(queue).await;
-        }
-    }
-
     /// The connection ends: deletes its exclusive queues.
     pub async fn close(&self) {
         let Some(owner) = &self.owner else { return };
@@ -76,7 +67,7 @@ impl VirtualHost {
         }
     }
 
-    /// Deletes an unused queue. After a failure, the upkeep or the queue's leader does it.
+    /// Deletes an exclusive queue. After a failure, the upkeep does it.
     pub(super) async fn discard(&self, queue: &Queue) {
         if let Err(error) = self.as_system().remove(queue).await {
             tracing::debug!(queue = queue.native, %error, "an unused queue is deleted later");

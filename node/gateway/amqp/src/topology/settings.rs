@@ -13,7 +13,7 @@ use super::tables::text;
 use super::{Arguments, QueueType};
 
 /// RabbitMQ's largest message, with room for its properties.
-const MESSAGE_BYTES_MAX: usize = (16 << 20) + (512 << 10);
+const MESSAGE_BYTES_MAX: usize = 17 << 20;
 /// The delivery limit of a quorum queue that names none.
 const DELIVERY_LIMIT: i64 = 20;
 
@@ -80,6 +80,7 @@ impl Declaration {
             ("bytes_max", self.number("max-length-bytes").map(|bytes| bytes.max(1)).into()),
             ("dead_letter_exchange", exchange.map(|name| host::native(host, name)).into()),
             ("dead_letter_routing_key", exchange.and(self.word("dead-letter-routing-key")).into()),
+("dead_letter_to_self", true.into()),
             ("expires_ms", self.number("expires").into()),
             ("lease_ms", lease_ms.into()),
             ("length_counted", "waiting".into()),

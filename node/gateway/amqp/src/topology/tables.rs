@@ -27,10 +27,7 @@ pub fn table(arguments: &Arguments) -> FieldTable {
 
 /// A value as the text that headers and settings have.
 pub(super) fn text(value: &Value) -> String {
-    match value.as_f64().filter(|_| value.is_f64()) {
-        Some(number) => number.to_string(),
-        None => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
-    }
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 fn json(value: &AMQPValue) -> Value {
