@@ -661,6 +661,12 @@ pub mod activity_part {
         pub oldest_ms: i64,
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GatewayMessage {
+    /// Only gateways read it. An empty answer: the node has no such gateway.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub body: ::prost::bytes::Bytes,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum FrameKind {
@@ -1452,6 +1458,28 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Peer", "PassReply"));
             self.inner.unary(req, path, codec).await
         }
+        /// Asks the management API of this node about its connections.
+        pub async fn ask_gateway(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GatewayMessage>,
+        ) -> std::result::Result<tonic::Response<super::GatewayMessage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/AskGateway",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "AskGateway"));
+            self.inner.unary(req, path, codec).await
+        }
         /// A node with low disk space reports it, and gets the state of the other node's disk.
         pub async fn exchange_disk_state(
             &mut self,
@@ -1695,6 +1723,11 @@ pub mod peer_server {
             tonic::Response<super::PassReplyResponse>,
             tonic::Status,
         >;
+        /// Asks the management API of this node about its connections.
+        async fn ask_gateway(
+            &self,
+            request: tonic::Request<super::GatewayMessage>,
+        ) -> std::result::Result<tonic::Response<super::GatewayMessage>, tonic::Status>;
         /// A node with low disk space reports it, and gets the state of the other node's disk.
         async fn exchange_disk_state(
             &self,
@@ -2330,6 +2363,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PassReplySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.node.v1.Peer/AskGateway" => {
+                    #[allow(non_camel_case_types)]
+                    struct AskGatewaySvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::GatewayMessage>
+                    for AskGatewaySvc<T> {
+                        type Response = super::GatewayMessage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GatewayMessage>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::ask_gateway(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AskGatewaySvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

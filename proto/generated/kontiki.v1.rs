@@ -5981,7 +5981,7 @@ pub mod queue_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Exchange {
-    /// 1 to 255 bytes. Names that begin with "kontiki." or "amq." are reserved.
+    /// 1 to 1,024 bytes. Names that begin with "kontiki." or "amq." are reserved.
     #[prost(string, tag = "1")]
     pub exchange: ::prost::alloc::string::String,
     #[prost(enumeration = "ExchangeKind", tag = "2")]
@@ -5998,6 +5998,15 @@ pub struct Exchange {
     /// Set by the node.
     #[prost(int64, tag = "6")]
     pub created_ms: i64,
+    /// It is deleted when the last binding that leads from it is removed.
+    #[prost(bool, tag = "7")]
+    pub auto_delete: bool,
+    /// A message that is published to it waits for the milliseconds in its header "x-delay".
+    #[prost(bool, tag = "8")]
+    pub delayed: bool,
+    /// Free text that is kept with it, each as "name=value"; 64 KiB in all.
+    #[prost(string, repeated, tag = "9")]
+    pub labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateExchangeRequest {
@@ -6078,6 +6087,9 @@ pub struct Binding {
     /// match it. Where it leads to an exchange, the cluster must be at feature level 2.
     #[prost(message, optional, tag = "7")]
     pub filter: ::core::option::Option<ContentFilter>,
+    /// `queue` names a topic: messages are appended to its first partition.
+    #[prost(bool, tag = "8")]
+    pub to_topic: bool,
     #[prost(oneof = "binding::Destination", tags = "2, 3")]
     pub destination: ::core::option::Option<binding::Destination>,
 }
@@ -6292,6 +6304,10 @@ pub enum ExchangeKind {
     /// One of the bindings, always the same for the same routing key (or header), in proportion to
     /// their weights.
     ConsistentHash = 5,
+    /// One of the bindings, at random.
+    Random = 6,
+    /// One of the bindings: the hash of the routing key, modulo their number.
+    ModulusHash = 7,
 }
 impl ExchangeKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6306,6 +6322,8 @@ impl ExchangeKind {
             Self::Fanout => "EXCHANGE_KIND_FANOUT",
             Self::Headers => "EXCHANGE_KIND_HEADERS",
             Self::ConsistentHash => "EXCHANGE_KIND_CONSISTENT_HASH",
+            Self::Random => "EXCHANGE_KIND_RANDOM",
+            Self::ModulusHash => "EXCHANGE_KIND_MODULUS_HASH",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6317,6 +6335,8 @@ impl ExchangeKind {
             "EXCHANGE_KIND_FANOUT" => Some(Self::Fanout),
             "EXCHANGE_KIND_HEADERS" => Some(Self::Headers),
             "EXCHANGE_KIND_CONSISTENT_HASH" => Some(Self::ConsistentHash),
+            "EXCHANGE_KIND_RANDOM" => Some(Self::Random),
+            "EXCHANGE_KIND_MODULUS_HASH" => Some(Self::ModulusHash),
             _ => None,
         }
     }
@@ -6337,7 +6357,8 @@ pub mod exchanges_client {
     /// there. Any node answers every call.
     ///
     /// The default exchange "" is always there: it leads to the queue that the routing key names. It can't
-    /// be created, deleted or bound, and is not listed.
+    /// be created, deleted or bound, and is not listed. The exchanges amq.direct, amq.fanout, amq.topic,
+    /// amq.headers and amq.match are always there too, and are listed once they have been bound.
     #[derive(Debug, Clone)]
     pub struct ExchangesClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6509,8 +6530,8 @@ pub mod exchanges_client {
             self.inner.unary(req, path, codec).await
         }
         /// Binds a queue or another exchange to an exchange. When it returns, it counts on every node. Where
-        /// it is bound already, nothing changes. A loop of exchanges is refused. A queue that is deleted
-        /// takes its bindings with it.
+        /// it is bound already, nothing changes. A message passes each exchange of a loop once. A queue that
+        /// is deleted takes its bindings with it.
         pub async fn bind(
             &mut self,
             request: impl tonic::IntoRequest<super::BindRequest>,
@@ -6682,8 +6703,8 @@ pub mod exchanges_server {
             tonic::Status,
         >;
         /// Binds a queue or another exchange to an exchange. When it returns, it counts on every node. Where
-        /// it is bound already, nothing changes. A loop of exchanges is refused. A queue that is deleted
-        /// takes its bindings with it.
+        /// it is bound already, nothing changes. A message passes each exchange of a loop once. A queue that
+        /// is deleted takes its bindings with it.
         async fn bind(
             &self,
             request: tonic::Request<super::BindRequest>,
@@ -6731,7 +6752,8 @@ pub mod exchanges_server {
     /// there. Any node answers every call.
     ///
     /// The default exchange "" is always there: it leads to the queue that the routing key names. It can't
-    /// be created, deleted or bound, and is not listed.
+    /// be created, deleted or bound, and is not listed. The exchanges amq.direct, amq.fanout, amq.topic,
+    /// amq.headers and amq.match are always there too, and are listed once they have been bound.
     #[derive(Debug)]
     pub struct ExchangesServer<T> {
         inner: Arc<T>,

@@ -1,7 +1,7 @@
 //! One node's broker: how it starts, what it does by itself, and how it ends.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use kontiki_access::{Client, Door};
@@ -25,6 +25,7 @@ use prometheus_client::registry::Registry;
 
 use crate::activity::Watch;
 use crate::counts::{Counts, ShowCounts};
+use crate::gateways::Responder;
 use crate::peer::PeerService;
 use crate::rooms::Rooms;
 use crate::session::{Listener, Session};
@@ -98,6 +99,7 @@ pub struct Broker {
     pub(crate) cluster: Cluster,
     pub(crate) door: Door,
     counts: Arc<Counts>,
+    pub(crate) responder: Arc<OnceLock<Responder>>,
 }
 
 impl Broker {
@@ -150,7 +152,10 @@ impl Broker {
         let watch = Watch::default();
         let rooms = Arc::new(Rooms { node, topics, log, queues, groups, backups, watch });
         rooms.node.attach(Arc::downgrade(&rooms) as _);
-        Ok((Self { rooms, cluster, door, counts: Arc::default() }, committer))
+        Ok((
+            Self { rooms, cluster, door, counts: Arc::default(), responder: Arc::default() },
+            committer,
+        ))
     }
 
     /// A client that is connected, with what it is: every use case is called on a session.

@@ -18,6 +18,7 @@
 pub mod activity;
 mod broker;
 mod counts;
+mod gateways;
 mod headers;
 mod peer;
 mod rooms;

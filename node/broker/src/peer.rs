@@ -9,11 +9,11 @@ use kontiki_proto::node::peer_server::Peer;
 use kontiki_proto::node::{
     ActivityPart, ActivityRequest, BarrierRequest, BarrierResponse, ControlShardRequest,
     ControlShardResponse, CopyPart, DiskState, Failure, FoundRequest, FoundResponse,
-    HoldShardsRequest, HoldShardsResponse, IdentifyRequest, IdentifyResponse, InviteRequest,
-    InviteResponse, JoinRequest, JoinResponse, KeepCopiesRequest, KeepCopiesResponse,
-    PassReplyRequest, PassReplyResponse, ProposeRequest, ProposeResponse, ReadCopyRequest,
-    ReadRequest, ReadResponse, ReleaseShardsRequest, ReleaseShardsResponse, StatusRequest,
-    StatusResponse, SubscriptionsRequest, SubscriptionsResponse,
+    GatewayMessage, HoldShardsRequest, HoldShardsResponse, IdentifyRequest, IdentifyResponse,
+    InviteRequest, InviteResponse, JoinRequest, JoinResponse, KeepCopiesRequest,
+    KeepCopiesResponse, PassReplyRequest, PassReplyResponse, ProposeRequest, ProposeResponse,
+    ReadCopyRequest, ReadRequest, ReadResponse, ReleaseShardsRequest, ReleaseShardsResponse,
+    StatusRequest, StatusResponse, SubscriptionsRequest, SubscriptionsResponse,
 };
 use kontiki_shards::Error;
 use tokio::sync::mpsc;
@@ -127,6 +127,13 @@ impl Peer for PeerService {
         let done = self.0.rooms.queues.take_reply(request.into_inner());
         let failure = done.err().map(|error| Failure::from(&error));
         Ok(Response::new(PassReplyResponse { failure }))
+    }
+
+    async fn ask_gateway(
+        &self,
+        request: Request<GatewayMessage>,
+    ) -> Result<Response<GatewayMessage>, Status> {
+        Ok(Response::new(GatewayMessage { body: self.0.respond(&request.get_ref().body) }))
     }
 
     async fn exchange_disk_state(

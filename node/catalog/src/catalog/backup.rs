@@ -14,7 +14,12 @@ use crate::codec;
 pub fn is_about_access(stripped: &[u8]) -> bool {
     let space = Space::first(ShardId::CATALOG);
     let full = key::with_space(space, stripped);
-    let ranges = [key::access::users(space), key::access::roles(space), key::access::rules(space), key::parameter::all(space)];
+    let ranges = [
+        key::access::users(space),
+        key::access::roles(space),
+        key::access::rules(space),
+        key::parameter::all(space),
+    ];
     ranges.iter().any(|range| range.contains(&full))
 }
 
