@@ -135,6 +135,12 @@ impl Acceptor {
         self.listener.local_addr()
     }
 
+    /// Its certificates, if it speaks TLS.
+    #[must_use]
+    pub fn tls(&self) -> Option<Arc<Tls>> {
+        self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls))
+    }
+
     /// The next connection, about which nothing is known yet.
     pub async fn accept(&self) -> Arrival {
         loop {

@@ -132,7 +132,6 @@ pub(crate) fn check_alternate(name: Option<&str>) -> Result<(), Error> {
 /// An exchange, as a table keeps it.
 #[derive(Debug, Clone)]
 pub(crate) struct Exchange {
-    pub(crate) name: Box<str>,
     pub(crate) declaration: Declaration,
     /// Its number as a destination.
     pub(crate) target: u32,

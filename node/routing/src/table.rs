@@ -122,7 +122,6 @@ impl Table {
             });
         }
         let id = self.exchanges.insert(Exchange {
-            name: name.into(),
             target: 0,
             outgoing: Vec::new(),
             gates: BTreeSet::new(),

@@ -240,8 +240,10 @@ impl TestNode {
     async fn rests(&self, somebody: bool) {
         let (place, _) = self.server.rooms.queues.queue("q").expect("it is there");
         let queues = &self.server.rooms.queues;
-        eventually("the dispatcher is at rest", || queues.has_receivers(place.partition) == somebody)
-            .await;
+        eventually("the dispatcher is at rest", || {
+            queues.has_receivers(place.partition) == somebody
+        })
+        .await;
     }
 }
 

@@ -79,6 +79,12 @@ impl Tls {
         registry.register("tls_certificate_expires_seconds", help, self.expires.clone());
     }
 
+    /// When the certificate in force expires, in seconds since 1970.
+    #[must_use]
+    pub fn expires_s(&self) -> i64 {
+        self.expires.get()
+    }
+
     /// Looks at the files now and then, for ever.
     pub async fn follow(&self) {
         let mut trouble = String::new();

@@ -249,7 +249,7 @@ async fn routed(
         priority: asked(&record.headers).0.unwrap_or(0),
     };
     let all: Vec<&str> = keys.iter().map(String::as_str).collect();
-    let ways = queues.exchanges.route(exchange, &all, content, turn).await?;
+    let ways = queues.route(exchange, &all, content, turn).await?;
     queues.metrics.binding_filter_errors.inc_by(ways.filter_errors);
     // Not where it comes from: it would go round for ever.
     let to_self = source.settings.dead_letter_to_self;

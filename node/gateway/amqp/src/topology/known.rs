@@ -86,7 +86,7 @@ impl Form {
 }
 
 /// Milliseconds of an age such as `7D`.
-pub(super) fn age_ms(age: &str) -> Option<i64> {
+pub(crate) fn age_ms(age: &str) -> Option<i64> {
     let units =
         [('Y', 31_536_000), ('M', 2_592_000), ('D', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
     units.into_iter().find_map(|(unit, seconds)| {

@@ -35,6 +35,7 @@ pub use self::declare::{DeclareQueue, Declared};
 pub use self::exchange::DeclareExchange;
 pub use self::host::VirtualHost;
 pub use self::hosts::{Hosts, is_remote_guest};
+pub(crate) use self::known::age_ms;
 pub use self::policy::{Effective, Policies, Policy};
 pub use self::queue::{Queue, QueueType};
 pub use self::refusal::Refusal;
