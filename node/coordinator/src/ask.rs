@@ -209,6 +209,21 @@ pub struct Heartbeat {
     /// heard any more.
     #[n(9)]
     pub line: Option<u32>,
+    /// The part of `subscription` that stays as it was.
+    #[n(10)]
+    pub unchanged: Option<Unchanged>,
+}
+
+/// Kafka's clients send only the part of a subscription that has changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum Unchanged {
+    /// The names of topics.
+    #[n(0)]
+    Topics,
+    /// The pattern.
+    #[n(1)]
+    Pattern,
 }
 
 impl Heartbeat {

@@ -37,8 +37,8 @@ pub(crate) struct Classic {
 
 #[derive(Debug, Clone, Copy)]
 struct Promised {
-    /// It is waited for.
-    expected_until: u64,
+    /// It is waited for; `None`: no longer.
+    expected_until: Option<u64>,
     /// It may join.
     valid_until: u64,
 }
@@ -123,9 +123,12 @@ impl Classic {
                     return self.enter(context, token, id, join);
                 }
                 self.check_size(context)?;
+                if self.promised.len() >= limits.members_max {
+                    return Err(Refusal::Full);
+                }
                 let now = context.now();
                 let promised = Promised {
-                    expected_until: now + PROMISED_MS,
+                    expected_until: Some(now + PROMISED_MS),
                     valid_until: now + u64::from(join.session_ms),
                 };
                 self.promised.insert(id.clone(), promised);
@@ -236,6 +239,8 @@ impl Classic {
         let was_stable = self.phase == Phase::Stable;
         for member in self.members.values_mut() {
             if let Some(token) = member.syncing.take() {
+                // It could send no heartbeat while it waited.
+                member.hear(now);
                 context.answer(token, Err(Refusal::Rebalancing));
             }
         }
@@ -250,7 +255,7 @@ impl Classic {
         let now = context.now();
         let is_late = now >= until;
         let waits_for_first = first_until.is_some_and(|(first, _)| now < first);
-        let is_expected = self.promised.values().any(|one| now < one.expected_until);
+        let is_expected = self.promised.values().any(|one| Some(now) < one.expected_until);
         let all_there = self.members.values().all(|member| member.joining.is_some());
         if !is_late && (waits_for_first || is_expected || !all_there) {
             return;
@@ -419,6 +424,13 @@ impl Classic {
     pub(crate) fn tick(&mut self, context: &mut Context<'_>) {
         let now = context.now();
         self.promised.retain(|_, one| now < one.valid_until);
+        // A time that has passed must not be due again.
+        for one in self.promised.values_mut() {
+            one.expected_until.take_if(|until| *until <= now);
+        }
+        if let Phase::Joining { first_until, .. } = &mut self.phase {
+            first_until.take_if(|(first, _)| *first <= now);
+        }
         let silent = self.members.iter().filter(|(_, member)| member.is_silent(now));
         let silent: Vec<String> = silent.map(|(id, _)| id.clone()).collect();
         for id in silent {
@@ -445,9 +457,8 @@ impl Classic {
             Phase::Joining { until, first_until: Some((first, _)) } => Some(until.min(first)),
             Phase::Joining { until, .. } | Phase::Syncing { until } => Some(until),
         };
-        let joins = matches!(self.phase, Phase::Joining { .. });
         let promised = self.promised.values();
-        let promised = promised.map(|one| if joins { one.expected_until } else { one.valid_until });
+        let promised = promised.map(|one| one.expected_until.unwrap_or(one.valid_until));
         members.chain(phase).chain(promised).min()
     }
 

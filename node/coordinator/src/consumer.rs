@@ -24,6 +24,8 @@ use crate::stored::StoredConsumer;
 
 /// Waiting answers come at the latest after this part of a session: then the client is heard again.
 const SESSION_PART: u32 = 3;
+/// A member that waits for partitions asks so many times as often.
+const HURRY: u32 = 5;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -73,7 +75,7 @@ impl Consumer {
             }
             Err(refusal) => return context.answer(token, Err(refusal)),
         };
-        let changed = self.reconcile(context, &id, said.1.as_ref());
+        let changed = self.reconcile(context, &id, said.1.as_ref().map(|owned| (said.0, owned)));
         let beaten = self.beaten(context, &id, changed);
         let is_known = beaten.epoch == said.0 && said.1.as_ref() == Some(&beaten.assignment);
         let member = self.members.get_mut(&id).expect("it was heard");
@@ -107,13 +109,17 @@ impl Consumer {
         if pattern.is_some_and(|pattern| context.moment.topics.matching(pattern).is_none()) {
             return Err(Refusal::InvalidPattern);
         }
+        let sessions = context.limits.session_min_ms..=context.limits.session_max_ms;
+        if beat.session_ms.is_some_and(|ms| !sessions.contains(&ms)) {
+            return Err(Refusal::SessionTime);
+        }
         let joins = beat.epoch == 0;
         let id = if joins { self.enter(context, &beat)? } else { beat.member.clone() };
         let member = self.members.get_mut(&id).ok_or(Refusal::UnknownMember)?;
         if !joins {
             member.check(&beat)?;
         }
-        let news = member.update(context, beat)?;
+        let news = member.update(context, beat);
         self.look_at_topics(context, news || joins)?;
         Ok(Some(id))
     }
@@ -125,6 +131,7 @@ impl Consumer {
             member.row.away = true;
             // It reads nothing any more, and has nothing to give up.
             member.row.revoked.0.clear();
+            member.revoke_until = None;
             *context.changed = true;
             return Ok(());
         }
@@ -254,10 +261,12 @@ impl Consumer {
 
     fn beaten(&self, context: &Context<'_>, id: &str, changed: bool) -> Beaten {
         let row = &self.members[id].row;
+        let every = context.limits.heartbeat_ms.min(row.session_ms / SESSION_PART);
+        let waits = row.target.0.iter().any(|at| !row.held.0.contains_key(at));
         Beaten {
             member: id.to_owned(),
             epoch: i32::try_from(row.epoch).unwrap_or(i32::MAX),
-            heartbeat_ms: context.limits.heartbeat_ms.min(row.session_ms / SESSION_PART),
+            heartbeat_ms: if waits { every / HURRY } else { every },
             assignment: row.held.partitions(),
             changed,
             line: row.line,

@@ -25,7 +25,7 @@ mod stored;
 
 pub use self::ask::{
     About, Answer, Ask, Assigned, Beat, Beaten, Committer, Described, Description, Heartbeat, Join,
-    Joined, Leaver, Peer, Protocol, Refusal, State, Subscription, Sync, Synced,
+    Joined, Leaver, Peer, Protocol, Refusal, State, Subscription, Sync, Synced, Unchanged,
 };
 pub use self::context::{Limits, Moment, Pattern, PatternSyntax, Token, Topics};
 pub use self::coordinator::{Coordinator, Saved, Step};

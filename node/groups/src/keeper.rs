@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use crate::Groups;
 use crate::error::{level, refused, unknown_group};
+use crate::offsets::Offset;
 use crate::question::{Told, What};
 use crate::topics::CatalogTopics;
 
@@ -90,6 +91,11 @@ impl Groups {
                 Err(mpsc::error::SendError(back)) => asked = back,
             }
         }
+    }
+
+    /// Starts the sessions of a group's members, unless it is kept already.
+    pub(crate) fn wake(self: &Arc<Self>, shard: &Shard, group: &str) {
+        self.keeper(shard, group);
     }
 
     /// The one that keeps the group in this term.
@@ -292,11 +298,17 @@ impl Keeper {
                 let _ = to.send(Ok(Told::Answer(answer)));
                 return Ok(());
             }
-            Waiting::Commit(offsets) => {
+            Waiting::Commit(mut offsets) => {
                 if self.version == 0 {
                     // So that it can be found.
                     let saved = self.coordinator.saved();
                     self.save(saved).await?;
+                }
+                let removed = offsets.extract_if(.., |one| one.offset == Offset::NONE);
+                let partitions: Vec<TopicPartition> = removed.map(|one| one.at).collect();
+                if !partitions.is_empty() {
+                    let (group, version) = (group.clone(), self.version);
+                    self.change(Command::Forget { group, version, partitions }).await?;
                 }
                 Command::Commit { group, version: self.version, offsets }
             }

@@ -79,6 +79,8 @@ pub struct Membership {
     join: Join,
     /// Which of its connections this is; 0: the coordinator hasn't answered yet.
     line: u32,
+    /// The client has brought its id, and may use it over another connection.
+    resumes: bool,
     session: Duration,
     heard_at: Instant,
     /// What the client has: also what it is still giving up.
@@ -119,7 +121,8 @@ impl Groups {
     /// A name that can't be, or no catalog yet.
     pub fn attend(self: &Arc<Self>, mut join: Join) -> Result<Membership, Error> {
         self.shard_of(&join.group)?;
-        if join.member.is_empty() {
+        let resumes = !join.member.is_empty();
+        if !resumes {
             // Known before it joins, so that it joins once where an answer is lost.
             join.member = join.about.new_id(&self.node.random_name());
             join.epoch = 0;
@@ -136,6 +139,7 @@ impl Groups {
         Ok(Membership {
             groups: Arc::clone(self),
             line: 0,
+            resumes,
             session: Duration::from_millis(session_ms.into()),
             heard_at: Instant::now(),
             owned,
@@ -354,7 +358,11 @@ impl Membership {
     /// # Errors
     /// The coordinator can't be asked.
     pub async fn leave(self) -> Result<(), Error> {
-        let Self { groups, join, line, .. } = self;
+        let Self { groups, join, line, resumes, .. } = self;
+        if resumes && line == 0 {
+            // The coordinator can't tell this connection from one that the member still uses.
+            return Ok(());
+        }
         let epoch = match join.about.instance {
             Some(_) => Heartbeat::PAUSES,
             None => Heartbeat::LEAVES,

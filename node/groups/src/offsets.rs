@@ -27,6 +27,11 @@ pub struct Offset {
     pub metadata: String,
 }
 
+impl Offset {
+    /// Committing it removes the offset, as a negative one does for Kafka's clients.
+    pub const NONE: u64 = u64::MAX;
+}
+
 /// How far a group is in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
@@ -130,9 +135,9 @@ impl Groups {
             .collect();
         let asked = places.iter().flatten().copied().collect();
         let found = self.read_committed(group, Some(asked), routing).await?;
-        let mut found: BTreeMap<TopicPartition, Committed> = found.into_iter().collect();
+        let found: BTreeMap<TopicPartition, Committed> = found.into_iter().collect();
         let position = |((topic, partition), at): ((String, u32), Option<TopicPartition>)| {
-            let committed = at.and_then(|at| found.remove(&at));
+            let committed = at.and_then(|at| found.get(&at).cloned());
             Position { topic, partition, committed }
         };
         Ok(wanted.into_iter().zip(places).map(position).collect())

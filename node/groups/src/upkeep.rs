@@ -39,11 +39,15 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
 }
 
 /// Looks at some groups; the last one, if there may be more.
-async fn page(groups: &Groups, shard: &Shard, after: &str) -> Result<Option<String>, Error> {
+async fn page(groups: &Arc<Groups>, shard: &Shard, after: &str) -> Result<Option<String>, Error> {
     let (view, space) = shard.view();
     let found = read::groups(view.as_ref(), space, after, PAGE)?;
     let last = found.last().map(|(name, _)| name.clone()).filter(|_| found.len() == PAGE);
     for (name, head) in found {
+        // Members that died with the former coordinator never ask this one.
+        if head.members > 0 {
+            groups.wake(shard, &name);
+        }
         let committed = read::all_committed(view.as_ref(), space, &name)?;
         if let Some(command) = due(groups, name, &head, &committed) {
             let deadline = groups.node.default_deadline();

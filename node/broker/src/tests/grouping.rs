@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use kontiki_domain::settings::Overrides;
+use kontiki_storage::memory::Keep;
 
-use super::node::{TestNode, eventually, node, node_with, record};
+use super::node::{TestNode, eventually, node, node_on, node_with, record};
 use crate::groups::coordinator::{
     About, Answer, Ask, Beaten, Committer, Heartbeat, State, Subscription,
 };
@@ -162,6 +163,8 @@ async fn who_is_connected_hears_of_changes_and_may_come_back() {
     bob.linger();
     let owned = vec![("orders".to_owned(), 1 - kept)];
     let back = Join { member, epoch, owned, ..reads("bob") };
+    // His first attempt never reaches the coordinator, and must not end the second one.
+    node.broker.join_group(back.clone()).expect("he may").linger();
     let mut bob = node.broker.join_group(back).expect("he may");
     assert_eq!(numbers(&assigned(&mut bob).await), [(1 - kept, None)]);
     let late = commit(late, 1 - kept).await;
@@ -169,6 +172,7 @@ async fn who_is_connected_hears_of_changes_and_may_come_back() {
     let lingers = Duration::from_millis(3_500);
     let quiet = tokio::time::timeout(lingers, async { tokio::join!(ann.next(), bob.next()) });
     assert!(quiet.await.is_err(), "nothing has changed");
+    commit(bob.committer(), 1 - kept).await.expect("he is a member");
 
     // This time he doesn't come back.
     bob.linger();
@@ -193,4 +197,22 @@ async fn who_only_commits_is_forgotten_when_nothing_comes_for_long() {
     node.time_ms.fetch_add(1_100, std::sync::atomic::Ordering::SeqCst);
     eventually("it is forgotten", || count() == 1).await;
     assert!(node.broker.list_groups("", 0).await.expect("there is none").groups.is_empty());
+}
+
+#[tokio::test]
+async fn members_that_died_with_their_coordinator_are_removed() {
+    let node = node().await;
+    node.create("orders", 1, Overrides::default()).await;
+    beat(&node, Heartbeat { session_ms: Some(2_000), ..joins() }).await.expect("she joins");
+    node.disk.faults().crash(Keep::ALL);
+    let node = node_on(node.disk.clone(), Options::default()).await;
+    eventually("the node is ready", || node.server.is_ready().is_ok()).await;
+    for _ in 0..600 {
+        let listed = node.broker.list_groups("", 0).await.expect("there is one");
+        if listed.groups.first().is_some_and(|(_, head)| head.members == 0) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    panic!("she is a member for ever");
 }

@@ -7,7 +7,7 @@ use kontiki_domain::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
 
 use super::Consumer;
-use crate::ask::{Committer, Heartbeat, Refusal};
+use crate::ask::{Committer, Heartbeat, Refusal, Unchanged};
 use crate::assign::Assignor;
 use crate::context::{Context, Token, Topics};
 use crate::partitions::Partitions;
@@ -69,7 +69,7 @@ impl Member {
         if is_former { Err(Refusal::InstanceFenced) } else { Ok(()) }
     }
 
-    /// Whether it may say this epoch: its own, or the one before if it hasn't heard of a newer one.
+    /// Whether it may say this epoch: its own, or a former one if it hasn't heard of a newer one.
     pub(super) fn check(&self, beat: &Heartbeat) -> Result<(), Refusal> {
         self.check_line(beat.line)?;
         let StoredReader { epoch, former_epoch, held, revoked, away, .. } = &self.row;
@@ -80,7 +80,9 @@ impl Member {
         let knows_less = || {
             let owned = beat.owned.as_ref()?;
             let its_own = |at| held.0.contains_key(at) || revoked.0.contains_key(at);
-            (said == *former_epoch && owned.0.iter().all(its_own)).then_some(())
+            // Through another node, several answers in a row may be lost.
+            let was_its = said == *former_epoch || beat.line.is_some() && said < *epoch;
+            (was_its && owned.0.iter().all(its_own)).then_some(())
         };
         if said == *epoch || knows_less().is_some() {
             return Ok(());
@@ -89,25 +91,23 @@ impl Member {
     }
 
     /// Takes over what it says; whether the group has to be shared out anew.
-    pub(super) fn update(
-        &mut self,
-        context: &mut Context<'_>,
-        beat: Heartbeat,
-    ) -> Result<bool, Refusal> {
-        let limits = context.limits;
-        let session_ms = beat.session_ms.unwrap_or(self.row.session_ms);
-        if !(limits.session_min_ms..=limits.session_max_ms).contains(&session_ms) {
-            return Err(Refusal::SessionTime);
-        }
+    pub(super) fn update(&mut self, context: &mut Context<'_>, beat: Heartbeat) -> bool {
         let row = &mut self.row;
-        row.session_ms = session_ms;
+        row.session_ms = beat.session_ms.unwrap_or(row.session_ms);
         row.rebalance_ms = beat.rebalance_ms.unwrap_or(row.rebalance_ms);
         if beat.line == Some(0) {
             row.line += 1;
             *context.changed = true;
         }
         let mut news = false;
-        if let Some(subscription) = beat.subscription {
+        if let Some(mut subscription) = beat.subscription {
+            match beat.unchanged {
+                Some(Unchanged::Topics) => subscription.topics.clone_from(&row.subscription.topics),
+                Some(Unchanged::Pattern) => {
+                    subscription.pattern.clone_from(&row.subscription.pattern)
+                }
+                None => {}
+            }
             news |= row.subscription != subscription;
             row.subscription = subscription;
         }
@@ -116,7 +116,7 @@ impl Member {
             row.assignor = Some(assignor);
         }
         self.heard(context.now());
-        Ok(news)
+        news
     }
 
     /// The topics that it reads, with the number of their partitions.

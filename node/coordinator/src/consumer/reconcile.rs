@@ -13,21 +13,26 @@ const FRESH_MS: u64 = 5_000;
 
 impl Consumer {
     /// The next step of a member: it gives up what is not its own any more, or gets what is free.
-    /// `owned` is what it says that it has. Returns whether what it may read has changed.
+    /// `said` is the epoch and partitions that it knows. Returns whether its assignment changed.
     pub(super) fn reconcile(
         &mut self,
         context: &mut Context<'_>,
         id: &str,
-        owned: Option<&Partitions>,
+        said: Option<(i32, &Partitions)>,
     ) -> bool {
         let (now, epoch) = (context.now(), *context.epoch);
         let member = self.members.get_mut(id).expect("it is a member");
-        let says = |at: &TopicPartition| owned.is_some_and(|owned| owned.0.contains(at));
+        let says = |at: &TopicPartition| said.is_some_and(|(_, owned)| owned.0.contains(at));
         member.fresh.retain(|at, until| now < *until && !says(at));
         let (row, fresh) = (&mut member.row, &member.fresh);
-        let still_has = |at: &TopicPartition| owned.is_none() || says(at) || fresh.contains_key(at);
+        // A late question says nothing about partitions of later epochs.
+        let may_be_late = row.line > 0;
+        let is_untold =
+            |since: u32| said.is_none_or(|(known, _)| may_be_late && known.cast_unsigned() < since);
+        let still_has =
+            |at: &TopicPartition, since| is_untold(since) || says(at) || fresh.contains_key(at);
         let before = row.revoked.0.len();
-        row.revoked.0.retain(|at, _| still_has(at));
+        row.revoked.0.retain(|at, since| still_has(at, *since));
         *context.changed |= row.revoked.0.len() != before;
         if !row.revoked.0.is_empty() {
             return false;
@@ -36,12 +41,13 @@ impl Consumer {
 
         let surplus = row.held.0.keys().filter(|at| !row.target.0.contains(at));
         let surplus: Vec<TopicPartition> = surplus.copied().collect();
-        if !surplus.is_empty() {
+        let shrinks = !surplus.is_empty();
+        if shrinks {
             *context.changed = true;
             for at in surplus {
-                let since = row.held.0.remove(&at);
-                if still_has(&at) {
-                    row.revoked.0.insert(at, since.unwrap_or(epoch));
+                let since = row.held.0.remove(&at).unwrap_or(epoch);
+                if still_has(&at, since) {
+                    row.revoked.0.insert(at, since);
                 }
             }
             if !row.revoked.0.is_empty() {
@@ -58,11 +64,14 @@ impl Consumer {
         let free: Vec<TopicPartition> =
             missing.into_iter().filter(|at| !self.is_taken(id, at)).collect();
         if free.is_empty() {
-            return false;
+            return shrinks;
         }
         *context.changed = true;
         let member = self.members.get_mut(id).expect("it is a member");
-        member.fresh.extend(free.iter().map(|at| (*at, now + FRESH_MS)));
+        // Kafka's clients ask one question at a time, and say only once what they have.
+        if member.row.line > 0 {
+            member.fresh.extend(free.iter().map(|at| (*at, now + FRESH_MS)));
+        }
         member.row.held.0.extend(free.into_iter().map(|at| (at, epoch)));
         true
     }

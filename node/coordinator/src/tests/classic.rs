@@ -68,6 +68,36 @@ fn two() -> (Group, Joined, Joined) {
 }
 
 #[test]
+fn members_outlive_a_leader_that_dies_before_it_assigns() {
+    let mut group = Group::new();
+    let tokens = [(); 2].map(|()| group.ask(Ask::Join(join("", None))));
+    group.pass(1_000);
+    let follower = joined(&mut group, tokens[1]);
+    group.ask(Ask::Sync(sync(&follower)));
+    group.pass(12_000);
+    assert_eq!(group.hear(beat(&follower)), Err(Refusal::Rebalancing));
+}
+
+#[test]
+fn an_id_that_is_never_used_delays_a_rebalance_only_briefly() {
+    let (mut group, first, _) = two();
+    group.hear(Ask::Join(Join { id_first: true, ..join("", None) })).expect("it gets an id");
+    let again = group.ask(Ask::Join(join(&first.member, None)));
+    group.pass(10_000);
+    assert_eq!(joined(&mut group, again).members.len(), 1);
+}
+
+#[test]
+fn unused_ids_have_a_limit() {
+    let mut group = Group::new();
+    let ask = Ask::Join(Join { id_first: true, ..join("", None) });
+    assert!((0..200).all(|_| group.hear(ask.clone()).is_ok()));
+    assert_eq!(group.hear(ask.clone()), Err(Refusal::Full));
+    group.pass(10_000);
+    assert!(group.hear(ask).is_ok());
+}
+
+#[test]
 fn members_meet_and_the_leader_says_who_gets_what() {
     let (mut group, first, second) = two();
     assert_eq!(

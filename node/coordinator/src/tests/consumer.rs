@@ -15,6 +15,7 @@ struct Client {
     epoch: i32,
     reads: Partitions,
     heard_ms: u64,
+    line: Option<u32>,
 }
 
 fn beat(group: &Group, client: &Client, topic: &str) -> Heartbeat {
@@ -26,6 +27,7 @@ fn beat(group: &Group, client: &Client, topic: &str) -> Heartbeat {
         epoch: client.epoch,
         subscription: joins.then_some(subscription),
         owned: Some(client.reads.clone()),
+        line: client.line,
         ..Heartbeat::default()
     }
 }
@@ -33,7 +35,8 @@ fn beat(group: &Group, client: &Client, topic: &str) -> Heartbeat {
 fn hear(group: &mut Group, client: &mut Client) {
     let ask = Ask::Heartbeat(beat(group, client, "orders"));
     match group.hear(ask) {
-        Ok(Answer::Beaten(Beaten { member, epoch, assignment, .. })) => {
+        Ok(Answer::Beaten(Beaten { member, epoch, assignment, line, .. })) => {
+            client.line = client.line.and(Some(line));
             (client.name, client.epoch, client.reads) = (member, epoch, assignment);
             client.heard_ms = group.now_ms;
         }
@@ -122,6 +125,7 @@ fn an_older_question_gives_up_nothing_that_came_later() {
     let mut group = Group::new();
     group.topics.set("orders", 1, 2);
     let (mut ann, mut bob) = (Client::default(), Client::default());
+    ann.line = Some(0);
     hear(&mut group, &mut ann);
     let before = Client { reads: Partitions::default(), ..ann.clone() };
     hear(&mut group, &mut bob);
@@ -233,6 +237,57 @@ fn what_comes_over_a_former_connection_is_not_heard() {
     let leaves = over(&group, &ann, second, Heartbeat::LEAVES);
     group.hear(leaves).expect("she may go");
     assert!(group.coordinator.is_empty());
+}
+
+#[test]
+fn a_member_that_misses_several_epochs_stays_and_keeps_its_partitions() {
+    let mut group = Group::new();
+    group.topics.set("orders", 1, 1);
+    let (mut ann, mut bob) = (Client { line: Some(0), ..Client::default() }, Client::default());
+    hear(&mut group, &mut ann);
+    let late = Ask::Heartbeat(beat(&group, &ann, "orders"));
+    for partitions in 2..=4 {
+        group.topics.set("orders", 1, partitions);
+        group.hear(late.clone()).expect("she is a member");
+    }
+    settle(&mut group, std::slice::from_mut(&mut ann));
+    hear(&mut group, &mut bob);
+    group.hear(late).expect("she is a member");
+    hear(&mut group, &mut bob);
+    assert_eq!((ann.reads.0.len(), bob.reads.0.len()), (4, 0));
+}
+
+#[test]
+fn a_refused_member_gets_no_share() {
+    let mut group = Group::new();
+    let hasty = Heartbeat { session_ms: Some(1), ..beat(&group, &Client::default(), "orders") };
+    assert_eq!(group.hear(Ask::Heartbeat(hasty)), Err(Refusal::SessionTime));
+    assert!(group.coordinator.is_empty());
+}
+
+#[test]
+fn a_partition_that_a_kafka_client_never_took_is_free_at_once() {
+    let mut group = Group::new();
+    group.topics.set("orders", 1, 2);
+    let (mut ann, mut bob) = (Client::default(), Client::default());
+    hear(&mut group, &mut ann);
+    hear(&mut group, &mut bob);
+    ann.reads = Partitions::default();
+    let ask = Ask::Heartbeat(beat(&group, &ann, "orders"));
+    assert!(matches!(group.hear(ask), Ok(Answer::Beaten(Beaten { changed: true, .. }))));
+    hear(&mut group, &mut bob);
+    assert_eq!(bob.reads.0.len(), 1);
+}
+
+#[test]
+fn a_member_that_waits_for_partitions_asks_sooner() {
+    let mut group = Group::new();
+    group.topics.set("orders", 1, 2);
+    let ask = Ask::Heartbeat(beat(&group, &Client::default(), "orders"));
+    for expected in [1_000, 200] {
+        let Ok(Answer::Beaten(beaten)) = group.hear(ask.clone()) else { panic!("it joins") };
+        assert_eq!(beaten.heartbeat_ms, expected);
+    }
 }
 
 #[derive(Debug, Clone)]

@@ -112,6 +112,8 @@ impl Group {
         while let Some(due) = self.coordinator.due_ms().filter(|due| *due <= until) {
             self.now_ms = self.now_ms.max(due);
             self.with(|coordinator, moment| coordinator.tick(moment));
+            let next = self.coordinator.due_ms();
+            assert!(next.is_none_or(|next| next > self.now_ms), "it would tick without a pause");
         }
         self.now_ms = until;
     }

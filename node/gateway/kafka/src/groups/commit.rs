@@ -59,7 +59,7 @@ fn offsets(topic: &OffsetCommitRequestTopic) -> impl Iterator<Item = Offset> {
     topic.partitions.iter().map(|partition| Offset {
         topic: topic.name.to_string(),
         partition: partition.partition_index.cast_unsigned(),
-        offset: u64::try_from(partition.committed_offset).unwrap_or(0),
+        offset: u64::try_from(partition.committed_offset).unwrap_or(Offset::NONE),
         leader_epoch: u32::try_from(partition.committed_leader_epoch).ok(),
         metadata: owned(&partition.committed_metadata).unwrap_or_default(),
     })

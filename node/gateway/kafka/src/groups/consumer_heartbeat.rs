@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 use kontiki_broker::groups::coordinator::{
     Answer, Ask, Beaten, Heartbeat, Partitions, Pattern, PatternSyntax, Subscription,
-    TopicPartition,
+    TopicPartition, Unchanged,
 };
 use kontiki_broker::metadata::Which;
 use kontiki_broker::{Error, Session};
@@ -38,9 +38,8 @@ impl Api for ConsumerGroupHeartbeat {
         match beat(&call, &request).await {
             Ok((cluster, beaten)) => {
                 // A client that says everything about itself has lost what it knew.
-                let says_all = request.rebalance_timeout_ms >= 0
-                    && request.subscribed_topic_names.is_some()
-                    && request.topic_partitions.is_some();
+                let says_all = request.member_epoch == 0
+                    || request.rebalance_timeout_ms >= 0 && request.topic_partitions.is_some();
                 let assignment = (says_all || beaten.changed).then(|| {
                     let partitions = shown(cluster, &beaten.assignment);
                     Assignment::default().with_topic_partitions(partitions)
@@ -72,7 +71,13 @@ async fn beat(
     let pattern = request.subscribed_topic_regex.as_ref().filter(|pattern| !pattern.is_empty());
     let pattern =
         pattern.map(|pattern| Pattern { text: pattern.to_string(), syntax: PatternSyntax::Regex });
-    let subscribes = request.subscribed_topic_names.is_some() || pattern.is_some();
+    let said = (&request.subscribed_topic_names, &request.subscribed_topic_regex);
+    let (subscribes, unchanged) = match said {
+        (None, None) => (false, None),
+        (None, Some(_)) => (true, Some(Unchanged::Topics)),
+        (Some(_), None) => (true, Some(Unchanged::Pattern)),
+        (Some(_), Some(_)) => (true, None),
+    };
     let names = request.subscribed_topic_names.iter().flatten();
     let topics = names.map(|name| name.to_string()).collect();
     let heartbeat = Heartbeat {
@@ -86,6 +91,7 @@ async fn beat(
         owned: request.topic_partitions.as_ref().map(|owned| partitions(cluster, owned)),
         wait_ms: 0,
         line: None,
+        unchanged: unchanged.filter(|_| request.member_epoch != 0),
     };
     let group = &request.group_id.0;
     let answer =

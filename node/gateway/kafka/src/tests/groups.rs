@@ -229,3 +229,59 @@ async fn the_cluster_shares_partitions_out_if_it_is_asked_to() {
         assert_eq!((leaves.error_code, leaves.member_epoch), (0, -1));
     }
 }
+
+#[tokio::test]
+async fn a_negative_offset_removes_the_committed_one() {
+    let (_node, mut client) = begin().await;
+    for (offset, expected) in [(5, 5), (-1, -1), (6, 6), (-2, -1)] {
+        let mut request = commit("reset", -1, "");
+        request.topics[0].partitions[0].committed_offset = offset;
+        assert_eq!(client.ask(5, &request).await.topics[0].partitions[0].error_code, 0);
+        assert_eq!(committed(&mut client, 5, "reset").await, [-1, expected]);
+    }
+}
+
+#[tokio::test]
+async fn names_and_pattern_of_a_subscription_change_independently() {
+    let (_node, mut client) = begin().await;
+    client.ask(12, &named("bills")).await;
+    let mut epoch = 0;
+    for (names, pattern, topics) in [
+        (None, Some("bil.*"), 1),
+        (Some(vec![orders()]), None, 2),
+        (None, Some("b.*"), 2),
+        (None, Some(""), 1),
+    ] {
+        let beat = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(group("both"))
+            .with_member_id(text("me"))
+            .with_member_epoch(epoch)
+            .with_rebalance_timeout_ms(10_000)
+            .with_subscribed_topic_names(names)
+            .with_subscribed_topic_regex(pattern.map(text))
+            .with_topic_partitions(Some(Vec::new()));
+        let beaten = client.ask(1, &beat).await;
+        epoch = beaten.member_epoch;
+        assert_eq!(beaten.assignment.expect("it is told").topic_partitions.len(), topics);
+    }
+}
+
+#[tokio::test]
+async fn members_of_yesterday_are_refused_and_the_group_goes_on() {
+    let (_node, mut client) = begin().await;
+    let member = join(&mut client, 3, "classic", "").await.member_id;
+    assert_eq!(join(&mut client, 3, "classic", "gone").await.error_code, 25);
+    let refused = client.ask(8, &commit("classic", 1, "gone")).await;
+    assert_eq!(refused.topics[0].partitions[0].error_code, 25);
+    let beat = HeartbeatRequest::default().with_group_id(group("classic")).with_generation_id(1);
+    assert_eq!(client.ask(4, &beat.clone().with_member_id(text("gone"))).await.error_code, 25);
+    assert_eq!(client.ask(4, &beat.with_member_id(member)).await.error_code, 0);
+    for (member, epoch, code) in [("me", 0, 0), ("gone", 1, 25), ("me", 7, 110), ("me", 1, 0)] {
+        let beat = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(group("assigned"))
+            .with_member_id(text(member))
+            .with_member_epoch(epoch)
+            .with_subscribed_topic_names(Some(vec![orders()]));
+        assert_eq!(client.ask(1, &beat).await.error_code, code, "{member} in epoch {epoch}");
+    }
+}
