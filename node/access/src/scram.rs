@@ -93,10 +93,12 @@ impl Scram {
         let message = std::str::from_utf8(message).map_err(|_| wrong("it is no text"))?;
         let (before, proof) =
             message.rsplit_once(",p=").ok_or_else(|| wrong("a proof is missing"))?;
-        let expected = format!("c={},r={}", self.binding, self.nonce);
+        // librdkafka 2.0 puts its own nonce in front once more.
+        let nonce = before.strip_prefix(&format!("c={},r=", self.binding));
+        let is_fresh = nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce));
         let proof = STANDARD.decode(proof).map_err(|_| wrong("the proof is not Base64"))?;
         let said = format!("{},{before}", self.said);
-        let right = before == expected && self.is_known && self.proves(&proof, &said);
+        let right = is_fresh && self.is_known && self.proves(&proof, &said);
         let entry = self.door.attempted(&self.name, self.from, right)?;
         let key = hmac::Key::new(self.hash.sign(), &self.keys.server_key);
         let signature = STANDARD.encode(hmac::sign(&key, said.as_bytes()));
