@@ -1,7 +1,9 @@
 //! Nodes and shards.
 
+use std::collections::BTreeSet;
+
 use kontiki_access::{Kind, Right};
-use kontiki_cluster::{ClusterDescription, DiskSpace, Rebalance};
+use kontiki_cluster::{ClusterDescription, DiskSpace, Rebalance, ReplicaState};
 use kontiki_shards::{Error, Options};
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_topics::Stored;
@@ -21,6 +23,27 @@ impl Session {
         self.caller.may(Verb::DescribeCluster, CLUSTER)?;
         let described = self.cluster.describe().await;
         self.caller.done(Verb::DescribeCluster, Ok(described))
+    }
+
+    /// Whether this node has a link to another one. Like metadata, it needs no right.
+    #[must_use]
+    pub fn reaches(&self, node: u32) -> bool {
+        self.rooms.node.raft.reachable(NodeId(node))
+    }
+
+    /// Shard and node of the replicas that were catching up about a second ago. Like metadata, it
+    /// needs no right.
+    #[must_use]
+    pub fn replicas_behind(&self) -> BTreeSet<(u32, u32)> {
+        let mut behind = BTreeSet::new();
+        for shard in &self.cluster.latest().shards {
+            for replica in &shard.replicas {
+                if matches!(replica.state, ReplicaState::Behind(_) | ReplicaState::Rebuilding) {
+                    behind.insert((shard.shard.0, replica.node.0));
+                }
+            }
+        }
+        behind
     }
 
     /// The settings of this node.

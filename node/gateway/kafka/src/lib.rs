@@ -17,6 +17,8 @@
 //! | `api` | the table, and how a request becomes an answer |
 //! | `connection` | the requests of a connection: read in order, answered in order |
 //! | `frame`, `decode` | bytes of answers and requests |
+//! | `retired` | the refusal of versions that Kafka 4 has dropped |
+//! | `brokers` | which nodes are up, and which replicas in sync |
 //! | `error` | from the broker's kinds of error to Kafka's codes, once |
 //! | `topic_id`, `operations` | how topics and rights are called in this protocol |
 //! | [`options`] | every limit |
@@ -25,6 +27,7 @@
 
 mod admin;
 mod api;
+mod brokers;
 mod connection;
 mod data;
 mod decode;
@@ -34,6 +37,7 @@ mod groups;
 mod login;
 mod operations;
 pub mod options;
+mod retired;
 #[cfg(test)]
 mod tests;
 mod topic_id;

@@ -8,6 +8,7 @@ use kontiki_broker::metadata::{NodeInfo, Which};
 
 use super::{Refusal, told};
 use crate::api::{Api, Call, Order};
+use crate::brokers::Brokers;
 use crate::data::metadata::{broker, host_and_port};
 use crate::groups::text;
 use crate::operations;
@@ -44,11 +45,15 @@ impl Api for DescribeCluster {
         } else {
             answer
         };
+        let brokers = Brokers::of(&call.session, &found);
+        let nodes =
+            found.nodes.iter().map(|one| node(one).with_is_fenced(!brokers.lists(one.node)));
+        let nodes = nodes.filter(|one| request.include_fenced_brokers || !one.is_fenced);
         answer
             .with_cluster_id(text(ClusterId::new(&found.cluster_id).text()))
             // Any node does what a controller is asked for.
             .with_controller_id(broker(call.session.node().0))
-            .with_brokers(found.nodes.iter().map(node).collect())
+            .with_brokers(nodes.collect())
     }
 }
 

@@ -7,14 +7,15 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use kafka_protocol::messages::{
-    ApiKey, BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+    ApiKey, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
 use kontiki_broker::access::Kind as Thing;
 use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, Which};
 use kontiki_broker::{Error, Session};
 
 use crate::api::{Api, Call, Order};
-use crate::data::metadata::{broker, epoch};
+use crate::brokers::Brokers;
+use crate::data::metadata::epoch;
 use crate::error::code;
 use crate::groups::text;
 use crate::operations;
@@ -121,14 +122,13 @@ fn find(
 struct Shown<'a> {
     session: &'a Session,
     cluster: ClusterId,
-    /// Those that the client can reach.
-    nodes: BTreeSet<u32>,
+    brokers: Brokers,
 }
 
 impl<'a> Shown<'a> {
     fn of(session: &'a Session, found: &Metadata) -> Self {
-        let nodes = found.nodes.iter().map(|node| node.node).collect();
-        Self { session, cluster: ClusterId::new(&found.cluster_id), nodes }
+        let brokers = Brokers::of(session, found);
+        Self { session, cluster: ClusterId::new(&found.cluster_id), brokers }
     }
 
     /// A topic with its partitions from one number to another.
@@ -158,19 +158,15 @@ impl<'a> Shown<'a> {
     }
 
     fn partition(&self, partition: &PartitionInfo) -> DescribeTopicPartitionsResponsePartition {
-        let replicas: Vec<BrokerId> = partition.replicas.iter().map(|node| broker(*node)).collect();
-        // A leader that the client can't reach is asked by this node.
-        let here = self.session.node().0;
-        let reached = |node: u32| if self.nodes.contains(&node) { node } else { here };
-        let leader = partition.leader.map(reached);
-        let told = if leader.is_some() { 0 } else { ResponseError::LeaderNotAvailable.code() };
+        let placed = self.brokers.place(partition);
         DescribeTopicPartitionsResponsePartition::default()
-            .with_error_code(told)
+            .with_error_code(placed.error)
             .with_partition_index(partition.partition.cast_signed())
-            .with_leader_id(leader.map_or(BrokerId(-1), broker))
+            .with_leader_id(placed.leader)
             .with_leader_epoch(epoch(partition.leader_epoch))
-            .with_isr_nodes(replicas.clone())
-            .with_replica_nodes(replicas)
+            .with_isr_nodes(placed.in_sync)
+            .with_offline_replicas(placed.offline)
+            .with_replica_nodes(placed.replicas)
             // Java's client wants lists, and not nothing.
             .with_eligible_leader_replicas(Some(Vec::new()))
             .with_last_known_elr(Some(Vec::new()))

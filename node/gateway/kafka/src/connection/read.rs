@@ -15,10 +15,12 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{Begun, Ended};
 use crate::api::{self, Call, Order, Row};
 use crate::login::{Caller, api_versions};
-use crate::{Gateway, decode};
+use crate::{Gateway, decode, retired};
 
 /// The largest request of somebody who has yet to prove who they are.
 const STRANGER_BYTES_MAX: usize = 64 << 10;
+/// A client whose connection ends together with the refusal of its login may not read the reason.
+const REFUSAL_LINGER: Duration = Duration::from_millis(500);
 /// Number, version, and number of the request.
 const HEAD_BYTES: usize = 8;
 /// Memory for a request is taken in steps of so many bytes, as they come.
@@ -80,11 +82,11 @@ impl Requests {
 
     /// The next request; `None`: the client has closed its side, or nobody listens to it any more.
     pub(super) async fn next(&mut self) -> Option<Result<Begun, Ended>> {
-        if self.closed {
-            return None;
-        }
         if let Some(until) = self.muted.take() {
             sleep_until(until).await;
+        }
+        if self.closed {
+            return None;
         }
         let next = self.read().await.transpose();
         match &next {
@@ -117,6 +119,11 @@ impl Requests {
         let (limit, purpose) = self.limit(row)?;
         within(size, limit, &format!("{:?}", row.key))?;
         let (bytes, share) = self.body(&head, size, purpose).await?;
+        if let Some(layout) = retired::Layout::of(row.key, version) {
+            let why = || Ended(format!("{:?} version {version} is too old", row.key));
+            let refusal = ready(layout.refuse(correlation_id, &bytes).ok_or_else(why)?);
+            return Ok(Some(Begun { bytes: size, ..refusal }));
+        }
         if !(row.versions.0..=row.versions.1).contains(&version) {
             if row.key == ApiKey::ApiVersions {
                 let known = api_versions::unsupported(correlation_id);
@@ -156,6 +163,7 @@ impl Requests {
         let Some(begin) = row.begin else {
             let answer = self.caller.login(row.key, version, header.correlation_id, &body).await?;
             self.closed = self.caller.is_refused();
+            self.muted = self.closed.then(|| Instant::now() + REFUSAL_LINGER);
             return Ok(ready(answer));
         };
         let (session, pause) = self.caller.session()?;

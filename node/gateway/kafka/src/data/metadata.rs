@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use crate::api::{Api, Call, Order};
+use crate::brokers::Brokers;
 use crate::error::code;
 use crate::operations;
 use crate::topic_id::ClusterId;
@@ -171,11 +172,9 @@ fn filled(
     let (session, version) = (&call.session, call.version);
     let cluster = ClusterId::new(&found.cluster_id);
     let here = session.node().0;
-    let nodes: BTreeSet<u32> = found.nodes.iter().map(|node| node.node).collect();
     let shown = Shown {
         cluster,
-        here,
-        nodes,
+        brokers: Brokers::of(session, &found),
         session,
         operations: request.include_topic_authorized_operations,
     };
@@ -185,12 +184,13 @@ fn filled(
     } else {
         answer.cluster_authorized_operations
     };
+    let nodes = found.nodes.iter().filter(|one| shown.brokers.lists(one.node));
     let topics = found.topics.into_iter().map(|topic| shown.topic(topic, version));
     answer
         .with_cluster_id(Some(StrBytes::from_string(cluster.text())))
         // Any node does what a controller is asked for.
         .with_controller_id(broker(here))
-        .with_brokers(found.nodes.iter().map(node).collect())
+        .with_brokers(nodes.map(node).collect())
         .with_topics(topics.chain(unknown.into_iter().map(not_there)).collect())
         .with_cluster_authorized_operations(operations)
 }
@@ -203,10 +203,7 @@ fn not_there(id: Uuid) -> MetadataResponseTopic {
 /// How topics are shown.
 struct Shown<'a> {
     cluster: ClusterId,
-    /// The node that answers.
-    here: u32,
-    /// Those that the client can reach.
-    nodes: BTreeSet<u32>,
+    brokers: Brokers,
     session: &'a Session,
     operations: bool,
 }
@@ -240,19 +237,15 @@ impl Shown<'_> {
     }
 
     fn partition(&self, partition: &PartitionInfo) -> MetadataResponsePartition {
-        let replicas: Vec<BrokerId> = partition.replicas.iter().map(|node| broker(*node)).collect();
-        // A leader that the client can't reach is asked by this node.
-        let leader = partition
-            .leader
-            .map(|leader| if self.nodes.contains(&leader) { leader } else { self.here });
-        let told = if leader.is_some() { 0 } else { ResponseError::LeaderNotAvailable.code() };
+        let placed = self.brokers.place(partition);
         MetadataResponsePartition::default()
-            .with_error_code(told)
+            .with_error_code(placed.error)
             .with_partition_index(partition.partition.cast_signed())
-            .with_leader_id(leader.map_or(BrokerId(-1), broker))
+            .with_leader_id(placed.leader)
             .with_leader_epoch(epoch(partition.leader_epoch))
-            .with_isr_nodes(replicas.clone())
-            .with_replica_nodes(replicas)
+            .with_isr_nodes(placed.in_sync)
+            .with_offline_replicas(placed.offline)
+            .with_replica_nodes(placed.replicas)
     }
 }
 

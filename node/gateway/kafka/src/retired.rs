@@ -1,0 +1,137 @@
+//! Versions that Kafka 4 has dropped, of the APIs that old clients use without asking for versions
+//! first. Each partition is refused with `UNSUPPORTED_VERSION`: after a closed connection, they
+//! would try for ever. The codec doesn't have these versions.
+
+use bytes::{Buf as _, BufMut as _, BytesMut};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+
+use self::Field::{Fixed, Records, Text};
+use crate::frame::{Frame, Outgoing};
+
+/// Bounds the answer, which may be larger than its request.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// An offset or a time of -1.
+const UNKNOWN: &[u8] = &[0xff; 8];
+/// An empty array, no records, or no pause.
+const ZERO: &[u8] = &[0; 4];
+const EMPTY_TEXT: &[u8] = &[0; 2];
+
+/// A field of a request that is skipped.
+#[derive(Clone, Copy)]
+enum Field {
+    Fixed(usize),
+    Text,
+    Records,
+}
+
+/// All of these requests and answers are an array of topics, each with an array of partitions.
+#[derive(Default)]
+pub(crate) struct Layout {
+    /// In the request: before the topics, and after the number of each partition.
+    request: (&'static [Field], &'static [Field]),
+    /// In the answer: before and after the topics.
+    around_topics: (&'static [u8], &'static [u8]),
+    /// In the answer: before and after the code of each partition.
+    around_code: (&'static [&'static [u8]], &'static [&'static [u8]]),
+    /// The request begins with `acks`.
+    has_acks: bool,
+}
+
+impl Layout {
+    /// `None`: it is not one of these versions.
+    pub(crate) fn of(key: ApiKey, version: i16) -> Option<Self> {
+        let pause = if version >= 1 { ZERO } else { &[] };
+        let plain = Self::default();
+        Some(match (key, version) {
+            (ApiKey::Produce, 0..=2) => Self {
+                request: (&[Fixed(4)], &[Records]),
+                around_topics: (&[], pause),
+                around_code: (&[], if version == 2 { &[UNKNOWN, UNKNOWN] } else { &[UNKNOWN] }),
+                has_acks: true,
+            },
+            (ApiKey::Fetch, 0..=3) => Self {
+                request: (if version == 3 { &[Fixed(16)] } else { &[Fixed(12)] }, &[Fixed(12)]),
+                around_topics: (pause, &[]),
+                around_code: (&[], &[UNKNOWN, ZERO]),
+                ..plain
+            },
+            (ApiKey::ListOffsets, 0) => {
+                Self { request: (&[Fixed(4)], &[Fixed(12)]), around_code: (&[], &[ZERO]), ..plain }
+            }
+            (ApiKey::OffsetCommit, 0) => Self { request: (&[Text], &[Fixed(8), Text]), ..plain },
+            (ApiKey::OffsetCommit, 1) => {
+                Self { request: (&[Text, Fixed(4), Text], &[Fixed(16), Text]), ..plain }
+            }
+            (ApiKey::OffsetFetch, 0) => Self {
+                request: (&[Text], &[]),
+                around_code: (&[UNKNOWN, EMPTY_TEXT], &[]),
+                ..plain
+            },
+            (_, _) => return None,
+        })
+    }
+
+    /// The answer to a whole request. `None`: it can't be read, or the client expects no answer.
+    pub(crate) fn refuse(&self, correlation_id: i32, mut request: &[u8]) -> Option<Outgoing> {
+        let request = &mut request;
+        skip(request, &[Fixed(8), Text])?;
+        if self.has_acks && request.try_get_i16().ok()? == 0 {
+            return None;
+        }
+        skip(request, self.request.0)?;
+        let mut frame = Frame::new(correlation_id, 0);
+        let answer = frame.fields();
+        answer.put_slice(self.around_topics.0);
+        for _ in 0..copy_number(request, answer)? {
+            answer.put_slice(skip(request, &[Text])?);
+            for _ in 0..copy_number(request, answer)? {
+                copy_number(request, answer)?;
+                skip(request, self.request.1)?;
+                self.around_code.0.iter().for_each(|field| answer.put_slice(field));
+                answer.put_i16(ResponseError::UnsupportedVersion.code());
+                self.around_code.1.iter().for_each(|field| answer.put_slice(field));
+            }
+        }
+        answer.put_slice(self.around_topics.1);
+        Some(frame.finish())
+    }
+}
+
+fn copy_number(request: &mut &[u8], answer: &mut BytesMut) -> Option<i32> {
+    let number = request.try_get_i32().ok()?;
+    answer.put_i32(number);
+    (answer.len() <= ANSWER_BYTES_MAX).then_some(number)
+}
+
+/// Returns the bytes of the fields.
+fn skip<'a>(request: &mut &'a [u8], fields: &[Field]) -> Option<&'a [u8]> {
+    let whole = *request;
+    for field in fields {
+        // A negative length is null.
+        let bytes = match field {
+            Fixed(bytes) => *bytes,
+            Text => usize::try_from(request.try_get_i16().ok()?).unwrap_or(0),
+            Records => usize::try_from(request.try_get_i32().ok()?).unwrap_or(0),
+        };
+        *request = request.get(bytes..)?;
+    }
+    Some(&whole[..whole.len() - request.len()])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_that_is_cut_off_or_wants_no_answer_gets_none() {
+        let layout = Layout::of(ApiKey::Produce, 0).expect("it is retired");
+        let partition = [0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 5];
+        let request = |acks| [&[0; 11][..], &[acks], ZERO, &partition, &[0, 0, 0, 1, 9]].concat();
+        let mut answer = layout.refuse(0, &request(1)).expect("it is whole");
+        let answer = answer.copy_to_bytes(answer.remaining());
+        assert_eq!(answer[8..], [&partition[..], &[0, 35], UNKNOWN].concat());
+        assert!((0..request(1).len()).all(|end| layout.refuse(0, &request(1)[..end]).is_none()));
+        assert!(layout.refuse(0, &request(0)).is_none());
+    }
+}
