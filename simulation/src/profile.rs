@@ -181,6 +181,9 @@ impl Shape {
         self.raft.election_timeout_ms_min = rng.random_range(600..=1_400);
         self.raft.election_timeout_ms_max =
             self.raft.election_timeout_ms_min + self.raft.heartbeat_ms;
+        if rng.random_bool(0.25) {
+            self.clients.extend(Side::Groups.clients());
+        }
         self
     }
 
@@ -253,9 +256,7 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Work> {
     clients.extend(others.into_iter().filter(|_| rng.random_bool(0.6)));
     // From a stream of their own and at the end, so that all others are as they were without them.
     let mut rng = SmallRng::seed_from_u64(fork(seed, "sides"));
-    // Groups have a profile of their own, where there is nothing else.
-    let others = Side::ALL.into_iter().filter(|side| *side != Side::Groups);
-    let sides = others.filter(|_| rng.random_bool(0.25));
+    let sides = Side::ALL.into_iter().filter(|_| rng.random_bool(0.25));
     clients.extend(sides.flat_map(|side| side.clients().iter().copied()));
     clients
 }

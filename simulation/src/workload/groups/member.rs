@@ -95,7 +95,8 @@ fn at(part: &Part) -> TopicPartition {
 impl Member {
     /// Joins; `None`: that can't be, or nobody knows.
     pub(super) async fn join(context: &mut Context, wanted: Wanted) -> Option<Self> {
-        let session_ms = wanted.session_ms.into();
+        // A stubborn one has no promise: its short time to give up may end before it hears of it.
+        let session_ms = if wanted.stubborn { 0 } else { wanted.session_ms.into() };
         let mut member = Self {
             id: String::new(),
             wanted,
