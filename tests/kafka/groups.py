@@ -1,0 +1,130 @@
+"""With each client: three members, one is killed, no record is lost or read twice.
+
+A member prints `has N` for its partitions, and `read VALUE` for each record.
+"""
+
+import asyncio
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+SERVERS = sys.argv[1]
+PARTITIONS = 6
+RECORDS = 300
+OPTIONS = {
+    "bootstrap_servers": SERVERS,
+    "auto_offset_reset": "earliest",
+    "auto_commit_interval_ms": 200,
+}
+CLASSIC = {**OPTIONS, "session_timeout_ms": 6000, "heartbeat_interval_ms": 500}
+
+
+def kafka_python(name):
+    from kafka import KafkaConsumer
+
+    consumer = KafkaConsumer(name, group_id=name, **CLASSIC)
+    while True:
+        batches = consumer.poll(500).values()
+        say(consumer, [record.value for batch in batches for record in batch])
+
+
+async def aiokafka(name):
+    from aiokafka import AIOKafkaConsumer
+
+    async with AIOKafkaConsumer(name, group_id=name, **CLASSIC) as consumer:
+        while True:
+            batches = (await consumer.getmany(timeout_ms=500)).values()
+            say(consumer, [record.value for batch in batches for record in batch])
+
+
+def confluent(name, **options):
+    from confluent_kafka import Consumer
+
+    properties = {key.replace("_", "."): value for key, value in options.items()}
+    consumer = Consumer({"group.id": name, **properties})
+    consumer.subscribe([name])
+    while True:
+        record = consumer.poll(0.5)
+        say(consumer, [record.value()] if record and not record.error() else [])
+
+
+def say(consumer, values):
+    for value in values:
+        print("read", value.decode())
+    print("has", len(consumer.assignment()), flush=True)
+
+
+CLIENTS = {
+    "kafka-python": kafka_python,
+    "aiokafka": lambda name: asyncio.run(aiokafka(name)),
+    "confluent": lambda name: confluent(name, **CLASSIC),
+    "kip-848": lambda name: confluent(name, group_protocol="consumer", **OPTIONS),
+}
+
+
+class Member:
+    def __init__(self, command, read):
+        self.partitions = 0
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        threading.Thread(target=self.listen, args=[read], daemon=True).start()
+
+    def listen(self, read):
+        for word, number in map(str.split, self.process.stdout):
+            if word == "has":
+                self.partitions = int(number)
+            else:
+                read.append(int(number))
+
+
+def until(what, is_so):
+    deadline = time.monotonic() + 90
+    while not is_so():
+        assert time.monotonic() < deadline, f"never: {what}"
+        time.sleep(0.2)
+
+
+def check(name, command):
+    from confluent_kafka import ConsumerGroupTopicPartitions, Producer
+    from confluent_kafka.admin import AdminClient, NewTopic
+
+    admin = AdminClient({"bootstrap.servers": SERVERS})
+    admin.create_topics([NewTopic(name, PARTITIONS)])[name].result(30)
+    producer = Producer({"bootstrap.servers": SERVERS, "enable.idempotence": True})
+    read = []
+
+    def committed():
+        asked = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(name)])
+        return sum(one.offset for one in asked[name].result(30).topic_partitions)
+
+    def pass_through(first, end):
+        for number in range(first, end):
+            producer.produce(name, b"%d" % number, partition=number % PARTITIONS)
+        assert producer.flush(30) == 0
+        until(f"{name} reads {end}", lambda: len(read) >= end and committed() == end)
+
+    members = [Member(command, read) for _ in range(3)]
+    try:
+        until(f"{name} shares", lambda: all(one.partitions == 2 for one in members))
+        pass_through(0, RECORDS)
+        members[0].process.kill()
+        pass_through(RECORDS, 2 * RECORDS)
+    finally:
+        for member in members:
+            member.process.kill()
+    assert sorted(read) == list(range(2 * RECORDS)), name
+    admin.delete_topics([name])[name].result(30)
+    print(f"{name}: {len(read)} records, each once")
+
+
+def check_client(name):
+    check(name, [sys.executable, __file__, SERVERS, name])
+
+
+if __name__ == "__main__":
+    if len(sys.argv) > 2:
+        CLIENTS[sys.argv[2]](sys.argv[2])
+    else:
+        with ThreadPoolExecutor(len(CLIENTS)) as pool:
+            list(pool.map(check_client, CLIENTS))

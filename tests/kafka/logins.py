@@ -1,0 +1,116 @@
+"""TLS, SASL and rights with each client, on a node of its own."""
+
+import asyncio
+import os
+import socket
+import ssl
+import subprocess
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+import aiokafka
+import confluent_kafka
+import kafka
+
+KONTIKI = os.environ["KONTIKI_BIN"]
+PASSWORD = "correct horse"
+MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
+
+
+def start(stack):
+    """Returns the port for gRPC; that for Kafka is 3 more."""
+    (folder / "password").write_text(PASSWORD)
+    (folder / "admin").write_text(f"admin:{PASSWORD}")
+    for _ in range(5):
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        command = [KONTIKI, "dev", "--nodes=1", "--tls", f"--base-port={port}"]
+        command += [f"--data-dir={folder}/{port}", "--set=access.enabled=true"]
+        command += [f"--set=access.administrator_file={folder}/admin"]
+        node = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+        stack.callback(node.terminate)
+        if any(line.startswith(b"ready") for line in node.stdout):
+            return port
+    raise AssertionError("the node doesn't start")
+
+
+def administer(words):
+    command = [KONTIKI, f"--bootstrap=127.0.0.1:{port}", f"--tls-ca={authority}"]
+    command += ["--user=admin", f"--password-file={folder}/password", *words.split()]
+    subprocess.run(command, check=True, timeout=60)
+
+
+def options(mechanism):
+    return {
+        "bootstrap_servers": f"127.0.0.1:{port + 3}",
+        "security_protocol": "SASL_SSL",
+        "ssl_context": ssl.create_default_context(cafile=authority),
+        "sasl_mechanism": mechanism,
+        "sasl_plain_username": "ann",
+        "sasl_plain_password": PASSWORD,
+    }
+
+
+def properties(mechanism, password=PASSWORD):
+    return {
+        "bootstrap.servers": f"127.0.0.1:{port + 3}",
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": authority,
+        "sasl.mechanism": mechanism,
+        "sasl.username": "ann",
+        "sasl.password": password,
+    }
+
+
+async def send_with_aiokafka(mechanism):
+    async with aiokafka.AIOKafkaProducer(**options(mechanism)) as producer:
+        await producer.send_and_wait("hers", b"aiokafka")
+
+
+def send_with_confluent(mechanism, topic, password=PASSWORD):
+    """Returns the name of the first error, or None."""
+    told = []
+    producer = confluent_kafka.Producer(
+        properties(mechanism, password), error_cb=told.append
+    )
+    producer.produce(
+        topic, b"confluent", on_delivery=lambda error, _: told.append(error)
+    )
+    while not told:
+        producer.poll(0.1)
+    return told[0] and told[0].name()
+
+
+def read(mechanism, group, count):
+    own = {"group.id": group, "auto.offset.reset": "earliest"}
+    consumer = confluent_kafka.Consumer({**properties(mechanism), **own})
+    consumer.subscribe(["hers"])
+    records = consumer.consume(count, 60)
+    consumer.close()
+    return [one.error().name() if one.error() else one.value() for one in records]
+
+
+with ExitStack() as stack:
+    folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+    port = start(stack)
+    authority = f"{folder}/{port}/tls/authority.crt"
+    administer("topic create hers")
+    administer("topic create others")
+    administer("rule allow ann read,write topic hers")
+    administer("rule allow ann read group hers")
+    administer(f"user create ann --new-password-file={folder}/password")
+    for mechanism in MECHANISMS:
+        with kafka.KafkaProducer(**options(mechanism)) as producer:
+            producer.send("hers", b"kafka-python").get(30)
+        asyncio.run(send_with_aiokafka(mechanism))
+        assert send_with_confluent(mechanism, "hers") is None
+        kcat = ["kcat", "-P", "-t", "hers"]
+        kcat += [f"-X{name}={value}" for name, value in properties(mechanism).items()]
+        subprocess.run(kcat, input=b"kcat", check=True, timeout=60)
+        found = read(mechanism, "hers", 4)
+        assert found == [b"kafka-python", b"aiokafka", b"confluent", b"kcat"], found
+    assert send_with_confluent("PLAIN", "others") == "TOPIC_AUTHORIZATION_FAILED"
+    assert read("PLAIN", "others", 1) == ["GROUP_AUTHORIZATION_FAILED"]
+    for mechanism in MECHANISMS:
+        assert send_with_confluent(mechanism, "hers", "wrong") == "_AUTHENTICATION"
