@@ -7,6 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use amq_protocol::types::FieldTable;
 use tokio::sync::watch;
 
+use crate::topology::{Hosts, Refusal};
+use crate::wire::method::Fault;
+
 /// A connection that has opened a virtual host.
 #[derive(Debug, Clone, Default)]
 pub struct ConnectionInfo {
@@ -69,28 +72,85 @@ pub struct ConsumerInfo {
 }
 
 /// See the module. Cheap to clone; all listeners of a node share one.
-#[derive(Debug, Clone, Default)]
-pub struct Registry(Arc<Mutex<BTreeMap<String, Arc<Entry>>>>);
+#[derive(Clone, Default)]
+pub struct Registry {
+    /// The virtual hosts that these connections have open.
+    pub hosts: Hosts,
+    entries: Entries,
+}
 
-#[derive(Debug)]
+type Entries = Arc<Mutex<BTreeMap<String, Arc<Entry>>>>;
+
 struct Entry {
     info: Mutex<ConnectionInfo>,
-    /// Why an operator has closed it.
-    closed: watch::Sender<Option<String>>,
+    /// Why an operator or one of its channels has closed it.
+    closed: watch::Sender<Option<Fault>>,
+}
+
+impl Entry {
+    /// The first reason counts.
+    fn close(&self, fault: Fault) {
+        self.closed.send_modify(|closed| *closed = closed.take().or(Some(fault)));
+    }
+}
+
+/// A connection is listed until this is dropped.
+pub(crate) struct Registered {
+    entries: Entries,
+    entry: Arc<Entry>,
 }
 
 impl Registry {
     /// All connections, by name.
     #[must_use]
     pub fn connections(&self) -> Vec<ConnectionInfo> {
-        let entries: Vec<_> = lock(&self.0).values().cloned().collect();
+        let entries: Vec<_> = lock(&self.entries).values().cloned().collect();
         entries.iter().map(|entry| lock(&entry.info).clone()).collect()
     }
 
     /// Closes a connection with 320 CONNECTION_FORCED. False: there is none of this name.
     pub fn close(&self, name: &str, reason: &str) -> bool {
-        let entry = lock(&self.0).get(name).cloned();
-        entry.map(|entry| entry.closed.send_replace(Some(reason.to_owned()))).is_some()
+        let entry = lock(&self.entries).get(name).cloned();
+        entry.map(|entry| entry.close(Fault::new(Refusal::CONNECTION_FORCED, reason))).is_some()
+    }
+
+    pub(crate) fn add(&self, mut info: ConnectionInfo) -> Registered {
+        let mut entries = lock(&self.entries);
+        // An earlier connection from the same port may still be winding down.
+        while entries.contains_key(&info.name) {
+            info.name.push('+');
+        }
+        let name = info.name.clone();
+        let entry = Arc::new(Entry { info: Mutex::new(info), closed: watch::Sender::new(None) });
+        entries.insert(name, Arc::clone(&entry));
+        Registered { entries: Arc::clone(&self.entries), entry }
+    }
+}
+
+impl Registered {
+    pub(crate) fn info(&self) -> MutexGuard<'_, ConnectionInfo> {
+        lock(&self.entry.info)
+    }
+
+    pub(crate) fn close(&self, fault: Fault) {
+        self.entry.close(fault);
+    }
+
+    /// Why the connection has to be closed, if it has to.
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        self.entry.closed.borrow().clone()
+    }
+
+    /// Waits for that.
+    pub(crate) async fn closed(&self) -> Fault {
+        drop(self.entry.closed.subscribe().wait_for(Option::is_some).await);
+        self.fault().expect("the sender is here, so the wait ends with a fault only")
+    }
+}
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        lock(&self.entries).remove(&self.info().name);
     }
 }
 

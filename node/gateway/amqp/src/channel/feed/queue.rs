@@ -1,0 +1,142 @@
+//! Receives from a queue for one consumer, through changes of leaders.
+
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use kontiki_broker::queues::{Message, Receive, WAIT_MS_MAX};
+use kontiki_broker::{Code, Error, Kind, Session};
+use tokio::time::{sleep, timeout};
+
+use super::Outlet;
+use crate::channel::settling::{PAUSE, may_pass};
+use crate::channel::unacked::Origin;
+use crate::message::outbound::Stored;
+
+/// How long a receive has to end after its consumer has left, and how often that is tried.
+const LAST_ANSWER: Duration = Duration::from_millis(100);
+const DETACHES_MAX: usize = 20;
+
+type Receiving = BoxFuture<'static, Result<Vec<Message>, Error>>;
+
+/// A consumer that the queue's leader knows of.
+pub(in crate::channel) struct Attached {
+    /// A new queue of the same name is not this consumer's.
+    queue_id: u64,
+    consumer: String,
+    priority: i32,
+    exclusive: bool,
+    /// Kept when the consumer ends: messages may be on their way.
+    receiving: Option<Receiving>,
+}
+
+pub(in crate::channel) fn stored(origin: &Origin, message: Message) -> Stored {
+    let earlier = i64::from(message.acquired) - 1;
+    let counter =
+        (origin.counts_deliveries && earlier > 0).then_some(("x-delivery-count", earlier));
+    Stored { counter, ..message.into() }
+}
+
+impl Attached {
+    pub(in crate::channel) async fn new(
+        session: &Session,
+        queue: &str,
+        priority: i32,
+        exclusive: bool,
+    ) -> Result<Self, Error> {
+        let (queue_id, consumer) = (session.queue_info(queue)?.id, session.consumer_id());
+        session.attach(queue, &consumer, exclusive).await?;
+        Ok(Self { queue_id, consumer, priority, exclusive, receiving: None })
+    }
+
+    pub(super) async fn run(mut self, mut outlet: Outlet) {
+        if let Some(error) = self.serve(&mut outlet).await {
+            outlet.send(Err(error)).await;
+        }
+        Box::pin(self.leave(&outlet)).await;
+    }
+
+    /// `None`: the consumer has ended.
+    async fn serve(&mut self, outlet: &mut Outlet) -> Option<Error> {
+        let mut wanted = None;
+        loop {
+            let (host, queue) = (outlet.link.host(), outlet.origin.native.clone());
+            let session = host.session();
+            if wanted.is_none()
+                && let Ok(asked) = timeout(session.attend_every(&queue), outlet.asked()).await
+            {
+                wanted = Some(asked?);
+            }
+            if session.queue_info(&queue).is_ok_and(|info| info.id != self.queue_id) {
+                return Some(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, "it is deleted"));
+            }
+            if let Some(max) = wanted {
+                let receiving = self.receive(outlet, max);
+                let received = outlet.unless_ended(self.receiving.insert(receiving)).await?;
+                self.receiving = None;
+                match received {
+                    Ok(messages) if !messages.is_empty() => {
+                        wanted = None;
+                        hand_over(outlet, messages).await;
+                        continue;
+                    }
+                    Ok(_) if !self.exclusive => continue,
+                    Ok(_) => {}
+                    Err(error) if may_pass(&error) => outlet.unless_ended(sleep(PAUSE)).await?,
+                    Err(error) => return Some(error),
+                }
+            }
+            // The leader forgets a silent consumer, and a new leader knows of none.
+            let attach = Box::pin(session.attach(&queue, &self.consumer, self.exclusive));
+            if let Err(error) = outlet.unless_ended(attach).await?
+                && !may_pass(&error)
+            {
+                return Some(error);
+            }
+        }
+    }
+
+    fn receive(&self, outlet: &Outlet, max: usize) -> Receiving {
+        let receive = Receive {
+            queue: outlet.origin.native.to_string(),
+            max: u32::try_from(max).unwrap_or(u32::MAX),
+            lease_ms: Some(outlet.link.options.lease_ms.into()),
+            wait_ms: WAIT_MS_MAX,
+            consumer: self.consumer.clone(),
+            priority: self.priority,
+            ..Receive::default()
+        };
+        let (host, demand) = (outlet.link.host(), outlet.demand.clone());
+        async move {
+            // It must not begin after the consumer has left.
+            match demand.has_changed() {
+                Ok(_) => host.session().receive(receive).await,
+                Err(_) => Ok(Vec::new()),
+            }
+        }
+        .boxed()
+    }
+
+    /// Leaving ends a receive that waits. Dropping that instead could strand leased messages.
+    async fn leave(&mut self, outlet: &Outlet) {
+        let host = outlet.link.host();
+        for _ in 0..DETACHES_MAX {
+            let left = host.session().detach(&outlet.origin.native, &self.consumer).await;
+            let Some(receiving) = &mut self.receiving else { return };
+            match timeout(LAST_ANSWER, receiving).await {
+                Ok(Ok(messages)) if !messages.is_empty() => {
+                    self.receiving = None;
+                    hand_over(outlet, messages).await;
+                }
+                // The receive may have reached the leader after the detach.
+                Err(_) if left.is_ok() => {}
+                Ok(_) | Err(_) => return,
+            }
+        }
+    }
+}
+
+async fn hand_over(outlet: &Outlet, messages: Vec<Message>) {
+    let messages = messages.into_iter().map(|message| stored(&outlet.origin, message)).collect();
+    outlet.send(Ok(messages)).await;
+}

@@ -1,0 +1,112 @@
+//! Which method does what.
+
+use amq_protocol::protocol::basic::{AMQPMethod as Basic, Ack, Nack, Reject};
+use amq_protocol::protocol::{AMQPClass, access, channel, confirm};
+use kontiki_broker::queues::Action;
+
+use super::settling::requeue;
+use super::unacked::Verdict;
+use super::{Channel, failed};
+use crate::topology::Refusal;
+use crate::wire::encode::method;
+
+/// The answer to a method, unless the client wants none.
+pub(super) type Answer = Result<Option<AMQPClass>, Refusal>;
+
+/// What `basic.ack`, `nack` or `reject` asks for.
+pub(super) fn verdict(method: &AMQPClass) -> Option<Verdict> {
+    let refusal = |again| if again { requeue(true) } else { Action::Reject };
+    let AMQPClass::Basic(method) = method else { return None };
+    let (tag, multiple, action) = if let Basic::Ack(Ack { delivery_tag, multiple }) = *method {
+        (delivery_tag, multiple, Action::Acknowledge)
+    } else if let Basic::Nack(Nack { delivery_tag, multiple, requeue }) = *method {
+        (delivery_tag, multiple, refusal(requeue))
+    } else if let Basic::Reject(Reject { delivery_tag, requeue }) = *method {
+        (delivery_tag, false, refusal(requeue))
+    } else {
+        return None;
+    };
+    Some(Verdict { tag, multiple, action })
+}
+
+/// Whether a method waits until earlier publishes and acknowledgements are stored.
+pub(super) fn waits(method: &AMQPClass) -> bool {
+    // Celery changes its prefetch with every scheduled task.
+    verdict(method).is_none() && !matches!(method, AMQPClass::Basic(Basic::Qos(_)))
+}
+
+pub(super) fn unexpected() -> Refusal {
+    Refusal::new(Refusal::COMMAND_INVALID, "a client may not send this method here")
+}
+
+impl Channel {
+    /// Executes and answers any method but publishes, acknowledgements and `channel.close`.
+    pub(super) async fn call(&mut self, method: AMQPClass) -> Result<(), Refusal> {
+        let answer = match method {
+            AMQPClass::Basic(method) => Box::pin(self.basic(method)).await,
+            AMQPClass::Queue(method) => Box::pin(self.queue(method)).await,
+            AMQPClass::Exchange(method) => Box::pin(self.exchange(method)).await,
+            AMQPClass::Tx(method) => self.tx(&method),
+            AMQPClass::Confirm(confirm::AMQPMethod::Select(select)) => self.confirm(select.nowait),
+            AMQPClass::Channel(channel::AMQPMethod::Flow(channel::Flow { active })) => {
+                self.consumers.limits.paused = !active;
+                Ok(Some(method!(Channel, channel::FlowOk { active })))
+            }
+            AMQPClass::Channel(channel::AMQPMethod::Open(_)) => {
+                Err(Refusal::new(Refusal::CHANNEL_ERROR, "second 'channel.open' seen"))
+            }
+            AMQPClass::Access(access::AMQPMethod::Request(_)) => {
+                Ok(Some(method!(Access, access::RequestOk {})))
+            }
+            AMQPClass::Connection(_)
+            | AMQPClass::Channel(_)
+            | AMQPClass::Access(_)
+            | AMQPClass::Confirm(_) => Err(unexpected()),
+        };
+        if let Some(answer) = answer? {
+            self.send(&answer);
+        }
+        Ok(())
+    }
+
+    fn confirm(&mut self, nowait: bool) -> Answer {
+        if self.transaction.is_some() {
+            return Err(failed("cannot switch from tx to confirm mode"));
+        }
+        self.publishing.confirmed.get_or_insert(0);
+        self.link.show(self.number, |info| info.confirm = true);
+        Ok((!nowait).then_some(method!(Confirm, confirm::SelectOk {})))
+    }
+
+    async fn basic(&mut self, method: Basic) -> Answer {
+        match method {
+            Basic::Qos(qos) => Ok(Some(self.qos(&qos))),
+            Basic::Consume(consume) => self.consume(consume).await,
+            Basic::Cancel(cancel) => {
+                let consumer_tag = cancel.consumer_tag;
+                self.consumers.cancel(consumer_tag.as_str(), &mut self.unacked).await?;
+                self.unacked.settling.finish().await;
+                Ok((!cancel.nowait).then_some(method!(Basic, basic::CancelOk { consumer_tag })))
+            }
+            Basic::Get(get) => self.get(&get).await,
+            Basic::RecoverAsync(recover) => self.recover(recover.requeue).map(|()| None),
+            Basic::Recover(recover) => {
+                self.recover(recover.requeue)?;
+                Ok(Some(method!(Basic, basic::RecoverOk {})))
+            }
+            // Some clients answer a cancellation by the broker.
+            Basic::CancelOk(_) => Ok(None),
+            Basic::QosOk(_)
+            | Basic::ConsumeOk(_)
+            | Basic::Publish(_)
+            | Basic::Return(_)
+            | Basic::Deliver(_)
+            | Basic::GetOk(_)
+            | Basic::GetEmpty(_)
+            | Basic::Ack(_)
+            | Basic::Reject(_)
+            | Basic::RecoverOk(_)
+            | Basic::Nack(_) => Err(unexpected()),
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! One channel: a task that takes commands in order, and turns what queues answer into frames.
+//!
+//! Publishes and acknowledgements go on without waiting. Any other method waits until those before
+//! it are stored, so a client sees its own writes.
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | `methods` | which method does what |
+//! | `declare`, `consume`, `transaction` | the methods, by subject |
+//! | `publishing`, `round` | published messages: batches, retries, confirms and returns |
+//! | `consumers`, `feed` | prefetch, and where deliveries come from |
+//! | `unacked`, `settling` | delivery tags, and the leases behind them |
+
+mod consume;
+mod consumers;
+mod declare;
+mod feed;
+mod methods;
+mod publishing;
+mod round;
+mod settling;
+mod transaction;
+mod unacked;
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use amq_protocol::protocol::AMQPClass;
+use amq_protocol::protocol::channel::AMQPMethod as Method;
+use kontiki_broker::memory::Share;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+
+use self::consumers::Consumers;
+use self::publishing::Publishing;
+use self::transaction::Transaction;
+use self::unacked::Unacked;
+use crate::command::{Command, Request};
+use crate::link::{EndedBy, Link};
+use crate::registry::ChannelInfo;
+use crate::topology::Refusal;
+use crate::wire::encode::{method, short};
+use crate::wire::method::{Fault, PUBLISH, id_of};
+
+/// How often a channel that holds messages looks after them.
+const TICK: Duration = Duration::from_secs(1);
+
+/// See the module.
+pub(crate) struct Channel {
+    link: Arc<Link>,
+    number: u16,
+    commands: mpsc::Receiver<Vec<Command>>,
+    waiting: VecDeque<Command>,
+    publishing: Publishing,
+    consumers: Consumers,
+    unacked: Unacked,
+    transaction: Option<Transaction>,
+    /// The queue that an empty name stands for.
+    last_queue: Option<String>,
+    next_tick: Instant,
+    _memory: Share,
+}
+
+impl Channel {
+    /// Answers `channel.open`.
+    pub(crate) fn open(
+        link: &Arc<Link>,
+        number: u16,
+        commands: mpsc::Receiver<Vec<Command>>,
+        memory: Share,
+    ) -> Box<Self> {
+        link.registered.info().channels.insert(number, ChannelInfo::default());
+        link.output.method(number, &method!(Channel, channel::OpenOk {}));
+        Box::new(Self {
+            link: Arc::clone(link),
+            number,
+            commands,
+            waiting: VecDeque::new(),
+            publishing: Publishing::new(link, number),
+            consumers: Consumers::new(link, number),
+            unacked: Unacked::new(link),
+            transaction: None,
+            last_queue: None,
+            next_tick: Instant::now(),
+            _memory: memory,
+        })
+    }
+
+    /// Runs until the channel is closed, or its connection ends.
+    pub(crate) async fn run(mut self: Box<Self>) {
+        let served = self.serve().await;
+        let finished = Box::pin(self.wind_down()).await;
+        self.link.registered.info().channels.remove(&self.number);
+        match (served, finished) {
+            (Err(fault), _) | (_, Err(fault)) if fault.refusal.is_hard() => {
+                self.link.registered.close(fault);
+            }
+            (Err(fault), _) => self.fail(fault).await,
+            (Ok(true), _) => self.send(&method!(Channel, channel::CloseOk {})),
+            (Ok(false), _) => {}
+        }
+    }
+
+    fn send(&self, method: &AMQPClass) {
+        self.link.output.method(self.number, method);
+    }
+
+    /// True: the client has closed the channel. False: the connection has ended.
+    async fn serve(&mut self) -> Result<bool, Fault> {
+        loop {
+            if self.execute().await?.is_break() {
+                return Ok(true);
+            }
+            let congested = self.advance();
+            let output = &self.link.output;
+            let may_go_on = self.waiting.front().is_some_and(|next| self.is_due(next));
+            let holds = self.unacked.len() > 0 || self.consumers.has_undelivered();
+            tokio::select! {
+                biased;
+                () = sleep_until(self.next_tick), if holds => self.tick()?,
+                stored = self.publishing.stored() => stored.map_err(Fault::of(PUBLISH))?,
+                () = self.unacked.settling.progress() => {}
+                event = self.consumers.event() => self.consumers.take(event, &mut self.unacked)?,
+                batch = self.commands.recv(), if self.waiting.is_empty() => match batch {
+                    Some(batch) => self.waiting = batch.into(),
+                    None => return Ok(false),
+                },
+                () = output.answers.room(), if may_go_on => {}
+                () = output.deliveries.room(), if congested => {}
+            }
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.publishing.len() == 0 && self.unacked.settling.is_idle()
+    }
+
+    fn is_due(&self, command: &Command) -> bool {
+        let waits = matches!(&command.request, Request::Method(method) if methods::waits(method));
+        !self.is_committing() && (!waits || self.is_idle())
+    }
+
+    /// Executes the commands that are due. Breaks at `channel.close`.
+    async fn execute(&mut self) -> Result<ControlFlow<()>, Fault> {
+        loop {
+            self.continue_commit()?;
+            if self.waiting.is_empty() {
+                self.waiting = self.commands.try_recv().unwrap_or_default().into();
+            }
+            let is_due = self.waiting.front().is_some_and(|next| self.is_due(next));
+            let is_due = is_due && !self.link.output.answers.is_full();
+            let Some(Command { request, cost }) = self.waiting.pop_front_if(|_| is_due) else {
+                return Ok(ControlFlow::Continue(()));
+            };
+            match request {
+                Request::Publish(content) => {
+                    self.publish(content, cost).map_err(Fault::of(PUBLISH))?;
+                }
+                Request::Refused(fault) => return Err(fault),
+                Request::Method(AMQPClass::Channel(Method::Close(_))) => {
+                    return Ok(ControlFlow::Break(()));
+                }
+                Request::Method(method) => {
+                    let fault = Fault::of(id_of(&method));
+                    if let Some(verdict) = methods::verdict(&method) {
+                        self.acknowledge(verdict).map_err(fault)?;
+                        continue;
+                    }
+                    Box::pin(self.call(method)).await.map_err(fault)?;
+                    // That may have taken a while: leases and deliveries have their turn.
+                    self.continue_commit()?;
+                    return Ok(ControlFlow::Continue(()));
+                }
+            }
+        }
+    }
+
+    /// Starts whatever can be started. True: deliveries wait for the client to read.
+    fn advance(&mut self) -> bool {
+        self.publishing.start();
+        let congested = self.consumers.deliver(&mut self.unacked);
+        self.unacked.settling.start();
+        // A requeued message has to be back in its place before the next one is taken.
+        if !congested && self.unacked.settling.permits_receiving() {
+            self.consumers.ask();
+        }
+        let counts = (self.unacked.len(), self.publishing.len());
+        self.link.show(self.number, |info| (info.unacknowledged, info.unconfirmed) = counts);
+        congested
+    }
+
+    fn tick(&mut self) -> Result<(), Refusal> {
+        self.next_tick = Instant::now() + TICK;
+        self.consumers.return_stalled(&mut self.unacked);
+        self.unacked.renew().map_err(|timeout| {
+            let (number, ms) = (self.number, timeout.as_millis());
+            let text = format!(
+                "delivery acknowledgement on channel {number} timed out. Timeout value used: {ms} \
+                 ms. See amqp.consumer_timeout_ms and x-consumer-timeout"
+            );
+            Refusal::new(Refusal::PRECONDITION_FAILED, text)
+        })
+    }
+
+    /// Gives back what the client holds, and stores what it has published.
+    async fn wind_down(&mut self) -> Result<(), Fault> {
+        self.transaction = None;
+        let Self { link, consumers, unacked, publishing, .. } = self;
+        let give_back = async {
+            // Rejected messages are dead-lettered before an auto-delete queue goes.
+            unacked.settling.finish().await;
+            consumers.cancel_all(unacked).await;
+            unacked.requeue_all(link.ended.get() != Some(&EndedBy::Node));
+            unacked.settling.finish().await;
+        };
+        tokio::join!(give_back, publishing.finish()).1.map_err(Fault::of(PUBLISH))
+    }
+
+    /// Closes the channel from this side, and ignores everything until the client agrees.
+    async fn fail(&mut self, fault: Fault) {
+        let Fault { refusal, method: (class_id, method_id) } = fault;
+        tracing::debug!(channel = self.number, why = refusal.text, "a channel is closed");
+        let (reply_code, reply_text) = (refusal.code, short(&refusal.text));
+        self.send(&method!(
+            Channel,
+            channel::Close { reply_code, reply_text, class_id, method_id }
+        ));
+        let closes = |command: Command| {
+            matches!(command.request, Request::Method(AMQPClass::Channel(Method::Close(_))))
+        };
+        let mut batch = Vec::from(std::mem::take(&mut self.waiting));
+        while !batch.into_iter().any(closes) {
+            let Some(next) = self.commands.recv().await else { return };
+            batch = next;
+        }
+        self.send(&method!(Channel, channel::CloseOk {}));
+    }
+}
+
+impl Drop for Channel {
+    fn drop(&mut self) {
+        // The client would wait for ever.
+        if std::thread::panicking() {
+            self.link.registered.close(Fault::new(Refusal::INTERNAL_ERROR, "a channel has failed"));
+        }
+    }
+}
+
+fn failed(text: impl std::fmt::Display) -> Refusal {
+    Refusal::new(Refusal::PRECONDITION_FAILED, text)
+}

@@ -1,0 +1,128 @@
+//! Settlements on their way to their queues. AMQP doesn't answer an acknowledgement, so one that
+//! fails is repeated here for as long as its lease may last.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_broker::queues::{Action, MESSAGES_MAX, Settle};
+use kontiki_broker::{Code, Error, Kind};
+use tokio::time::{Instant, sleep};
+
+use crate::link::Link;
+
+/// With so many settlements under way, nothing more is received.
+const UNDER_WAY_MAX: usize = 8_192;
+/// The pause after a failure that may pass.
+pub(super) const PAUSE: Duration = Duration::from_millis(250);
+
+/// Back to its place at once, marked as redelivered.
+pub(super) fn requeue(failed: bool) -> Action {
+    Action::Release { delay_ms: Some(0), failed }
+}
+
+/// Whether the same call may succeed later.
+pub(super) fn may_pass(error: &Error) -> bool {
+    match error.kind {
+        Kind::Throttled | Kind::Unavailable | Kind::NotLeader | Kind::Fenced | Kind::Unknown => {
+            true
+        }
+        Kind::Invalid
+        | Kind::NotFound
+        | Kind::Exists
+        | Kind::Conflict
+        | Kind::Denied
+        | Kind::Internal => false,
+    }
+}
+
+/// Settles, and repeats that if need be. False: it was given up.
+pub(super) async fn settle(link: &Link, queue: &str, settlements: &[Settle]) -> bool {
+    let until = Instant::now() + Duration::from_millis(link.options.lease_ms.into());
+    loop {
+        let Err(error) = link.host().session().settle(queue, settlements.to_vec()).await else {
+            return true;
+        };
+        if !may_pass(&error) || error.code == Code::STOPPING || Instant::now() >= until {
+            tracing::debug!(%error, "messages come back after their lease");
+            return error.kind == Kind::NotFound;
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+fn goes_back(settlement: &&Settle) -> bool {
+    matches!(settlement.action, Action::Release { .. } | Action::Return)
+}
+
+/// See the module.
+pub(super) struct Settling {
+    link: Arc<Link>,
+    /// By the native name of their queue.
+    gathered: BTreeMap<Arc<str>, Vec<Settle>>,
+    calls: FuturesUnordered<BoxFuture<'static, (Vec<Settle>, bool)>>,
+    under_way: usize,
+    /// Those of them that put their message back.
+    going_back: usize,
+    /// A call was given up since this was reset.
+    pub(super) has_failed: bool,
+}
+
+impl Settling {
+    pub(super) fn new(link: &Arc<Link>) -> Self {
+        let (link, gathered, calls) = (Arc::clone(link), BTreeMap::new(), FuturesUnordered::new());
+        Self { link, gathered, calls, under_way: 0, going_back: 0, has_failed: false }
+    }
+
+    /// Messages of streams and replies have no receipt, and need nothing.
+    pub(super) fn add(&mut self, queue: &Arc<str>, receipt: Option<String>, action: Action) {
+        if let Some(receipt) = receipt {
+            let settlements = self.gathered.entry(Arc::clone(queue)).or_default();
+            settlements.push(Settle { receipt, action, said: None });
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.gathered.is_empty() && self.calls.is_empty()
+    }
+
+    pub(super) fn permits_receiving(&self) -> bool {
+        self.going_back == 0 && self.under_way < UNDER_WAY_MAX
+    }
+
+    /// Sends what has been gathered.
+    pub(super) fn start(&mut self) {
+        for (queue, all) in std::mem::take(&mut self.gathered) {
+            self.under_way += all.len();
+            self.going_back += all.iter().filter(goes_back).count();
+            let mut all = all.into_iter();
+            while all.len() > 0 {
+                let some: Vec<Settle> = all.by_ref().take(MESSAGES_MAX).collect();
+                let (link, queue) = (Arc::clone(&self.link), Arc::clone(&queue));
+                self.calls.push(Box::pin(async move {
+                    let done = settle(&link, &queue, &some).await;
+                    (some, done)
+                }));
+            }
+        }
+    }
+
+    /// Resolves when a call has ended. Dropping this future loses nothing.
+    pub(super) async fn progress(&mut self) {
+        let Some((some, done)) = self.calls.next().await else {
+            return std::future::pending().await;
+        };
+        self.under_way -= some.len();
+        self.going_back -= some.iter().filter(goes_back).count();
+        self.has_failed |= !done;
+    }
+
+    pub(super) async fn finish(&mut self) {
+        self.start();
+        while !self.is_idle() {
+            self.progress().await;
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Publishes and acknowledgements: at once, or held back until `tx.commit`.
+//!
+//! A commit stores the publishes first and acknowledges afterwards, so a failure in between repeats
+//! a message and loses none. It is not atomic.
+
+use amq_protocol::protocol::tx::AMQPMethod as Tx;
+
+use super::methods::{Answer, unexpected};
+use super::round::Entry;
+use super::unacked::Verdict;
+use super::{Channel, failed};
+use crate::command::{Content, Cost};
+use crate::topology::Refusal;
+use crate::wire::encode::method;
+use crate::wire::method::{Fault, MethodId};
+
+const COMMIT: MethodId = (90, 20);
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Open,
+    Storing,
+    Settling,
+}
+
+/// The publishes of a transaction. Its acknowledgements stay with their leases.
+#[derive(Default)]
+pub(super) struct Transaction {
+    entries: Vec<Entry>,
+    bytes: usize,
+    phase: Phase,
+}
+
+impl Channel {
+    pub(super) fn publish(&mut self, content: Content, cost: Cost) -> Result<(), Refusal> {
+        let mut entry = self.publishing.accept(content, cost, self.consumers.reply_name())?;
+        let Some(transaction) = &mut self.transaction else {
+            self.publishing.add([entry]);
+            return Ok(());
+        };
+        // The connection has to be read on, or the commit never comes.
+        entry.cost.backlog = None;
+        transaction.bytes += entry.cost.memory.bytes();
+        transaction.entries.push(entry);
+        let max = self.link.options.unconfirmed_bytes_max;
+        if transaction.bytes > max {
+            return Err(failed(format_args!(
+                "the transaction is larger than amqp.unconfirmed_bytes_max = {max}: commit sooner"
+            )));
+        }
+        Ok(())
+    }
+
+    pub(super) fn acknowledge(&mut self, verdict: Verdict) -> Result<(), Refusal> {
+        self.unacked.decide(verdict)?;
+        if self.transaction.is_none() {
+            self.unacked.commit(|consumer| self.consumers.settled(consumer));
+        }
+        Ok(())
+    }
+
+    pub(super) fn tx(&mut self, method: &Tx) -> Answer {
+        match (method, &mut self.transaction) {
+            (Tx::Select(_), _) if self.publishing.confirmed.is_some() => {
+                Err(failed("cannot switch from confirm to tx mode"))
+            }
+            (Tx::Select(_), transaction) => {
+                transaction.get_or_insert_default();
+                self.link.show(self.number, |info| info.transactional = true);
+                Ok(Some(method!(Tx, tx::SelectOk {})))
+            }
+            (Tx::Commit(_), Some(transaction)) => {
+                (self.publishing.has_failed, self.unacked.settling.has_failed) = (false, false);
+                self.publishing.add(std::mem::take(transaction).entries);
+                transaction.phase = Phase::Storing;
+                Ok(None)
+            }
+            (Tx::Rollback(_), Some(transaction)) => {
+                *transaction = Transaction::default();
+                self.unacked.roll_back();
+                Ok(Some(method!(Tx, tx::RollbackOk {})))
+            }
+            (Tx::Commit(_) | Tx::Rollback(_), None) => Err(failed("channel is not transactional")),
+            (Tx::SelectOk(_) | Tx::CommitOk(_) | Tx::RollbackOk(_), _) => Err(unexpected()),
+        }
+    }
+
+    pub(super) fn is_committing(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.phase != Phase::Open)
+    }
+
+    /// Takes a commit as far as it can go now.
+    pub(super) fn continue_commit(&mut self) -> Result<(), Fault> {
+        while self.is_committing() && self.is_idle() {
+            if self.publishing.has_failed || self.unacked.settling.has_failed {
+                return Err(Fault::of(COMMIT)(failed("partial tx completion")));
+            }
+            let phase = &mut self.transaction.as_mut().expect("it is committing").phase;
+            if *phase == Phase::Storing {
+                *phase = Phase::Settling;
+                self.unacked.commit(|consumer| self.consumers.settled(consumer));
+            } else {
+                *phase = Phase::Open;
+                self.send(&method!(Tx, tx::CommitOk {}));
+            }
+        }
+        Ok(())
+    }
+}

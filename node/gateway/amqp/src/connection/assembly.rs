@@ -1,0 +1,124 @@
+//! Puts the frames of one channel together: a publish is a method, a header, and a body in parts.
+//!
+//! A message is copied once, into memory of its own, so that it keeps no read buffer alive.
+
+use std::sync::Arc;
+
+use amq_protocol::protocol::{AMQPClass, basic};
+use bytes::Bytes;
+use kontiki_broker::memory::Share;
+
+use crate::command::{COMMAND_BYTES, Content};
+use crate::gauge::Charge;
+use crate::topology::Refusal;
+use crate::wire::fields::{Cursor, DECODED};
+use crate::wire::frame::Kind;
+use crate::wire::method::{self, BASIC, Fault};
+
+/// A content header.
+pub(super) struct Announced<'a> {
+    pub(super) size: usize,
+    properties: &'a [u8],
+}
+
+impl<'a> Announced<'a> {
+    pub(super) fn parse(payload: &'a [u8]) -> Result<Self, Refusal> {
+        let mut cursor = Cursor(payload);
+        let class = u16::from_be_bytes(cursor.array()?);
+        if class != BASIC {
+            let text = format!("expected content header for class 60, got one for class {class}");
+            return Err(Refusal::new(Refusal::UNEXPECTED_FRAME, text));
+        }
+        let _weight = cursor.take(2)?;
+        let size = usize::try_from(u64::from_be_bytes(cursor.array()?)).unwrap_or(usize::MAX);
+        Ok(Self { size, properties: cursor.0 })
+    }
+
+    /// What the message takes in memory.
+    pub(super) fn cost(&self) -> usize {
+        COMMAND_BYTES + self.properties.len() * DECODED + self.size
+    }
+}
+
+/// A message whose body is on its way.
+struct Partial {
+    /// The properties, then the body.
+    bytes: Vec<u8>,
+    body_at: usize,
+    memory: Share,
+    _incomplete: Charge,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Assembly {
+    /// The last publish and its bytes: the same one again needs no decoding.
+    publish: Arc<basic::Publish>,
+    encoded: Vec<u8>,
+    expects_header: bool,
+    /// Bytes of the body that have yet to come.
+    missing: usize,
+    /// `None` while a body is skipped.
+    partial: Option<Partial>,
+}
+
+impl Assembly {
+    /// Whether a frame of this kind may come now.
+    pub(super) fn admit(&self, kind: Kind) -> Result<(), Refusal> {
+        let expected = match (self.expects_header, self.missing) {
+            (true, _) => Kind::Header,
+            (false, 0) => Kind::Method,
+            (false, _) => Kind::Body,
+        };
+        if kind == expected {
+            return Ok(());
+        }
+        let text = format!("expected a {expected:?} frame, got a {kind:?} frame instead");
+        Err(Refusal::new(Refusal::UNEXPECTED_FRAME, text.to_lowercase()))
+    }
+
+    /// A method, unless it is a publish.
+    pub(super) fn method(&mut self, payload: &[u8]) -> Result<Option<AMQPClass>, Fault> {
+        if payload.is_empty() || payload != self.encoded {
+            let method = method::decode(payload)?;
+            let AMQPClass::Basic(basic::AMQPMethod::Publish(publish)) = method else {
+                return Ok(Some(method));
+            };
+            self.publish = Arc::new(publish);
+            payload.clone_into(&mut self.encoded);
+        }
+        self.expects_header = true;
+        Ok(None)
+    }
+
+    /// Begins a body. Without room it is skipped.
+    pub(super) fn header(&mut self, announced: &Announced<'_>, room: Option<(Share, Charge)>) {
+        let Announced { size, properties } = *announced;
+        (self.expects_header, self.missing) = (false, size);
+        self.partial = room.map(|(memory, incomplete)| {
+            let mut bytes = Vec::with_capacity(properties.len() + size);
+            bytes.extend_from_slice(properties);
+            Partial { bytes, body_at: properties.len(), memory, _incomplete: incomplete }
+        });
+    }
+
+    pub(super) fn body(&mut self, part: &[u8]) -> Result<(), Refusal> {
+        self.missing = self.missing.checked_sub(part.len()).ok_or_else(|| {
+            let excess = part.len() - self.missing;
+            let text = format!("content is {excess} bytes larger than its header announced");
+            Refusal::new(Refusal::FRAME_ERROR, text)
+        })?;
+        if let Some(partial) = &mut self.partial {
+            partial.bytes.extend_from_slice(part);
+        }
+        Ok(())
+    }
+
+    /// The message, if it is complete.
+    pub(super) fn finish(&mut self) -> Option<(Content, Share)> {
+        let partial = self.partial.take_if(|_| self.missing == 0)?;
+        let mut properties = Bytes::from(partial.bytes);
+        let body = properties.split_off(partial.body_at);
+        Some((Content { publish: Arc::clone(&self.publish), properties, body }, partial.memory))
+    }
+}

@@ -1,0 +1,194 @@
+//! The channels of a connection: opens them, and hands each its commands, a read at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use amq_protocol::protocol::AMQPClass;
+use amq_protocol::protocol::channel::AMQPMethod as Method;
+use kontiki_broker::memory::{Purpose, Share};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::assembly::{Announced, Assembly};
+use crate::channel::Channel;
+use crate::command::{COMMAND_BYTES, Command, Cost, Request};
+use crate::gauge::Gauge;
+use crate::link::Link;
+use crate::topology::Refusal;
+use crate::wire::fields::DECODED;
+use crate::wire::frame::{Frame, Kind};
+use crate::wire::method::{self, Fault, PUBLISH};
+
+/// What an open channel takes in memory.
+const CHANNEL_BYTES: usize = 8 << 10;
+/// Messages of the largest size that the channels of a connection may send interleaved.
+const INTERLEAVED_MAX: usize = 8;
+
+struct Slot {
+    assembly: Assembly,
+    /// Commands that have not been handed over.
+    batch: Vec<Command>,
+    sender: mpsc::Sender<Vec<Command>>,
+}
+
+/// See the module.
+pub(super) struct Channels {
+    link: Arc<Link>,
+    channel_max: u16,
+    slots: BTreeMap<u16, Slot>,
+    /// The channels that have a batch.
+    touched: Vec<u16>,
+    /// Bytes of the messages whose bodies are on their way.
+    incomplete: Arc<Gauge>,
+    tasks: JoinSet<()>,
+}
+
+impl Channels {
+    pub(super) fn new(link: &Arc<Link>) -> Self {
+        Self {
+            link: Arc::clone(link),
+            channel_max: link.registered.info().channel_max,
+            slots: BTreeMap::new(),
+            touched: Vec::new(),
+            incomplete: Gauge::new(link.options.message_bytes_max.max(1 << 20) * INTERLEAVED_MAX),
+            tasks: JoinSet::new(),
+        }
+    }
+
+    /// Takes a frame of a channel other than 0.
+    pub(super) async fn take(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
+        let Frame { kind, channel, payload } = frame;
+        let Some(Slot { assembly, .. }) = self.slots.get_mut(&channel) else {
+            return self.open(frame);
+        };
+        assembly.admit(kind)?;
+        match kind {
+            Kind::Method => {
+                if let Some(method) = assembly.method(payload)? {
+                    self.method(channel, method, payload.len()).await;
+                }
+                return Ok(());
+            }
+            Kind::Header => self.header(channel, &Announced::parse(payload)?).await,
+            Kind::Body | Kind::Heartbeat => assembly.body(payload)?,
+        }
+        if let Some((content, memory)) = self.slot(channel).assembly.finish() {
+            self.push(channel, Request::Publish(content), memory);
+        }
+        Ok(())
+    }
+
+    fn slot(&mut self, channel: u16) -> &mut Slot {
+        self.slots.get_mut(&channel).expect("the channel is open")
+    }
+
+    fn open(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
+        let method = (frame.kind == Kind::Method).then(|| method::decode(frame.payload));
+        let method = method.transpose()?;
+        let id = method.as_ref().map(method::id_of).unwrap_or_default();
+        let fault = |code, text: &str| Fault::of(id)(Refusal::new(code, text));
+        match method {
+            Some(AMQPClass::Channel(Method::Open(_))) => {}
+            // Both sides have closed the channel at the same time.
+            Some(AMQPClass::Channel(Method::CloseOk(_))) => return Ok(()),
+            Some(_) | None => return Err(fault(Refusal::CHANNEL_ERROR, "expected 'channel.open'")),
+        }
+        let (number, max) = (frame.channel, self.channel_max);
+        if number > max {
+            let text = format!("channel {number} is above the negotiated channel_max ({max})");
+            return Err(fault(Refusal::NOT_ALLOWED, &text));
+        }
+        let memory = &self.link.memory;
+        let share = memory.take(CHANNEL_BYTES, Purpose::Open).ok_or_else(|| {
+            fault(Refusal::RESOURCE_ERROR, &memory.refusal(CHANNEL_BYTES, Purpose::Open).detail)
+        })?;
+        // The backlog is full before this is.
+        let batches_max = self.link.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
+        let (sender, commands) = mpsc::channel(batches_max);
+        while self.tasks.try_join_next().is_some() {}
+        self.tasks.spawn(Channel::open(&self.link, number, commands, share).run());
+        self.slots
+            .insert(number, Slot { assembly: Assembly::default(), batch: Vec::new(), sender });
+        Ok(())
+    }
+
+    async fn method(&mut self, channel: u16, method: AMQPClass, bytes: usize) {
+        let is_last = matches!(method, AMQPClass::Channel(Method::Close(_) | Method::CloseOk(_)));
+        let memory = self.link.memory.hold(COMMAND_BYTES + bytes * DECODED);
+        self.push(channel, Request::Method(method), memory);
+        if is_last {
+            self.flush().await;
+            self.slots.remove(&channel);
+        }
+    }
+
+    async fn header(&mut self, channel: u16, announced: &Announced<'_>) {
+        let room = match self.room(announced).await {
+            Ok(memory) => Some((memory, self.incomplete.add(announced.size))),
+            Err(text) => {
+                let fault = Fault::of(PUBLISH)(Refusal::new(Refusal::PRECONDITION_FAILED, text));
+                self.push(channel, Request::Refused(fault), self.link.memory.hold(COMMAND_BYTES));
+                None
+            }
+        };
+        self.slot(channel).assembly.header(announced, room);
+    }
+
+    /// Memory for a message. The connection is blocked while there is none.
+    async fn room(&mut self, announced: &Announced<'_>) -> Result<Share, String> {
+        let (size, max) = (announced.size, self.link.options.message_bytes_max);
+        if size > max {
+            return Err(format!("message size {size} is larger than configured max size {max}"));
+        }
+        if self.incomplete.is_full() {
+            let used = self.incomplete.used();
+            return Err(format!("other channels have begun {used} bytes: finish those first"));
+        }
+        let cost = announced.cost();
+        if let Some(share) = self.link.memory.take(cost, Purpose::Write) {
+            return Ok(share);
+        }
+        // Waiting could be for ever: the memory of incomplete messages is freed by reading on.
+        if self.incomplete.used() > 0 {
+            let share = self.link.memory.take(cost, Purpose::Open);
+            return share.ok_or_else(|| self.link.memory.refusal(cost, Purpose::Open).detail);
+        }
+        self.flush().await;
+        let mut blocked = None;
+        loop {
+            match Box::pin(self.link.memory.room(cost, Purpose::Write)).await {
+                Ok(share) => return Ok(share),
+                Err(error) if error.kind == kontiki_broker::Kind::Throttled => {
+                    blocked.get_or_insert_with(|| self.link.block("low on memory"));
+                }
+                Err(error) => return Err(error.detail),
+            }
+        }
+    }
+
+    fn push(&mut self, channel: u16, request: Request, memory: Share) {
+        let cost = Cost { backlog: Some(self.link.backlog.add(memory.bytes())), memory };
+        let batch = &mut self.slot(channel).batch;
+        batch.push(Command { request, cost });
+        if batch.len() == 1 {
+            self.touched.push(channel);
+        }
+    }
+
+    /// Hands over all batches.
+    pub(super) async fn flush(&mut self) {
+        for channel in self.touched.drain(..) {
+            let Some(slot) = self.slots.get_mut(&channel) else { continue };
+            // A channel that has ended has closed the connection.
+            let _ =
+                tokio::task::unconstrained(slot.sender.send(std::mem::take(&mut slot.batch))).await;
+        }
+    }
+
+    /// Lets each channel finish its commands and give back its messages.
+    pub(super) async fn close(mut self) {
+        self.flush().await;
+        self.slots.clear();
+        while self.tasks.join_next().await.is_some() {}
+    }
+}

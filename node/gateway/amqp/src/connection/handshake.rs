@@ -1,0 +1,171 @@
+//! From the first bytes to an open virtual host: start, tune, open.
+
+use amq_protocol::protocol::AMQPClass;
+use amq_protocol::protocol::connection::{AMQPMethod as Method, TuneOk};
+use amq_protocol::types::{AMQPValue, FieldTable};
+use kontiki_gateway::line::Line;
+use tokio::io::AsyncWriteExt as _;
+
+use super::input::Input;
+use super::{End, Writer, login};
+use crate::link::has_capability;
+use crate::registry::ConnectionInfo;
+use crate::topology::{Refusal, VirtualHost};
+use crate::wire::encode::{Frames, method};
+use crate::wire::frame::{Kind, PROTOCOL_HEADER};
+use crate::wire::method::{self as methods, Fault, MethodId};
+use crate::{Gateway, Options};
+
+/// The smallest `frame_max` of the specification.
+const FRAME_BYTES_MIN: u32 = 4_096;
+const OPEN: MethodId = (10, 40);
+
+const CAPABILITIES: [&str; 9] = [
+    "publisher_confirms",
+    "exchange_exchange_bindings",
+    "basic.nack",
+    "consumer_cancel_notify",
+    "connection.blocked",
+    "consumer_priorities",
+    "authentication_failure_close",
+    "per_consumer_qos",
+    "direct_reply_to",
+];
+
+/// A client that is let in. It has yet to be told so.
+pub(super) struct Opened {
+    pub(super) host: VirtualHost,
+    pub(super) info: ConnectionInfo,
+    /// When its login expires, in seconds since 1970.
+    pub(super) until: Option<u64>,
+}
+
+pub(super) async fn run(
+    gateway: &Gateway,
+    line: &Line,
+    input: &mut Input,
+    writer: &mut Writer,
+) -> Result<Opened, End> {
+    let Gateway { broker, options, listener, registry } = gateway;
+    if input.protocol_header().await? != *PROTOCOL_HEADER {
+        writer.write_all(PROTOCOL_HEADER).await?;
+        return Err(End::Lost("the client doesn't speak AMQP 0-9-1".to_owned()));
+    }
+    let offered = login::mechanisms(options, line);
+    send(writer, &start(options, &offered)).await?;
+    let Method::StartOk(start) = next(input).await? else { return Err(expected("start-ok")) };
+    let (entry, user) = match login::enter(broker.door(), line, &offered, &start).await {
+        Ok(entered) => entered,
+        Err(refusal)
+            if has_capability(&start.client_properties, "authentication_failure_close") =>
+        {
+            return Err(refusal.into());
+        }
+        Err(refusal) => return Err(End::Lost(refusal.text)),
+    };
+    let (channel_max, frame_max) = (options.channels_max, options.frame_bytes_max);
+    let heartbeat = u16::try_from(options.heartbeat_ms.div_ceil(1_000)).unwrap_or(u16::MAX);
+    let tune = method!(Connection, connection::Tune { channel_max, frame_max, heartbeat });
+    send(writer, &tune).await?;
+    let Method::TuneOk(tuned) = next(input).await? else { return Err(expected("tune-ok")) };
+    let TuneOk { channel_max, frame_max, heartbeat } = agree(options, &tuned)?;
+    input.frame_max = frame_max as usize;
+    let Method::Open(open) = next(input).await? else { return Err(expected("open")) };
+    let counted = line.belongs_to(&entry.client);
+    counted.map_err(|error| Refusal::new(Refusal::NOT_ALLOWED, error.detail))?;
+    let session = broker.session(listener.clone(), entry.client);
+    let from = line.from().map_or_else(|| session.consumer_id(), |from| from.to_string());
+    let at = listener.name.as_deref().unwrap_or("amqp");
+    let info = ConnectionInfo {
+        name: format!("{from} -> node-{}:{at}", session.node().0),
+        from: line.from(),
+        user,
+        mechanism: start.mechanism.into(),
+        vhost: open.virtual_host.into(),
+        connected_ms: session.time_ms(),
+        heartbeat_s: heartbeat,
+        frame_max,
+        channel_max,
+        client_properties: start.client_properties,
+        ..ConnectionInfo::default()
+    };
+    let host = registry.hosts.connect(broker, session, &info.vhost).map_err(Fault::of(OPEN))?;
+    Ok(Opened { host, info, until: entry.until })
+}
+
+fn start(options: &Options, mechanisms: &[&str]) -> AMQPClass {
+    const VERSION: &str = env!("CARGO_PKG_VERSION");
+    let (mut server_properties, mut capabilities) = (FieldTable::default(), FieldTable::default());
+    for name in CAPABILITIES {
+        capabilities.insert(name.into(), true.into());
+    }
+    server_properties.insert("capabilities".into(), capabilities.into());
+    let (product, version) =
+        if options.announce_rabbitmq { ("RabbitMQ", "4.1.0") } else { ("Kontiki", VERSION) };
+    for (name, text) in [
+        ("product", product),
+        ("version", version),
+        ("platform", &format!("Kontiki {VERSION}")),
+        ("cluster_name", "kontiki"),
+        ("information", "Kontiki's gateway for AMQP 0-9-1"),
+    ] {
+        server_properties.insert(name.into(), AMQPValue::LongString(text.into()));
+    }
+    let (mechanisms, locales) = (mechanisms.join(" ").into(), "en_US".into());
+    method!(
+        Connection,
+        connection::Start {
+            version_major: 0,
+            version_minor: 9,
+            server_properties,
+            mechanisms,
+            locales
+        }
+    )
+}
+
+/// The lower of both sides' limits, where 0 is none. The heartbeat is the client's choice.
+fn agree(options: &Options, client: &TuneOk) -> Result<TuneOk, Refusal> {
+    fn lower<T: Ord + Default>(ours: T, theirs: T) -> T {
+        if theirs == T::default() { ours } else { ours.min(theirs) }
+    }
+    let frame_max = lower(options.frame_bytes_max, client.frame_max);
+    if frame_max < FRAME_BYTES_MIN {
+        let text = format!(
+            "negotiated frame_max = {frame_max} is lower than the minimum allowed value \
+             ({FRAME_BYTES_MIN})"
+        );
+        return Err(Refusal::new(Refusal::NOT_ALLOWED, text));
+    }
+    let channel_max = lower(options.channels_max, client.channel_max);
+    Ok(TuneOk { channel_max, frame_max, heartbeat: client.heartbeat })
+}
+
+pub(super) async fn send(writer: &mut Writer, method: &AMQPClass) -> std::io::Result<()> {
+    let mut frames = Frames::new(0);
+    frames.method(method);
+    writer.write_all(&frames.bytes).await?;
+    writer.flush().await
+}
+
+async fn next(input: &mut Input) -> Result<Method, End> {
+    loop {
+        let Some(frame) = input.frame()? else {
+            input.fill().await?;
+            continue;
+        };
+        if frame.kind == Kind::Heartbeat {
+            continue;
+        }
+        if (frame.kind, frame.channel) == (Kind::Method, 0)
+            && let AMQPClass::Connection(method) = methods::decode(frame.payload)?
+        {
+            return if matches!(method, Method::Close(_)) { Err(End::Closed) } else { Ok(method) };
+        }
+        return Err(Fault::new(Refusal::UNEXPECTED_FRAME, "the connection is not open yet").into());
+    }
+}
+
+fn expected(method: &str) -> End {
+    Fault::new(Refusal::COMMAND_INVALID, format_args!("expected 'connection.{method}'")).into()
+}

@@ -1,0 +1,73 @@
+//! Reads frames, with a buffer that is small while the connection is quiet.
+
+use std::io;
+use std::sync::Arc;
+
+use kontiki_broker::memory::{Memory, Share};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+
+use crate::topology::Refusal;
+use crate::wire::frame::{self, Frame, OVERHEAD};
+
+const READ_BYTES_MIN: usize = 512;
+const READ_BYTES_MAX: usize = 256 << 10;
+/// The largest frame before a size is agreed on. A login may have a long token.
+const HANDSHAKE_FRAME_MAX: usize = 16 << 10;
+
+/// See the module.
+pub(super) struct Input {
+    reader: Box<dyn AsyncRead + Send + Unpin>,
+    pub(super) frame_max: usize,
+    buffer: Vec<u8>,
+    /// The bytes before this have been handed out.
+    start: usize,
+    /// Room for the next read.
+    wanted: usize,
+    memory: Arc<Memory>,
+    share: Share,
+}
+
+impl Input {
+    pub(super) fn new(reader: Box<dyn AsyncRead + Send + Unpin>, memory: Arc<Memory>) -> Self {
+        let (frame_max, wanted, share) = (HANDSHAKE_FRAME_MAX, READ_BYTES_MIN, memory.hold(0));
+        Self { reader, frame_max, buffer: Vec::new(), start: 0, wanted, memory, share }
+    }
+
+    /// The first bytes of the connection.
+    pub(super) async fn protocol_header(&mut self) -> io::Result<[u8; 8]> {
+        let mut header = [0; 8];
+        self.reader.read_exact(&mut header).await?;
+        Ok(header)
+    }
+
+    /// The next frame that has been read completely.
+    pub(super) fn frame(&mut self) -> Result<Option<Frame<'_>>, Refusal> {
+        let frame = frame::parse(&self.buffer[self.start..], self.frame_max)?;
+        self.start += frame.map_or(0, |frame| frame.payload.len() + OVERHEAD);
+        Ok(frame)
+    }
+
+    /// Forgets what has been read.
+    pub(super) fn discard(&mut self) {
+        self.start = self.buffer.len();
+    }
+
+    /// Reads more. Dropping this future loses nothing.
+    pub(super) async fn fill(&mut self) -> io::Result<()> {
+        self.buffer.drain(..std::mem::take(&mut self.start));
+        let needed = self.buffer.len() + self.wanted;
+        if self.buffer.capacity() > needed * 4 {
+            self.buffer.shrink_to(needed);
+        }
+        self.buffer.reserve_exact(self.wanted);
+        if self.share.bytes() != self.buffer.capacity() {
+            self.share = self.memory.hold(self.buffer.capacity());
+        }
+        let read = self.reader.read_buf(&mut self.buffer).await?;
+        if read == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        self.wanted = (read * 2).max(self.wanted / 2).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+        Ok(())
+    }
+}

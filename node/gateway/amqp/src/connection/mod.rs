@@ -1,0 +1,257 @@
+//! One connection, from its handshake to its end. Its task reads and writes; each channel has a
+//! task of its own, so none waits for another.
+
+mod assembly;
+mod channels;
+mod handshake;
+mod input;
+mod login;
+mod rights;
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use amq_protocol::protocol::AMQPClass;
+use amq_protocol::protocol::connection::AMQPMethod as Method;
+use futures_util::future::{BoxFuture, FusedFuture as _, FutureExt as _};
+use kontiki_gateway::line::Line;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use self::channels::Channels;
+use self::handshake::Opened;
+use self::input::Input;
+use self::rights::Rights;
+use crate::Gateway;
+use crate::link::{EndedBy, Link};
+use crate::topology::Refusal;
+use crate::wire::encode::{method, short};
+use crate::wire::fields::weight;
+use crate::wire::frame::Kind;
+use crate::wire::method::{self as methods, Fault};
+
+/// How long a handshake may take.
+const HANDSHAKE: Duration = Duration::from_secs(10);
+/// How long channels have to store what was published and to give back their messages.
+const WIND_DOWN: Duration = Duration::from_secs(40);
+/// How long a client has to read the last frames, and to answer `connection.close`.
+const FAREWELL: Duration = Duration::from_secs(3);
+
+type Writer = Box<dyn AsyncWrite + Send + Unpin>;
+
+/// How a connection ends.
+#[derive(Debug)]
+enum End {
+    /// The client has sent `connection.close`.
+    Closed,
+    /// The node sends it.
+    Refused(Fault),
+    /// Nothing more is said.
+    Lost(String),
+}
+
+impl<F: Into<Fault>> From<F> for End {
+    fn from(fault: F) -> Self {
+        Self::Refused(fault.into())
+    }
+}
+
+impl From<std::io::Error> for End {
+    fn from(error: std::io::Error) -> Self {
+        Self::Lost(error.to_string())
+    }
+}
+
+fn forced(reason: &str) -> End {
+    Fault::new(Refusal::CONNECTION_FORCED, reason).into()
+}
+
+/// Serves one connection until either side ends it.
+pub fn serve_connection(
+    gateway: Arc<Gateway>,
+    io: impl AsyncRead + AsyncWrite + Send + 'static,
+    line: Line,
+) -> impl Future<Output = ()> + Send {
+    let (reader, writer) = tokio::io::split(io);
+    let input = Input::new(Box::new(reader), gateway.broker.memory());
+    start(gateway, line, input, Box::new(writer))
+}
+
+/// Neither generic nor async, so that callers don't compile a connection again.
+#[inline(never)]
+fn start(
+    gateway: Arc<Gateway>,
+    line: Line,
+    input: Input,
+    writer: Writer,
+) -> BoxFuture<'static, ()> {
+    Box::pin(serve(gateway, line, input, writer))
+}
+
+async fn serve(gateway: Arc<Gateway>, line: Line, mut input: Input, mut writer: Writer) {
+    let handshake = Box::pin(handshake::run(&gateway, &line, &mut input, &mut writer));
+    let end = match timeout(HANDSHAKE, handshake).await {
+        Ok(Ok(opened)) => run(&gateway, opened, &mut input, &mut writer).await,
+        Ok(Err(end)) => end,
+        Err(_) => End::Lost("the handshake took too long".to_owned()),
+    };
+    let from = line.from();
+    match &end {
+        End::Closed => {}
+        End::Refused(Fault { refusal, .. }) => {
+            tracing::info!(?from, why = refusal.text, "a connection of an AMQP client is closed");
+        }
+        End::Lost(why) => tracing::debug!(?from, why, "a connection of an AMQP client is lost"),
+    }
+    // The client may be gone.
+    let _ = timeout(FAREWELL, farewell(end, &mut input, &mut writer)).await;
+}
+
+/// Serves an open connection. Everything but the last method is written when this returns.
+async fn run(gateway: &Gateway, opened: Opened, input: &mut Input, writer: &mut Writer) -> End {
+    let Opened { host, info, until } = opened;
+    let in_order = host.session().open();
+    let heartbeat = match info.heartbeat_s {
+        0 => Duration::MAX,
+        seconds => Duration::from_secs(seconds.into()),
+    };
+    let _properties = gateway.broker.memory().hold(weight(&info.client_properties));
+    let link = Arc::new(Link::new(&gateway.options, host, gateway.registry.add(info)));
+    link.output.method(0, &method!(Connection, connection::OpenOk {}));
+    let rights = Rights { gateway, link: &link, until: watch::Sender::new(until) };
+    let mut channels = Channels::new(&link);
+    let mut writing = pin!(link.output.run(writer, heartbeat / 2).fuse());
+    let (end, by) = tokio::select! {
+        biased;
+        () = gateway.broker.stopped() => {
+            (forced("broker forced connection closure with reason 'shutdown'"), EndedBy::Node)
+        }
+        fault = link.registered.closed() => (fault.into(), EndedBy::Client),
+        reason = rights.withdrawn() => (forced(&reason), EndedBy::Node),
+        Err(error) = &mut writing => (error.into(), EndedBy::Client),
+        Err(end) = read(input, &mut channels, &rights, heartbeat) => (end, EndedBy::Client),
+    };
+    link.ended.get_or_init(|| by);
+    let finish = async {
+        let finished = timeout(WIND_DOWN, channels.close()).await.is_ok();
+        link.host().close().await;
+        drop(in_order);
+        finished
+    };
+    let finished = tokio::select! {
+        biased;
+        finished = Box::pin(finish) => finished,
+        never = (&mut writing).then(|_| std::future::pending()) => never,
+    };
+    link.output.close();
+    if matches!(end, End::Lost(_)) {
+        return end;
+    }
+    if writing.is_terminated() || !matches!(timeout(FAREWELL, writing).await, Ok(Ok(()))) {
+        return End::Lost("the client doesn't read".to_owned());
+    }
+    // `close-ok` would tell a publisher that all is well.
+    match (end, link.registered.fault()) {
+        (End::Closed, Some(fault)) => fault.into(),
+        (End::Closed, None) if !finished => forced("published messages were not stored in time"),
+        (end, _) => end,
+    }
+}
+
+async fn read(
+    input: &mut Input,
+    channels: &mut Channels,
+    rights: &Rights<'_>,
+    heartbeat: Duration,
+) -> Result<Infallible, End> {
+    let link = rights.link;
+    loop {
+        while let Some(frame) = input.frame()? {
+            match (frame.channel, frame.kind) {
+                (0, Kind::Heartbeat) => {}
+                (0, Kind::Method) => Box::pin(control(frame.payload, rights)).await?,
+                (0, Kind::Header | Kind::Body) => {
+                    return Err(
+                        Fault::new(Refusal::UNEXPECTED_FRAME, "content on channel 0").into()
+                    );
+                }
+                _ => channels.take(frame).await?,
+            }
+        }
+        channels.flush().await;
+        let pause = link.host().session().pace();
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        link.backlog.room().await;
+        link.output.answers.room().await;
+        // Only time in which the node reads counts as the client's silence.
+        let filled = timeout(heartbeat.saturating_mul(2), input.fill()).await;
+        filled.map_err(|_| End::Lost("missed heartbeats from client".to_owned()))??;
+    }
+}
+
+/// A method on channel 0.
+async fn control(payload: &[u8], rights: &Rights<'_>) -> Result<(), End> {
+    let method = methods::decode(payload)?;
+    let fault = Fault::of(methods::id_of(&method));
+    let AMQPClass::Connection(method) = method else {
+        return Err(fault(Refusal::new(Refusal::CHANNEL_ERROR, "this needs a channel")).into());
+    };
+    match method {
+        Method::Close(_) => Err(End::Closed),
+        Method::UpdateSecret(update) => {
+            rights.update(update.new_secret.as_bytes()).await.map_err(fault)?;
+            rights.link.output.method(0, &method!(Connection, connection::UpdateSecretOk {}));
+            Ok(())
+        }
+        Method::Blocked(_) | Method::Unblocked(_) => Ok(()),
+        Method::Start(_)
+        | Method::StartOk(_)
+        | Method::Secure(_)
+        | Method::SecureOk(_)
+        | Method::Tune(_)
+        | Method::TuneOk(_)
+        | Method::Open(_)
+        | Method::OpenOk(_)
+        | Method::CloseOk(_)
+        | Method::UpdateSecretOk(_) => {
+            Err(fault(Refusal::new(Refusal::COMMAND_INVALID, "the connection is open")).into())
+        }
+    }
+}
+
+async fn farewell(end: End, input: &mut Input, writer: &mut Writer) -> std::io::Result<()> {
+    let close_ok = method!(Connection, connection::CloseOk {});
+    match end {
+        End::Closed => handshake::send(writer, &close_ok).await?,
+        End::Refused(Fault { refusal, method: (class_id, method_id) }) => {
+            let (reply_code, reply_text) = (refusal.code, short(&refusal.text));
+            let close = method!(
+                Connection,
+                connection::Close { reply_code, reply_text, class_id, method_id }
+            );
+            handshake::send(writer, &close).await?;
+            // A socket that is closed with unread bytes is reset, and the client loses the reason.
+            loop {
+                match input.frame() {
+                    Ok(Some(frame)) if frame.channel == 0 => match methods::decode(frame.payload) {
+                        Ok(AMQPClass::Connection(Method::CloseOk(_))) => break,
+                        Ok(AMQPClass::Connection(Method::Close(_))) => {
+                            handshake::send(writer, &close_ok).await?;
+                        }
+                        Ok(_) | Err(_) => {}
+                    },
+                    Ok(Some(_)) => {}
+                    Ok(None) => input.fill().await?,
+                    Err(_) => input.discard(),
+                }
+            }
+        }
+        End::Lost(_) => {}
+    }
+    writer.shutdown().await
+}

@@ -1,0 +1,69 @@
+//! Keeps the login of an open connection current: changed rights, expiry, a new secret.
+
+use std::time::Duration;
+
+use kontiki_broker::Client;
+use tokio::sync::watch;
+
+use super::login;
+use crate::Gateway;
+use crate::link::Link;
+use crate::topology::Refusal;
+
+/// See the module.
+pub(super) struct Rights<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) link: &'a Link,
+    /// When the login expires, in seconds since 1970.
+    pub(super) until: watch::Sender<Option<u64>>,
+}
+
+impl Rights<'_> {
+    /// Resolves when the client may not stay, with the reason.
+    pub(super) async fn withdrawn(&self) -> String {
+        let mut until = self.until.subscribe();
+        loop {
+            let host = self.link.host();
+            let session = host.session();
+            let now = Duration::from_millis(session.time_ms().try_into().unwrap_or_default());
+            let end = until.borrow_and_update().map_or(Duration::MAX, Duration::from_secs);
+            tokio::select! {
+                biased;
+                _ = until.changed() => continue,
+                () = host.deleted() => return format!("vhost '{}' is deleted", host.name()),
+                () = tokio::time::sleep(end.saturating_sub(now)) => {
+                    return "credential expired".to_owned();
+                }
+                () = session.client().changed() => {}
+            }
+            let renewed = self.gateway.broker.door().renew(session.client());
+            if let Err(refusal) = renewed.map_err(Refusal::from).and_then(|new| self.adopt(new)) {
+                return refusal.text;
+            }
+        }
+    }
+
+    /// `connection.update-secret`.
+    pub(super) async fn update(&self, secret: &[u8]) -> Result<(), Refusal> {
+        let refused = |why: &str| {
+            Refusal::new(Refusal::NOT_ALLOWED, format_args!("New secret was refused: {why}"))
+        };
+        let (door, host) = (self.gateway.broker.door(), self.link.host());
+        let client = host.session().client();
+        let secret = str::from_utf8(secret).map_err(|_| refused("it is not UTF-8"))?;
+        let entry = door.enter(login::credentials(door, &self.link.user, secret), client.from());
+        let entry = entry.await.map_err(|error| refused(&error.detail))?;
+        if entry.client.principal() != client.principal() {
+            return Err(refused("it is another user's"));
+        }
+        self.adopt(entry.client)?;
+        self.until.send_replace(entry.until);
+        Ok(())
+    }
+
+    fn adopt(&self, client: Client) -> Result<(), Refusal> {
+        let session = self.gateway.broker.session(self.gateway.listener.clone(), client);
+        self.link.set_host(self.link.host().with_session(session)?);
+        Ok(())
+    }
+}

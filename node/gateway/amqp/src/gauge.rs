@@ -1,0 +1,61 @@
+//! A count with a limit that can be waited for.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+
+/// See the module. Adding never fails: callers look or wait before they produce more.
+#[derive(Debug)]
+pub(crate) struct Gauge {
+    used: AtomicUsize,
+    limit: usize,
+    freed: Notify,
+}
+
+/// A part of the count, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    gauge: Arc<Gauge>,
+    amount: usize,
+}
+
+impl Gauge {
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
+        Arc::new(Self { used: AtomicUsize::new(0), limit, freed: Notify::new() })
+    }
+
+    pub(crate) fn add(self: &Arc<Self>, amount: usize) -> Charge {
+        self.used.fetch_add(amount, Ordering::SeqCst);
+        Charge { gauge: Arc::clone(self), amount }
+    }
+
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.used() >= self.limit
+    }
+
+    /// Resolves when the count is below the limit.
+    pub(crate) async fn room(&self) {
+        loop {
+            let freed = self.freed.notified();
+            if !self.is_full() {
+                return;
+            }
+            freed.await;
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        let Gauge { used, limit, freed } = &*self.gauge;
+        let before = used.fetch_sub(self.amount, Ordering::SeqCst);
+        if before >= *limit && before - self.amount < *limit {
+            freed.notify_waiters();
+        }
+    }
+}

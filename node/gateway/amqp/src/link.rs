@@ -1,0 +1,118 @@
+//! What a connection shares with its channels.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use amq_protocol::types::AMQPValue;
+use kontiki_broker::memory::Memory;
+use tokio::sync::watch;
+
+use crate::gauge::Gauge;
+use crate::options::Options;
+use crate::output::Output;
+use crate::registry::{ChannelInfo, Registered};
+use crate::topology::VirtualHost;
+use crate::wire::encode::{method, short};
+
+/// Which side ends a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EndedBy {
+    /// Unacknowledged deliveries count as failed.
+    Client,
+    /// They don't: a restart uses up no attempts.
+    Node,
+}
+
+/// See the module.
+pub(crate) struct Link {
+    pub(crate) options: Arc<Options>,
+    pub(crate) memory: Arc<Memory>,
+    pub(crate) output: Arc<Output>,
+    pub(crate) registered: Registered,
+    pub(crate) user: String,
+    pub(crate) frame_max: usize,
+    /// Bytes that have been read and not dealt with.
+    pub(crate) backlog: Arc<Gauge>,
+    pub(crate) consumers: Arc<Gauge>,
+    pub(crate) ended: OnceLock<EndedBy>,
+    /// Replaced when the client's rights change.
+    host: watch::Sender<Arc<VirtualHost>>,
+    blocks: AtomicUsize,
+}
+
+/// The connection is blocked until this is dropped.
+pub(crate) struct Blocked<'a>(&'a Link);
+
+impl Link {
+    pub(crate) fn new(options: &Arc<Options>, host: VirtualHost, registered: Registered) -> Self {
+        let memory = host.session().memory();
+        let user = registered.info().user.clone();
+        let frame_max = registered.info().frame_max as usize;
+        Self {
+            options: Arc::clone(options),
+            output: Output::new(&memory),
+            memory,
+            registered,
+            user,
+            frame_max,
+            backlog: Gauge::new(options.unconfirmed_bytes_max),
+            consumers: Gauge::new(options.consumers_max),
+            ended: OnceLock::new(),
+            host: watch::Sender::new(Arc::new(host)),
+            blocks: AtomicUsize::new(0),
+        }
+    }
+
+    pub(crate) fn host(&self) -> Arc<VirtualHost> {
+        Arc::clone(&self.host.borrow())
+    }
+
+    pub(crate) fn set_host(&self, host: VirtualHost) {
+        self.host.send_replace(Arc::new(host));
+    }
+
+    /// Changes what the registry shows of a channel.
+    pub(crate) fn show(&self, channel: u16, change: impl FnOnce(&mut ChannelInfo)) {
+        if let Some(info) = self.registered.info().channels.get_mut(&channel) {
+            change(info);
+        }
+    }
+
+    /// Whether the client has announced a capability.
+    pub(crate) fn understands(&self, capability: &str) -> bool {
+        has_capability(&self.registered.info().client_properties, capability)
+    }
+
+    /// Tells the client that its publishing waits.
+    pub(crate) fn block(&self, reason: &str) -> Blocked<'_> {
+        self.blocks.fetch_add(1, Ordering::SeqCst);
+        self.announce(reason);
+        Blocked(self)
+    }
+
+    fn announce(&self, reason: &str) {
+        // The lock keeps the announcements of several channels in order.
+        let mut info = self.registered.info();
+        let blocked = self.blocks.load(Ordering::SeqCst) > 0;
+        let changed = std::mem::replace(&mut info.blocked, blocked) != blocked;
+        if changed && has_capability(&info.client_properties, "connection.blocked") {
+            let method = match blocked {
+                true => method!(Connection, connection::Blocked { reason: short(reason) }),
+                false => method!(Connection, connection::Unblocked {}),
+            };
+            self.output.method(0, &method);
+        }
+    }
+}
+
+impl Drop for Blocked<'_> {
+    fn drop(&mut self) {
+        self.0.blocks.fetch_sub(1, Ordering::SeqCst);
+        self.0.announce("");
+    }
+}
+
+pub(crate) fn has_capability(properties: &amq_protocol::types::FieldTable, name: &str) -> bool {
+    let all = properties.inner().get("capabilities").and_then(AMQPValue::as_field_table);
+    all.and_then(|all| all.inner().get(name)) == Some(&AMQPValue::Boolean(true))
+}

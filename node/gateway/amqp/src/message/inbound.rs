@@ -1,0 +1,125 @@
+//! A published message becomes one of ours.
+
+use bytes::Bytes;
+use kontiki_broker::exchanges::Publication;
+use kontiki_broker::options::bounds::RESERVED_PREFIX;
+use kontiki_records::Header;
+
+use super::{DEDUPLICATION_ID, GROUP, KEY, PROPERTY_HEADERS, REPLY_QUEUE, header_text};
+use crate::topology::Refusal;
+use crate::wire::fields::{self, Value};
+use crate::wire::properties::{
+    self, DELIVERY_MODE, EXPIRATION, HEADERS, PRIORITY, REPLY_TO, TIMESTAMP, USER_ID,
+};
+
+/// Ten years, as in RabbitMQ.
+const EXPIRATION_MS_MAX: i64 = 315_360_000_000;
+
+/// Who publishes.
+#[derive(Debug, Default)]
+pub(crate) struct Sender<'a> {
+    /// What the property `user-id` has to be; `None`: the caller checks it.
+    pub(crate) user: Option<&'a str>,
+    /// Where the channel takes direct replies.
+    pub(crate) reply_name: Option<&'a str>,
+}
+
+fn failed(text: impl std::fmt::Display) -> Refusal {
+    Refusal::new(Refusal::PRECONDITION_FAILED, text)
+}
+
+/// Strings share the memory of the `encoded` properties.
+pub(crate) fn convert(
+    routing_key: &str,
+    encoded: &Bytes,
+    body: Bytes,
+    sender: &Sender<'_>,
+) -> Result<Publication, Refusal> {
+    let mut publication = Publication { routing_key: routing_key.into(), ..Publication::default() };
+    publication.message.body = body;
+    for (at, bytes) in properties::parse(encoded)?.into_iter().enumerate() {
+        let Some(bytes) = bytes else { continue };
+        let shown = || String::from_utf8_lossy(bytes);
+        match (at, sender.user) {
+            (PRIORITY, _) => publication.message.priority = bytes[0],
+            (EXPIRATION, _) => publication.message.time_to_live_ms = Some(expiration(&shown())?),
+            (USER_ID, Some(user)) if user.as_bytes() != bytes => {
+                return Err(failed(format_args!(
+                    "user_id property set to '{}' but authenticated user was '{user}'",
+                    shown()
+                )));
+            }
+            _ => {}
+        }
+        let value = match at {
+            HEADERS => match table(encoded, bytes, &mut publication)? {
+                Some(types) => types,
+                None => continue,
+            },
+            DELIVERY_MODE | PRIORITY | TIMESTAMP => decimal(bytes),
+            REPLY_TO if bytes == REPLY_QUEUE.as_bytes() => {
+                let missing = || failed("fast reply consumer does not exist");
+                sender.reply_name.ok_or_else(missing)?.to_owned().into()
+            }
+            _ => encoded.slice_ref(bytes),
+        };
+        publication.message.headers.push(Header::new(PROPERTY_HEADERS[at], value));
+    }
+    Ok(publication)
+}
+
+fn decimal(big_endian: &[u8]) -> Bytes {
+    match big_endian.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)) {
+        digit @ 0..=9 => Bytes::from_static(&b"0123456789"[digit as usize..][..1]),
+        number => number.to_string().into(),
+    }
+}
+
+fn expiration(text: &str) -> Result<i64, Refusal> {
+    text.parse().ok().filter(|ms| (0..=EXPIRATION_MS_MAX).contains(ms)).ok_or_else(|| {
+        failed(format_args!("invalid expiration '{text}': expected 0 to {EXPIRATION_MS_MAX} ms"))
+    })
+}
+
+/// Adds the entries of a header table. Returns the typed ones, unless the headers say it all.
+fn table(
+    encoded: &Bytes,
+    table: &[u8],
+    publication: &mut Publication,
+) -> Result<Option<Bytes>, Refusal> {
+    let Publication { cc, bcc, message, .. } = publication;
+    let (mut types, before) = (Vec::new(), message.headers.len());
+    for (name, value) in fields::entries(table) {
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        match (name, value.string()) {
+            ("BCC", _) => *bcc = keys(name, value)?,
+            (KEY, Some(key)) => message.key = Some(encoded.slice_ref(key)),
+            (GROUP, Some(group)) => message.group = text(group),
+            (DEDUPLICATION_ID, Some(id)) => message.deduplication_id = text(id),
+            _ if name.starts_with(RESERVED_PREFIX) => {
+                let advice = format!("use a name that doesn't begin with {RESERVED_PREFIX}");
+                return Err(failed(format_args!("header '{name}' is reserved: {advice}")));
+            }
+            (_, string) => {
+                if name == "CC" {
+                    *cc = keys(name, value)?;
+                }
+                let value = string.map(|string| encoded.slice_ref(string)).or_else(|| {
+                    fields::put_short(&mut types, name.as_bytes());
+                    types.extend_from_slice(value.0);
+                    header_text(&value.decode())
+                });
+                message.headers.push(Header { name: encoded.slice_ref(name.as_bytes()), value });
+            }
+        }
+    }
+    Ok((!types.is_empty() || message.headers.len() == before).then(|| types.into()))
+}
+
+/// Further routing keys. As in RabbitMQ, elements that aren't strings are skipped.
+fn keys(name: &str, value: Value<'_>) -> Result<Vec<String>, Refusal> {
+    let value = value.decode();
+    let wrong = || failed(format_args!("invalid message: header '{name}' must be an array"));
+    let all = value.as_array().ok_or_else(wrong)?.as_slice().iter();
+    Ok(all.filter_map(|key| Some(key.as_long_string()?.to_string())).collect())
+}

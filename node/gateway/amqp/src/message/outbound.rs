@@ -1,0 +1,155 @@
+//! One of our messages gets its AMQP form. Its headers may be anybody's, so none is trusted.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use amq_protocol::types::AMQPValue;
+use bytes::Bytes;
+use kontiki_broker::options::bounds::RESERVED_PREFIX;
+use kontiki_broker::queues::Message;
+use kontiki_broker::requests;
+use kontiki_records::Header;
+
+use super::{GROUP, KEY, PROPERTY_HEADERS, deaths, header_text, reply_name};
+use crate::topology;
+use crate::wire::fields::{self, put_entry, put_short, put_sized};
+use crate::wire::properties::{
+    self, CORRELATION_ID, DELIVERY_MODE, EXPIRATION, HEADERS, PRIORITY, Properties, REPLY_TO,
+    TIMESTAMP,
+};
+
+/// A message of a queue, a record of a stream, or a reply.
+#[derive(Debug, Default)]
+pub(crate) struct Stored {
+    pub(crate) key: Option<Bytes>,
+    pub(crate) headers: Vec<Header>,
+    pub(crate) body: Bytes,
+    pub(crate) redelivered: bool,
+    /// Names its lease, if it has one.
+    pub(crate) receipt: Option<String>,
+    /// A header of this delivery: the count of deliveries, or the offset in a stream.
+    pub(crate) counter: Option<(&'static str, i64)>,
+}
+
+impl From<Message> for Stored {
+    fn from(message: Message) -> Self {
+        let Message { key, headers, body, receipt, acquired, .. } = message;
+        let (redelivered, receipt) = (acquired > 1, Some(receipt));
+        Self { key, headers, body, redelivered, receipt, counter: None }
+    }
+}
+
+/// What the reserved headers of a message say.
+pub(crate) struct View<'a> {
+    stored: &'a Stored,
+    pub(crate) exchange: &'a str,
+    pub(crate) routing_key: Option<&'a str>,
+    /// The properties, as text.
+    texts: Properties<'a>,
+    /// The address of a caller who waits over another protocol.
+    caller: Option<&'a str>,
+    is_dead_letter: bool,
+    has_cc: bool,
+}
+
+impl Stored {
+    pub(crate) fn view(&self) -> View<'_> {
+        let mut view = View {
+            stored: self,
+            exchange: "",
+            routing_key: None,
+            texts: Properties::default(),
+            caller: None,
+            is_dead_letter: false,
+            has_cc: false,
+        };
+        for header in self.headers.iter().filter(|header| is_reserved(header)) {
+            let value = header.value.as_deref();
+            let text = || str::from_utf8(value?).ok();
+            match str::from_utf8(&header.name).unwrap_or_default() {
+                "kontiki.exchange" => view.exchange = topology::local(text().unwrap_or_default()),
+                "kontiki.routing-key" => view.routing_key = text(),
+                "kontiki.cc" => view.has_cc = true,
+                "kontiki.dlq.source" => view.is_dead_letter = true,
+                "kontiki.priority" => view.texts[PRIORITY] = view.texts[PRIORITY].or(value),
+                requests::REPLY_TO => view.caller = text(),
+                requests::CORRELATION_ID => view.texts[CORRELATION_ID] = value,
+                name => {
+                    if let Some(at) = PROPERTY_HEADERS.iter().position(|known| *known == name) {
+                        view.texts[at] = value;
+                    }
+                }
+            }
+        }
+        view
+    }
+}
+
+fn is_reserved(header: &Header) -> bool {
+    header.name.starts_with(RESERVED_PREFIX.as_bytes())
+}
+
+impl View<'_> {
+    pub(crate) fn write_properties(&self, out: &mut Vec<u8>) {
+        let table = self.table();
+        let (mode, priority) = (self.number::<u8>(DELIVERY_MODE), self.number::<u8>(PRIORITY));
+        let timestamp = self.number(TIMESTAMP).map(u64::to_be_bytes);
+        let caller = self.caller.map(reply_name);
+        let mut all = self.texts;
+        all[HEADERS] = (all[HEADERS].is_some() || !table.is_empty()).then_some(&table);
+        all[DELIVERY_MODE] = mode.as_ref().map(std::slice::from_ref);
+        all[PRIORITY] = priority.as_ref().map(std::slice::from_ref);
+        all[TIMESTAMP] = timestamp.as_ref().map(|bytes| &bytes[..]);
+        all[REPLY_TO] = all[REPLY_TO].or(caller.as_deref().map(str::as_bytes));
+        all[EXPIRATION] = all[EXPIRATION].filter(|_| !self.is_dead_letter);
+        properties::write(&all, out);
+    }
+
+    fn number<T: FromStr>(&self, at: usize) -> Option<T> {
+        str::from_utf8(self.texts[at]?).ok()?.parse().ok()
+    }
+
+    /// Entries that the broker adds. They replace those of the same name.
+    fn added(&self) -> Vec<(&'static str, AMQPValue)> {
+        let Stored { key, headers, counter, .. } = self.stored;
+        let mut added = Vec::new();
+        if self.is_dead_letter {
+            added = deaths::entries(headers, self.texts[EXPIRATION]);
+        }
+        added.extend(counter.map(|(name, count)| (name, AMQPValue::LongLongInt(count))));
+        added.extend(key.as_deref().map(|key| (KEY, AMQPValue::LongString(key.into()))));
+        added
+    }
+
+    fn table(&self) -> Vec<u8> {
+        let types = self.texts[HEADERS].filter(|types| fields::check(b'F', types, 1).is_ok());
+        // By name and text: a header that a redrive has changed is a string from then on.
+        let typed: BTreeMap<_, _> = fields::entries(types.unwrap_or_default())
+            .map(|(name, value)| ((name.as_bytes(), header_text(&value.decode())), value))
+            .collect();
+        let added = self.added();
+        let mut table = Vec::new();
+        for header in &self.stored.headers {
+            let Header { name, value } = header;
+            let hidden = is_reserved(header) && name != GROUP
+                || name == "CC" && self.is_dead_letter && !self.has_cc
+                || added.iter().any(|(added, _)| name == added);
+            if hidden {
+                continue;
+            }
+            put_short(&mut table, name);
+            match (typed.get(&(&name[..], value.clone())), value) {
+                (Some(typed), _) => table.extend_from_slice(typed.0),
+                (None, Some(text)) => {
+                    table.push(b'S');
+                    put_sized(&mut table, |table| table.extend_from_slice(text));
+                }
+                (None, None) => table.push(b'V'),
+            }
+        }
+        for (name, value) in &added {
+            put_entry(&mut table, name, value);
+        }
+        table
+    }
+}

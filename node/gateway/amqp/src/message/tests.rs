@@ -1,0 +1,95 @@
+//! Properties come back byte for byte, and are stored in a form that doesn't change.
+
+use bytes::Bytes;
+use kontiki_records::Header;
+
+use super::inbound::{Sender, convert};
+use super::outbound::Stored;
+use crate::wire::fields::put_short;
+use crate::wire::properties;
+
+/// Values, and their text.
+const VALUES: [(&[u8], Option<&[u8]>); 18] = [
+    (b"t\x01", Some(b"true")),
+    (b"b\xff", Some(b"-1")),
+    (b"B\xff", Some(b"255")),
+    (b"s\xff\xfe", Some(b"-2")),
+    (b"u\xff\xfe", Some(b"65534")),
+    (b"I\0\0\0\x07", Some(b"7")),
+    (b"i\xff\xff\xff\xff", Some(b"4294967295")),
+    (b"l\0\0\0\x01\0\0\0\0", Some(b"4294967296")),
+    (b"L\0\0\0\0\0\0\0\x01", Some(b"1")),
+    (b"f\x3f\xc0\0\0", Some(b"1.5")),
+    (b"d\x7f\xf8\0\0\0\0\0\x01", Some(b"NaN")),
+    (b"D\x02\0\0\x01\x3a", Some(b"314e-2")),
+    (b"T\0\0\0\0\0\0\0\x09", Some(b"9")),
+    (b"S\0\0\0\x01\xff", Some(b"\xff")),
+    (b"x\0\0\0\x01\xff", Some(b"\xff")),
+    (b"A\0\0\0\x07VS\0\0\0\x01\"", Some(br#"[null,"\""]"#)),
+    (b"F\0\0\0\x07\x01zV\x01at\0", Some(br#"{"a":false,"z":null}"#)),
+    (b"V", None),
+];
+
+/// All 14 properties, with a table that isn't sorted and a correlation id that isn't text.
+fn everything() -> Vec<u8> {
+    let mut table = Vec::new();
+    for (name, (value, _)) in (b'a'..=b'z').rev().zip(VALUES) {
+        put_short(&mut table, &[name]);
+        table.extend(value);
+    }
+    let size = u32::try_from(table.len()).unwrap().to_be_bytes();
+    let rest = b"\x02\xc8\x02\xff\0\x01r\x0260\0\0\0\0\0\0\0\x01\0\x01t\x01u\x01a\x01c";
+    [&b"\xff\xfc\x01x\x01y"[..], &size, &table, rest].concat()
+}
+
+fn store(encoded: &[u8]) -> Option<Vec<Header>> {
+    let converted = convert("", &Bytes::copy_from_slice(encoded), Bytes::new(), &Sender::default());
+    Some(converted.ok()?.message.headers)
+}
+
+fn load(headers: Vec<Header>) -> Vec<u8> {
+    let mut encoded = Vec::new();
+    Stored { headers, ..Stored::default() }.view().write_properties(&mut encoded);
+    encoded
+}
+
+#[test]
+fn properties_come_back_byte_for_byte() {
+    for encoded in [&everything()[..], b"\0\0", b"\x20\0\0\0\0\0"] {
+        assert_eq!(load(store(encoded).unwrap()), encoded);
+    }
+}
+
+#[test]
+fn the_text_that_other_protocols_read_is_frozen() {
+    let headers = store(&everything()).unwrap();
+    let plain = headers.iter().filter(|header| header.name.len() == 1);
+    let texts: Vec<_> = plain.map(|header| header.value.as_deref()).collect();
+    assert_eq!(texts, VALUES.map(|(_, text)| text));
+    assert!(headers.contains(&Header::new("kontiki.amqp.content-type", "x")));
+    assert!(headers.contains(&Header::new("kontiki.amqp.priority", "200")));
+    assert!(headers.contains(&Header::new("kontiki.amqp.timestamp", "256")));
+}
+
+#[test]
+fn a_header_that_was_changed_or_has_damaged_types_is_a_string() {
+    for types in [&b"\x01nb\x07"[..], b"\x01nF\xff"] {
+        let headers = vec![Header::new("n", "8"), Header::new("kontiki.amqp.types", types)];
+        assert_eq!(load(headers), b"\x20\0\0\0\0\x08\x01nS\0\0\0\x018");
+    }
+}
+
+#[test]
+fn damaged_properties_are_refused_or_kept() {
+    let whole = everything();
+    for at in 0..whole.len() {
+        assert_eq!(store(&whole[..at]), None);
+        for byte in [0, 1, b'A', b'F', b'S', 0xff] {
+            let mut changed = whole.clone();
+            changed[at] = byte;
+            if let Some(headers) = store(&changed) {
+                assert_eq!(properties::parse(&load(headers)), properties::parse(&changed));
+            }
+        }
+    }
+}

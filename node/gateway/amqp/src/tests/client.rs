@@ -1,0 +1,193 @@
+//! A client that says what it is told to. Its codec is the library's, not the gateway's.
+
+use std::time::Duration;
+
+use amq_protocol::frame::{AMQPContentHeader, AMQPFrame, gen_frame, parse_frame};
+use amq_protocol::protocol::{AMQPClass, BasicProperties, basic};
+use amq_protocol::types::{AMQPValue, FieldTable};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::time::timeout;
+
+/// Sends a method; fields that aren't named have their defaults.
+macro_rules! say {
+    ($client:expr, $class:ident, $module:ident :: $name:ident $(, $field:ident = $value:expr)*) => {{
+        #[allow(clippy::needless_update, reason = "some calls name every field")]
+        let method = $crate::wire::encode::method!(
+            $class, $module::$name { $($field: $value,)* ..Default::default() }
+        );
+        $client.send(method).await
+    }};
+}
+
+/// The next method, which has to be this one.
+macro_rules! hear {
+    ($client:expr, $class:ident, $module:ident :: $name:ident) => {{
+        use amq_protocol::protocol::{AMQPClass, $module::AMQPMethod};
+        let next = $client.next().await;
+        let AMQPClass::$class(AMQPMethod::$name(method)) = next else { panic!("got {next:?}") };
+        method
+    }};
+}
+pub(super) use {hear, say};
+
+pub(super) type Entries<'a> = &'a [(&'a str, AMQPValue)];
+
+pub(super) fn table(entries: Entries<'_>) -> FieldTable {
+    let entries = entries.iter().map(|(name, value)| ((*name).into(), value.clone()));
+    entries.collect::<std::collections::BTreeMap<_, _>>().into()
+}
+
+pub(super) fn text(text: &str) -> AMQPValue {
+    AMQPValue::LongString(text.into())
+}
+
+pub(super) struct Client {
+    pub(super) stream: DuplexStream,
+    /// The channel on which it speaks.
+    pub(super) channel: u16,
+    buffer: Vec<u8>,
+}
+
+impl Client {
+    pub(super) fn new(stream: DuplexStream) -> Self {
+        Self { stream, channel: 0, buffer: Vec::new() }
+    }
+
+    pub(super) async fn write(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).await.unwrap();
+    }
+
+    pub(super) async fn send_frame(&mut self, frame: AMQPFrame) {
+        let bytes: Vec<u8> = gen_frame(&frame)(Vec::new().into()).unwrap().write;
+        self.write(&bytes).await;
+    }
+
+    pub(super) async fn send(&mut self, method: AMQPClass) {
+        let channel = if matches!(method, AMQPClass::Connection(_)) { 0 } else { self.channel };
+        self.send_frame(AMQPFrame::Method(channel, method)).await;
+    }
+
+    /// `None`: the node has closed the connection.
+    pub(super) async fn frame(&mut self) -> Option<AMQPFrame> {
+        loop {
+            if let Ok((rest, frame)) = parse_frame(&self.buffer[..]) {
+                self.buffer = rest.to_vec();
+                return Some(frame);
+            }
+            self.buffer.reserve(4_096);
+            let read = timeout(Duration::from_secs(20), self.stream.read_buf(&mut self.buffer));
+            read.await.expect("something comes").ok().filter(|read| *read > 0)?;
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> AMQPClass {
+        let frame = self.frame().await;
+        let Some(AMQPFrame::Method(_, method)) = frame else { panic!("got {frame:?}") };
+        method
+    }
+
+    /// Nothing comes, on a paused clock.
+    pub(super) async fn silence(&mut self) {
+        assert_eq!(timeout(Duration::from_secs(3), self.frame()).await.ok(), None);
+    }
+
+    pub(super) async fn log_in(&mut self, mechanism: &str, response: &[u8]) {
+        self.write(b"AMQP\0\0\x09\x01").await;
+        let client_properties = hear!(self, Connection, connection::Start).server_properties;
+        let (mechanism, response, locale) = (mechanism.into(), response.into(), "en_US".into());
+        let start_ok = crate::wire::encode::method!(
+            Connection,
+            connection::StartOk { client_properties, mechanism, response, locale }
+        );
+        self.send(start_ok).await;
+    }
+
+    pub(super) async fn tune(&mut self, vhost: &str, heartbeat: u16) {
+        hear!(self, Connection, connection::Tune);
+        say!(self, Connection, connection::TuneOk, frame_max = 4_096, heartbeat = heartbeat);
+        say!(self, Connection, connection::Open, virtual_host = vhost.into());
+    }
+
+    pub(super) async fn open(&mut self, channel: u16) {
+        self.channel = channel;
+        say!(self, Channel, channel::Open);
+        hear!(self, Channel, channel::OpenOk);
+    }
+
+    /// The number of messages that wait.
+    pub(super) async fn declare(&mut self, queue: &str, arguments: Entries<'_>) -> u32 {
+        let (queue, arguments) = (queue.into(), table(arguments));
+        say!(self, Queue, queue::Declare, queue = queue, durable = true, arguments = arguments);
+        hear!(self, Queue, queue::DeclareOk).message_count
+    }
+
+    pub(super) async fn publish(&mut self, key: &str, bodies: &[&str]) {
+        for body in bodies {
+            self.publish_with(key, BasicProperties::default(), body).await;
+        }
+    }
+
+    pub(super) async fn publish_with(&mut self, key: &str, with: BasicProperties, body: &str) {
+        say!(self, Basic, basic::Publish, routing_key = key.into(), mandatory = true);
+        let header =
+            AMQPContentHeader { class_id: 60, body_size: body.len() as u64, properties: with };
+        self.send_frame(AMQPFrame::Header(self.channel, header)).await;
+        for part in body.as_bytes().chunks(4_088) {
+            self.send_frame(AMQPFrame::Body(self.channel, part.to_vec())).await;
+        }
+    }
+
+    pub(super) async fn qos(&mut self, count: u16, global: bool) {
+        say!(self, Basic, basic::Qos, prefetch_count = count, global = global);
+        hear!(self, Basic, basic::QosOk);
+    }
+
+    /// The consumer's tag is the name of the queue.
+    pub(super) async fn consume(&mut self, queue: &str, arguments: Entries<'_>) {
+        let (queue, tag, arguments) = (queue.into(), queue.into(), table(arguments));
+        say!(self, Basic, basic::Consume, queue = queue, consumer_tag = tag, arguments = arguments);
+        hear!(self, Basic, basic::ConsumeOk);
+    }
+
+    pub(super) async fn content(&mut self) -> (BasicProperties, String) {
+        let Some(AMQPFrame::Header(_, header)) = self.frame().await else { panic!("no header") };
+        let mut body = Vec::new();
+        while (body.len() as u64) < header.body_size {
+            let Some(AMQPFrame::Body(_, part)) = self.frame().await else { panic!("no body") };
+            assert!(part.len() <= 4_088, "a frame is larger than agreed");
+            body.extend(part);
+        }
+        (header.properties, String::from_utf8(body).unwrap())
+    }
+
+    pub(super) async fn delivery(&mut self) -> (basic::Deliver, BasicProperties, String) {
+        let deliver = hear!(self, Basic, basic::Deliver);
+        let (properties, body) = self.content().await;
+        (deliver, properties, body)
+    }
+
+    /// These bodies are delivered, and no more; `*` marks a redelivery.
+    pub(super) async fn expect(&mut self, bodies: &[&str]) {
+        for expected in bodies {
+            let (deliver, _, body) = self.delivery().await;
+            assert_eq!(body + if deliver.redelivered { "*" } else { "" }, *expected);
+        }
+        self.silence().await;
+    }
+
+    /// The node closes the channel, which is then opened again.
+    pub(super) async fn refused(&mut self, code: u16, part: &str) {
+        let close = hear!(self, Channel, channel::Close);
+        assert!(close.reply_code == code && close.reply_text.as_str().contains(part), "{close:?}");
+        say!(self, Channel, channel::CloseOk);
+        self.open(self.channel).await;
+    }
+
+    /// The node closes the connection.
+    pub(super) async fn closed(&mut self, code: u16, part: &str) {
+        let close = hear!(self, Connection, connection::Close);
+        assert!(close.reply_code == code && close.reply_text.as_str().contains(part), "{close:?}");
+        say!(self, Connection, connection::CloseOk);
+        assert_eq!(self.frame().await, None);
+    }
+}

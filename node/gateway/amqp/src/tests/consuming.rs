@@ -1,0 +1,161 @@
+//! Prefetch, requeues, leases, dead letters and streams.
+
+use std::time::Duration;
+
+use amq_protocol::protocol::BasicProperties;
+use amq_protocol::types::AMQPValue;
+use tokio::time::sleep;
+
+use super::client::{hear, say, table, text};
+use super::node::TestNode;
+
+#[tokio::test(start_paused = true)]
+async fn prefetch_changes_live_and_a_requeued_message_keeps_its_place() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.publish("q", &["a", "b", "c", "d", "e", "f"]).await;
+    client.qos(1, false).await;
+    client.consume("q", &[]).await;
+    client.expect(&["a"]).await;
+    say!(client, Basic, basic::Reject, delivery_tag = 1, requeue = true);
+    client.expect(&["a*"]).await;
+    client.qos(3, false).await;
+    client.expect(&["b", "c"]).await;
+    say!(client, Basic, basic::Ack, delivery_tag = 3, multiple = true);
+    client.expect(&["d", "e"]).await;
+    client.qos(2, false).await;
+    say!(client, Basic, basic::Recover, requeue = true);
+    hear!(client, Basic, basic::RecoverOk);
+    client.expect(&["c*", "d*"]).await;
+    say!(client, Basic, basic::Nack, multiple = true);
+    client.expect(&["e*", "f"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_prefetch_holds_over_queues_and_leaves_the_rest_to_others() {
+    let node = TestNode::start().await;
+    let (mut client, mut other) = (node.connect().await, node.connect().await);
+    client.declare("r", &[]).await;
+    client.qos(1, true).await;
+    client.consume("q", &[]).await;
+    client.consume("r", &[]).await;
+    other.publish("q", &["a"]).await;
+    client.expect(&["a"]).await;
+    other.publish("r", &["b"]).await;
+    client.silence().await;
+    assert_eq!(other.declare("r", &[]).await, 1);
+    say!(client, Basic, basic::Ack, delivery_tag = 1);
+    client.expect(&["b"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn flow_and_cancel_stop_deliveries_and_a_deleted_queue_cancels() {
+    let node = TestNode::start().await;
+    let (mut client, mut other) = (node.connect().await, node.connect().await);
+    client.consume("q", &[]).await;
+    say!(other, Basic, basic::Consume, queue = "q".into(), exclusive = true);
+    other.refused(403, "in exclusive use").await;
+    for (active, expected) in [(false, &[][..]), (true, &["a", "a"])] {
+        say!(client, Channel, channel::Flow, active = active);
+        hear!(client, Channel, channel::FlowOk);
+        other.publish("q", &["a"]).await;
+        client.expect(expected).await;
+    }
+    say!(client, Basic, basic::Cancel, consumer_tag = "q".into());
+    hear!(client, Basic, basic::CancelOk);
+    say!(client, Basic, basic::Ack, delivery_tag = 2, multiple = true);
+    client.publish("q", &["b", "c"]).await;
+    for (body, left) in [("b", 1), ("c", 0)] {
+        say!(client, Basic, basic::Get, no_ack = true);
+        assert_eq!(hear!(client, Basic, basic::GetOk).message_count, left);
+        assert_eq!(client.content().await.1, body);
+    }
+    say!(client, Basic, basic::Get);
+    hear!(client, Basic, basic::GetEmpty);
+    assert_eq!(node.session().describe_queue("q").await.unwrap().totals.acknowledged, 4);
+    client.consume("q", &[]).await;
+    say!(other, Queue, queue::Delete, queue = "q".into());
+    assert_eq!(hear!(client, Basic, basic::Cancel).consumer_tag.as_str(), "q");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_stays_with_its_consumer_beyond_its_lease_until_the_timeout() {
+    let node = TestNode::start().await;
+    let (mut slow, mut other) = (node.connect().await, node.connect().await);
+    slow.publish("q", &["a"]).await;
+    slow.consume("q", &[("x-consumer-timeout", 100_000.into())]).await;
+    slow.expect(&["a"]).await;
+    other.consume("q", &[]).await;
+    sleep(Duration::from_secs(90)).await;
+    other.silence().await;
+    slow.refused(406, "timed out").await;
+    other.expect(&["a*"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_does_not_read_holds_little_and_can_still_publish() {
+    let node = TestNode::start().await;
+    let (mut deaf, mut other) = (node.connect().await, node.connect().await);
+    deaf.consume("q", &[]).await;
+    deaf.publish("q", &["x".repeat(100_000).as_str(); 100]).await;
+    sleep(Duration::from_secs(5)).await;
+    assert!(other.declare("q", &[]).await >= 90);
+    assert!(node.0.broker.memory().used() < 2 << 20);
+    for _ in 0..100 {
+        assert!(!deaf.delivery().await.0.redelivered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_loop_is_told_in_x_death() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    let (by, key) = (("x-dead-letter-exchange", text("")), "x-dead-letter-routing-key");
+    client.declare("work", &[by.clone(), (key, text("wait"))]).await;
+    client.declare("wait", &[by, (key, text("work")), ("x-message-ttl", 50.into())]).await;
+    client.consume("work", &[]).await;
+    client
+        .publish_with("work", BasicProperties::default().with_expiration("9000".into()), "")
+        .await;
+    for tag in [1, 2] {
+        client.delivery().await;
+        say!(client, Basic, basic::Reject, delivery_tag = tag);
+    }
+    let (_, properties, _) = client.delivery().await;
+    assert_eq!(*properties.expiration(), None);
+    let headers = properties.headers().as_ref().unwrap().inner();
+    assert_eq!(headers["x-first-death-reason"], text("rejected"));
+    assert_eq!(headers["x-last-death-queue"], text("wait"));
+    let [last, first] = headers["x-death"].as_array().unwrap().as_slice() else { panic!() };
+    let [last, first] = [last, first].map(|death| death.as_field_table().unwrap().inner());
+    assert_eq!((&last["reason"], &last["count"]), (&text("expired"), &2_i64.into()));
+    assert_eq!(first["routing-keys"], AMQPValue::FieldArray(vec![text("work")].into()));
+    assert_eq!(first["original-expiration"], text("9000"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_is_read_from_where_its_consumer_says() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.declare("s", &[("x-queue-type", text("stream"))]).await;
+    client.publish("s", &["a", "b"]).await;
+    sleep(Duration::from_secs(20)).await;
+    let red = table(&[("x-stream-filter-value", text("red"))]);
+    client.publish_with("s", BasicProperties::default().with_headers(red), "c").await;
+    for (offset, expected) in [
+        (text("10s"), &["c"][..]),
+        (AMQPValue::Timestamp(1_800_000_015), &["c"]),
+        (text("first"), &["a", "b", "c"]),
+        (1.into(), &["b", "c"]),
+        (text("last"), &["c"]),
+        (text("next"), &[]),
+        (99.into(), &[]),
+    ] {
+        client.consume("s", &[("x-stream-offset", offset)]).await;
+        client.expect(expected).await;
+        say!(client, Basic, basic::Cancel, consumer_tag = "s".into(), nowait = true);
+    }
+    client.consume("s", &[("x-stream-offset", 0.into()), ("x-stream-filter", text("red"))]).await;
+    let headers = client.delivery().await.1.headers().clone().unwrap();
+    assert_eq!(headers.inner()["x-stream-offset"], 2_i64.into());
+}

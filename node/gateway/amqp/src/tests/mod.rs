@@ -1,0 +1,8 @@
+//! One node in memory, and clients that speak frames.
+
+mod bad_input;
+mod client;
+mod connections;
+mod consuming;
+mod node;
+mod publishing;

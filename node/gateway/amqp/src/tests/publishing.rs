@@ -1,0 +1,174 @@
+//! Confirms, returns, transactions, direct replies, and a node without memory.
+
+use std::time::Duration;
+
+use amq_protocol::protocol::{AMQPClass, BasicProperties, basic};
+use kontiki_broker::queues::Outgoing;
+use kontiki_broker::requests::Request;
+
+use super::client::{Client, hear, say, text};
+use super::node::TestNode;
+use crate::message::REPLY_QUEUE;
+
+async fn confirming(node: &TestNode) -> Client {
+    let mut client = node.connect().await;
+    say!(client, Confirm, confirm::Select);
+    hear!(client, Confirm, confirm::SelectOk);
+    client
+}
+
+/// `+` for each message that is confirmed, `-` for each that isn't.
+async fn confirms(client: &mut Client, count: usize) -> String {
+    let mut all = String::new();
+    while all.len() < count {
+        let next = client.next().await;
+        let (sign, tag, multiple) = if let AMQPClass::Basic(basic::AMQPMethod::Ack(ack)) = &next {
+            ("+", ack.delivery_tag, ack.multiple)
+        } else {
+            let AMQPClass::Basic(basic::AMQPMethod::Nack(nack)) = next else { panic!("{next:?}") };
+            ("-", nack.delivery_tag, nack.multiple)
+        };
+        let more = tag as usize - all.len();
+        assert!(more == 1 || more > 1 && multiple);
+        all += &sign.repeat(more);
+    }
+    all
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_of_all_sizes_are_confirmed_once_and_arrive_in_order() {
+    let node = TestNode::start().await;
+    let mut client = confirming(&node).await;
+    let sizes = [0, 4_088, 4_089, 2 << 20].map(|size| "x".repeat(size));
+    let bodies: Vec<_> = (0..2_500).map(|number| number.to_string()).chain(sizes).collect();
+    let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
+    client.publish("q", &bodies).await;
+    assert_eq!(confirms(&mut client, bodies.len()).await, "+".repeat(bodies.len()));
+    client.consume("q", &[]).await;
+    client.expect(&bodies).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_nacks_only_what_it_has_no_room_for_and_a_return_precedes_its_ack() {
+    let node = TestNode::start().await;
+    let mut client = confirming(&node).await;
+    client
+        .declare("two", &[("x-max-length", 2.into()), ("x-overflow", text("reject-publish"))])
+        .await;
+    client.publish("two", &["a", "b", "c", "d"]).await;
+    client.publish("q", &["e"]).await;
+    assert_eq!(confirms(&mut client, 5).await, "++--+");
+    let properties = BasicProperties::default().with_message_id("7".into());
+    client.publish_with("nowhere", properties.clone(), "f").await;
+    assert_eq!(hear!(client, Basic, basic::Return).reply_code, 312);
+    assert_eq!(client.content().await, (properties, "f".to_owned()));
+    assert_eq!(hear!(client, Basic, basic::Ack).delivery_tag, 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishers_are_blocked_while_memory_is_short_and_consumers_go_on() {
+    let node = TestNode::start().await;
+    let (mut publisher, mut consumer) = (confirming(&node).await, node.connect().await);
+    consumer.publish("q", &["a"]).await;
+    consumer.declare("q", &[]).await;
+    let taken = node.0.broker.memory().hold(512 << 20);
+    publisher.publish("q", &["b"]).await;
+    hear!(publisher, Connection, connection::Blocked);
+    consumer.consume("q", &[]).await;
+    consumer.expect(&["a"]).await;
+    drop(taken);
+    hear!(publisher, Connection, connection::Unblocked);
+    assert_eq!(confirms(&mut publisher, 1).await, "+");
+    consumer.expect(&["b"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_holds_publishes_and_acknowledgements_until_its_commit() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    say!(client, Tx, tx::Commit);
+    client.refused(406, "not transactional").await;
+    client.publish("q", &["a"]).await;
+    say!(client, Tx, tx::Select);
+    hear!(client, Tx, tx::SelectOk);
+    client.consume("q", &[]).await;
+    client.publish("q", &["never"]).await;
+    client.expect(&["a"]).await;
+    say!(client, Basic, basic::Ack, delivery_tag = 1);
+    say!(client, Tx, tx::Rollback);
+    hear!(client, Tx, tx::RollbackOk);
+    client.qos(1, false).await;
+    client.publish("q", &["b"]).await;
+    say!(client, Tx, tx::Commit);
+    hear!(client, Tx, tx::CommitOk);
+    say!(client, Basic, basic::Ack, delivery_tag = 1);
+    client.silence().await;
+    say!(client, Basic, basic::Cancel, consumer_tag = "q".into(), nowait = true);
+    say!(client, Tx, tx::Commit);
+    hear!(client, Tx, tx::CommitOk);
+    say!(client, Confirm, confirm::Select);
+    client.refused(406, "cannot switch").await;
+    client.consume("q", &[]).await;
+    client.expect(&["b"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_that_cannot_store_acknowledges_nothing() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client
+        .declare("none", &[("x-max-length", 0.into()), ("x-overflow", text("reject-publish"))])
+        .await;
+    client.publish("q", &["a"]).await;
+    say!(client, Tx, tx::Select);
+    hear!(client, Tx, tx::SelectOk);
+    client.consume("q", &[]).await;
+    client.expect(&["a"]).await;
+    say!(client, Basic, basic::Ack, delivery_tag = 1);
+    client.publish("none", &["b"]).await;
+    say!(client, Tx, tx::Commit);
+    client.refused(406, "partial tx completion").await;
+    assert_eq!(client.declare("q", &[]).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn direct_replies_reach_their_channel_while_it_consumes() {
+    let node = TestNode::start().await;
+    let (mut caller, mut server) = (node.connect().await, node.connect().await);
+    say!(caller, Basic, basic::Consume, queue = REPLY_QUEUE.into());
+    caller.refused(406, "cannot acknowledge").await;
+    say!(caller, Basic, basic::Consume, queue = REPLY_QUEUE.into(), no_ack = true);
+    let tag = hear!(caller, Basic, basic::ConsumeOk).consumer_tag;
+    caller
+        .publish_with("q", BasicProperties::default().with_reply_to(REPLY_QUEUE.into()), "?")
+        .await;
+    server.consume("q", &[]).await;
+    let address = server.delivery().await.1.reply_to().clone().unwrap();
+    server.declare(address.as_str(), &[]).await;
+    server.publish(address.as_str(), &["one", "two"]).await;
+    caller.expect(&["one", "two"]).await;
+    say!(caller, Basic, basic::Cancel, consumer_tag = tag);
+    hear!(caller, Basic, basic::CancelOk);
+    for key in [address.as_str(), "amq.rabbitmq.reply-to.queue:q"] {
+        server.publish(key, &["late"]).await;
+        hear!(server, Basic, basic::Return);
+        server.content().await;
+    }
+    say!(server, Queue, queue::Declare, queue = address, passive = true);
+    server.refused(404, "no queue").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_amqp_server_answers_a_request_of_another_protocol() {
+    let node = TestNode::start().await;
+    let (mut server, session) = (node.connect().await, node.session());
+    server.consume("q", &[]).await;
+    let message = Outgoing { body: "ping".into(), ..Outgoing::default() };
+    let request =
+        Request { queue: "q".into(), message, timeout: Duration::from_secs(9), room: None };
+    let asked = tokio::spawn(async move { session.request(request).await });
+    let (deliver, properties, body) = server.delivery().await;
+    assert_eq!((deliver.routing_key.as_str(), body.as_str()), ("q", "ping"));
+    server.publish(properties.reply_to().as_ref().unwrap().as_str(), &["pong"]).await;
+    assert_eq!(asked.await.unwrap().unwrap().body, "pong");
+}

@@ -1,0 +1,89 @@
+//! Frames for a client, appended to a buffer.
+
+use amq_protocol::protocol::{AMQPClass, gen_class};
+use amq_protocol::types::ShortString;
+use bytes::BufMut as _;
+
+use crate::wire::fields::{put_short, put_sized};
+use crate::wire::frame::{END, Kind, OVERHEAD};
+use crate::wire::method::BASIC;
+
+/// `method!(Basic, basic::Ack { .. })`: a method in the library's two layers of enums.
+macro_rules! method {
+    ($class:ident, $module:ident :: $name:ident $fields:tt) => {
+        amq_protocol::protocol::AMQPClass::$class(
+            amq_protocol::protocol::$module::AMQPMethod::$name(
+                amq_protocol::protocol::$module::$name $fields
+            )
+        )
+    };
+}
+pub(crate) use method;
+
+/// The number of `basic.deliver`.
+const DELIVER: u16 = 60;
+
+/// As much of a text as a short string takes.
+pub(crate) fn short(text: &str) -> ShortString {
+    text[..text.floor_char_boundary(u8::MAX.into())].into()
+}
+
+/// Frames of one channel.
+#[derive(Debug)]
+pub(crate) struct Frames {
+    channel: u16,
+    pub(crate) bytes: Vec<u8>,
+}
+
+impl Frames {
+    pub(crate) fn new(channel: u16) -> Self {
+        Self { channel, bytes: Vec::new() }
+    }
+
+    pub(crate) fn frame(&mut self, kind: Kind, payload: impl FnOnce(&mut Vec<u8>)) {
+        self.bytes.push(kind as u8);
+        self.bytes.put_u16(self.channel);
+        put_sized(&mut self.bytes, payload);
+        self.bytes.push(END);
+    }
+
+    pub(crate) fn method(&mut self, method: &AMQPClass) {
+        self.frame(Kind::Method, |out| {
+            let written = gen_class(method)(std::mem::take(out).into());
+            *out = written.expect("a vector takes everything").write;
+        });
+    }
+
+    /// `basic.deliver`, without the library's allocations.
+    pub(crate) fn deliver(&mut self, consumer: &str, tag: u64, again: bool, from: (&str, &str)) {
+        self.frame(Kind::Method, |out| {
+            out.put_u16(BASIC);
+            out.put_u16(DELIVER);
+            put_short(out, consumer.as_bytes());
+            out.put_u64(tag);
+            out.push(again.into());
+            put_short(out, from.0.as_bytes());
+            put_short(out, from.1.as_bytes());
+        });
+    }
+
+    /// The content header and the body of a message.
+    pub(crate) fn content(
+        &mut self,
+        properties: impl FnOnce(&mut Vec<u8>),
+        body: &[u8],
+        frame_max: usize,
+    ) {
+        self.frame(Kind::Header, |out| {
+            out.put_u16(BASIC);
+            out.put_u16(0);
+            out.put_u64(body.len() as u64);
+            properties(out);
+        });
+        let parts = body.chunks(frame_max - OVERHEAD);
+        self.bytes.reserve(body.len() + parts.len() * OVERHEAD);
+        for part in parts {
+            self.frame(Kind::Body, |out| out.put_slice(part));
+        }
+    }
+}

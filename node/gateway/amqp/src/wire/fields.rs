@@ -1,0 +1,152 @@
+//! Strings, tables and arrays, read without copying. The types are RabbitMQ's.
+
+use amq_protocol::types::generation::{gen_field_table, gen_value};
+use amq_protocol::types::{AMQPValue, FieldTable};
+use bytes::BufMut as _;
+
+use crate::topology::Refusal;
+
+/// Tables and arrays inside one another.
+const DEPTH_MAX: usize = 32;
+/// What a byte of a table takes when it is decoded, roughly.
+pub(crate) const DECODED: usize = 16;
+
+/// The bytes that have not been read yet.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
+
+/// An encoded value that is complete, beginning with its type.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Value<'a>(pub(crate) &'a [u8]);
+
+pub(crate) fn malformed(what: impl std::fmt::Display) -> Refusal {
+    Refusal::new(Refusal::SYNTAX_ERROR, what)
+}
+
+impl<'a> Cursor<'a> {
+    pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], Refusal> {
+        self.0.split_off(..count).ok_or_else(|| malformed("a field is longer than its frame"))
+    }
+
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Refusal> {
+        Ok(self.take(N)?.try_into().expect("as many bytes as were asked for"))
+    }
+
+    /// Bytes with a length of one byte in front.
+    pub(crate) fn short(&mut self) -> Result<&'a [u8], Refusal> {
+        let [length] = self.array()?;
+        self.take(length.into())
+    }
+
+    /// Bytes with a length of four bytes in front.
+    pub(crate) fn long(&mut self) -> Result<&'a [u8], Refusal> {
+        let length = u32::from_be_bytes(self.array()?);
+        self.take(length as usize)
+    }
+
+    /// The fields of a table, checked all the way down.
+    pub(crate) fn table(&mut self) -> Result<&'a [u8], Refusal> {
+        let table = self.long()?;
+        check(b'F', table, 1)?;
+        Ok(table)
+    }
+
+    fn name(&mut self) -> Result<&'a str, Refusal> {
+        str::from_utf8(self.short()?).map_err(|_| malformed("a name in a table is not UTF-8"))
+    }
+
+    fn value(&mut self) -> Result<Value<'a>, Refusal> {
+        let all = self.0;
+        match self.array()? {
+            [b'V'] => self.take(0),
+            [b't' | b'b' | b'B'] => self.take(1),
+            [b's' | b'u' | b'U'] => self.take(2),
+            [b'I' | b'i' | b'f'] => self.take(4),
+            [b'D'] => self.take(5),
+            [b'l' | b'L' | b'd' | b'T'] => self.take(8),
+            [b'S' | b'x' | b'A' | b'F'] => self.long(),
+            [other] => Err(malformed(format_args!("unknown field type {other:#04x} in a table"))),
+        }?;
+        Ok(Value(&all[..all.len() - self.0.len()]))
+    }
+}
+
+/// Checks the content of a table (`F`) or an array (`A`).
+pub(crate) fn check(kind: u8, content: &[u8], depth: usize) -> Result<(), Refusal> {
+    if depth > DEPTH_MAX {
+        return Err(malformed(format_args!("tables are nested more than {DEPTH_MAX} deep")));
+    }
+    let mut cursor = Cursor(content);
+    while !cursor.0.is_empty() {
+        if kind == b'F' {
+            cursor.name()?;
+        }
+        if let [kind @ (b'A' | b'F'), _, _, _, _, inner @ ..] = cursor.value()?.0 {
+            check(*kind, inner, depth + 1)?;
+        }
+    }
+    Ok(())
+}
+
+/// The names and values of a checked table, in their order.
+pub(crate) fn entries(table: &[u8]) -> impl Iterator<Item = (&str, Value<'_>)> {
+    let mut cursor = Cursor(table);
+    std::iter::from_fn(move || {
+        cursor.0.first()?;
+        Some((cursor.name().ok()?, cursor.value().ok()?))
+    })
+}
+
+impl<'a> Value<'a> {
+    /// Its bytes, if it is a string.
+    pub(crate) fn string(self) -> Option<&'a [u8]> {
+        self.0.strip_prefix(b"S")?.get(4..)
+    }
+
+    /// Only for values of a checked table.
+    pub(crate) fn decode(self) -> AMQPValue {
+        let parsed = amq_protocol::types::parsing::parse_value(self.0);
+        parsed.map_or(AMQPValue::Void, |(_, value)| value)
+    }
+}
+
+/// Writes a short string; more than 255 bytes are cut off, between characters if it is text.
+pub(crate) fn put_short(out: &mut Vec<u8>, bytes: &[u8]) {
+    let length = u8::try_from(bytes.len()).unwrap_or_else(|_| {
+        (252..=255).rfind(|at| bytes[usize::from(*at)] & 0xc0 != 0x80).unwrap_or(u8::MAX)
+    });
+    out.push(length);
+    out.put_slice(&bytes[..length.into()]);
+}
+
+/// Writes something with its length of four bytes in front.
+pub(crate) fn put_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    let at = out.len();
+    out.put_u32(0);
+    write(out);
+    let length = u32::try_from(out.len() - at - 4).expect("messages are smaller than 4 GiB");
+    out[at..at + 4].copy_from_slice(&length.to_be_bytes());
+}
+
+/// Writes an entry of a table.
+pub(crate) fn put_entry(out: &mut Vec<u8>, name: &str, value: &AMQPValue) {
+    put_short(out, name.as_bytes());
+    let written = gen_value(value)(std::mem::take(out).into());
+    *out = written.expect("a vector takes everything").write;
+}
+
+/// An integer of any width: clients choose the smallest that fits.
+pub(crate) fn integer(value: &AMQPValue) -> Option<i64> {
+    (value.as_long_long_int())
+        .or(value.as_long_int().map(i64::from))
+        .or(value.as_long_uint().map(i64::from))
+        .or(value.as_short_int().map(i64::from))
+        .or(value.as_short_uint().map(i64::from))
+        .or(value.as_short_short_int().map(i64::from))
+        .or(value.as_short_short_uint().map(i64::from))
+}
+
+/// What a decoded table takes in memory, roughly.
+pub(crate) fn weight(table: &FieldTable) -> usize {
+    gen_field_table(table)(Vec::new().into()).map_or(0, |written| written.write.len() * DECODED)
+}

@@ -1,0 +1,49 @@
+//! Frames: type, channel, size, payload, and an end marker.
+
+use crate::topology::Refusal;
+
+/// What a client begins with.
+pub(crate) const PROTOCOL_HEADER: &[u8; 8] = b"AMQP\0\0\x09\x01";
+/// The bytes of a frame beside its payload.
+pub(crate) const OVERHEAD: usize = 8;
+pub(crate) const END: u8 = 0xce;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Method = 1,
+    Header = 2,
+    Body = 3,
+    Heartbeat = 8,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Frame<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) channel: u16,
+    pub(crate) payload: &'a [u8],
+}
+
+/// The first frame, if it is complete. As with RabbitMQ, the payload alone may be `frame_max`
+/// long: some clients forget the overhead.
+pub(crate) fn parse(bytes: &[u8], frame_max: usize) -> Result<Option<Frame<'_>>, Refusal> {
+    let Some((&[kind, high, low, size @ ..], rest)) = bytes.split_first_chunk::<7>() else {
+        return Ok(None);
+    };
+    let wrong = |text: String| Err(Refusal::new(Refusal::FRAME_ERROR, text));
+    let kind = match kind {
+        1 => Kind::Method,
+        2 => Kind::Header,
+        3 => Kind::Body,
+        8 => Kind::Heartbeat,
+        other => return wrong(format!("unknown frame type {other}")),
+    };
+    let (channel, size) = (u16::from_be_bytes([high, low]), u32::from_be_bytes(size) as usize);
+    if size > frame_max {
+        return wrong(format!("a frame of {size} bytes is larger than frame_max {frame_max}"));
+    }
+    match rest.get(size) {
+        None => Ok(None),
+        Some(&END) => Ok(Some(Frame { kind, channel, payload: &rest[..size] })),
+        Some(other) => wrong(format!("invalid frame end marker {other:#04x}")),
+    }
+}

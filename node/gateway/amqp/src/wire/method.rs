@@ -1,0 +1,90 @@
+//! Methods that clients send, and the failure of one.
+
+use amq_protocol::protocol::{AMQPClass, parse_class};
+
+use crate::topology::Refusal;
+use crate::wire::fields::{Cursor, malformed};
+
+/// The numbers of a class and of a method in it.
+pub(crate) type MethodId = (u16, u16);
+
+pub(crate) const BASIC: u16 = 60;
+pub(crate) const PUBLISH: MethodId = (BASIC, 40);
+const QOS: MethodId = (BASIC, 10);
+
+/// Why a channel or a connection is closed.
+#[derive(Debug, Clone)]
+pub(crate) struct Fault {
+    pub(crate) refusal: Refusal,
+    /// The method that caused it; zeros if none did.
+    pub(crate) method: MethodId,
+}
+
+impl Fault {
+    pub(crate) fn new(code: u16, text: impl std::fmt::Display) -> Self {
+        Refusal::new(code, text).into()
+    }
+
+    /// For `map_err`.
+    pub(crate) fn of(method: MethodId) -> impl Fn(Refusal) -> Self {
+        move |refusal| Self { refusal, method }
+    }
+}
+
+impl From<Refusal> for Fault {
+    fn from(refusal: Refusal) -> Self {
+        Self { refusal, method: (0, 0) }
+    }
+}
+
+pub(crate) fn id_of(method: &AMQPClass) -> MethodId {
+    (method.get_amqp_class_id(), method.get_amqp_method_id())
+}
+
+/// Decodes the payload of a method frame.
+pub(crate) fn decode(payload: &[u8]) -> Result<AMQPClass, Fault> {
+    let mut cursor = Cursor(payload);
+    let id = (u16::from_be_bytes(cursor.array()?), u16::from_be_bytes(cursor.array()?));
+    check(id, cursor).map_err(Fault::of(id))?;
+    match parse_class(payload) {
+        Ok(([], method)) => Ok(method),
+        Ok(_) | Err(_) => {
+            let text = format!("method {}.{} is unknown or can't be decoded", id.0, id.1);
+            Err(Fault::of(id)(malformed(text)))
+        }
+    }
+}
+
+/// Checks what the library doesn't: the depth of tables, and a field that it skips.
+fn check(id: MethodId, mut cursor: Cursor<'_>) -> Result<(), Refusal> {
+    // In front of the table: bytes, short strings, bytes.
+    let (before, strings, after) = match id {
+        // connection.start, start-ok
+        (10, 10) => (2, 0, 0),
+        (10, 11) => (0, 0, 0),
+        // queue.declare
+        (50, 10) => (2, 1, 1),
+        // exchange.declare, basic.consume
+        (40, 10) | (BASIC, 20) => (2, 2, 1),
+        // exchange.bind, exchange.unbind, queue.bind
+        (40, 30 | 40) | (50, 20) => (2, 3, 1),
+        // queue.unbind
+        (50, 50) => (2, 3, 0),
+        QOS => {
+            return match u32::from_be_bytes(cursor.array()?) {
+                0 => Ok(()),
+                size => Err(Refusal::new(
+                    Refusal::NOT_IMPLEMENTED,
+                    format!("prefetch_size!=0 ({size})"),
+                )),
+            };
+        }
+        _ => return Ok(()),
+    };
+    cursor.take(before)?;
+    for _ in 0..strings {
+        cursor.short()?;
+    }
+    cursor.take(after)?;
+    cursor.table().map(drop)
+}
