@@ -88,6 +88,8 @@ test('links of a list lead to the same list', async () => {
   assert.equal(href('[data-sort=-available] a'), '/queues?sort=available');
   assert.equal(href('[data-turn="1"]'), '/queues?sort=-available&page=2');
   assert.equal(href('[data-turn="-1"]'), null);
+  const disabled = document.querySelectorAll('[aria-disabled=true][tabindex]');
+  assert.deepEqual([disabled.length, disabled[0].textContent], [1, 'Previous']);
   const sorted = document.querySelector('[aria-sort]');
   assert.deepEqual([sorted.textContent, sorted.getAttribute('aria-sort')], ['Ready', 'descending']);
 });
@@ -101,6 +103,7 @@ test('a page says that it is old when the node stops answering', async () => {
   await timers.pop()();
   assert.match(trouble.textContent, /^Node 1 doesn't answer. You see what was so at .*\d/);
   assert.equal(trouble.hidden, false);
+  assert.match(document.title, /^Out of date/);
   assert.ok(document.body.classList.contains('old'));
   answer = refused(503, 'Node 1 is starting: <b>\n');
   await timers.pop()();

@@ -180,6 +180,7 @@ function arrange(said) {
     const page = said.page + Number(link.dataset.turn);
     if (page >= 1 && page <= said.pages) link.setAttribute('href', address({ page: String(page) }));
     else link.removeAttribute('href');
+    link.setAttribute('aria-disabled', String(!link.hasAttribute('href')));
   }
   for (const turn of all('.turn')) turn.hidden = said.pages < 2;
   const input = search();
@@ -239,6 +240,7 @@ function complain(why) {
   if (trouble.textContent !== text) trouble.textContent = text;
   trouble.hidden = why === '';
   document.body.classList.toggle('old', why !== '');
+  if (why !== '') document.title = `Out of date - ${title}`;
 }
 
 async function look() {
