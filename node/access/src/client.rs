@@ -41,6 +41,8 @@ impl fmt::Display for Principal {
 #[derive(Debug, Clone)]
 pub(crate) struct Known {
     pub(crate) principal: Principal,
+    /// When the user was created, if the catalog has them.
+    pub(crate) created_ms: Option<i64>,
     /// Those that a token has named; others are in the catalog.
     pub(crate) told_roles: Vec<String>,
     /// All of them.
@@ -70,6 +72,7 @@ impl Client {
     pub fn anonymous() -> Self {
         let known = Known {
             principal: Principal::Anonymous,
+            created_ms: None,
             told_roles: Vec::new(),
             roles: Vec::new(),
             grants: Grants::everything(),

@@ -60,6 +60,10 @@ pub struct Entry {
 /// A name, and the roles that a token has named.
 type Named = (String, Vec<String>);
 
+/// Where credentials came from, and their hash. A remembered login skips the pause after wrong
+/// passwords, so it must not tell somebody at another address that a guess was right.
+type Proof = (Option<IpAddr>, [u8; 32]);
+
 /// A login that was right.
 struct Login {
     epoch: u64,
@@ -80,7 +84,7 @@ struct Inner {
     epoch: watch::Sender<u64>,
     /// What was found out since then, by name and by the roles of a token.
     known: RwLock<HashMap<Named, Arc<Known>>>,
-    logins: RwLock<HashMap<[u8; 32], Login>>,
+    logins: RwLock<HashMap<Proof, Login>>,
     /// Under it, logins are remembered: nobody else can find out passwords from them.
     key: hmac::Key,
     usages: Mutex<HashMap<Arc<str>, Weak<Usage>>>,
@@ -162,6 +166,8 @@ impl Door {
         let mut catalog = self.0.node.catalog.watch();
         let mut access = self.access();
         let mut trouble = String::new();
+        // Not a sleep in the loop: each change of the catalog would begin it anew.
+        let mut files = tokio::time::interval(FILES);
         loop {
             tokio::select! {
                 changed = catalog.changed() => {
@@ -174,7 +180,7 @@ impl Door {
                         self.begin_anew();
                     }
                 }
-                () = tokio::time::sleep(FILES), if self.has_files() => {
+                _ = files.tick(), if self.has_files() => {
                     match self.read_files() {
                         Ok(()) => trouble.clear(),
                         Err(why) if why == trouble => {}
@@ -234,7 +240,7 @@ impl Door {
             let known = self.find(name, &[]).ok()?;
             return Some(self.entry(known, from, None));
         }
-        let key = self.remembered_as(credentials)?;
+        let key = (from, self.remembered_as(credentials)?);
         let logins = self.0.logins.read().unwrap_or_else(PoisonError::into_inner);
         let login = logins.get(&key).filter(|login| login.epoch == *self.0.epoch.borrow())?;
         let in_time = login.until.is_none_or(|until| until > self.now_s());
@@ -250,10 +256,14 @@ impl Door {
     /// Somebody who was let in, with what they may do now: for connections that stay open.
     ///
     /// # Errors
-    /// They are locked out.
+    /// They are locked out, or were deleted.
     pub fn renew(&self, client: &Client) -> Result<Client, Error> {
         let Principal::User(name) = client.principal() else { return Ok(client.clone()) };
         let known = self.find(name, &client.known.told_roles)?;
+        // Rules that name a user outlast them, and another user may get the name.
+        if client.known.created_ms.is_some_and(|created| known.created_ms != Some(created)) {
+            return Err(refused(format!("user {name:?} was deleted")));
+        }
         Ok(Client { known, ..client.clone() })
     }
 
@@ -310,7 +320,7 @@ impl Door {
             if logins.len() >= REMEMBERED {
                 logins.clear();
             }
-            logins.insert(key, Login { epoch, known: Arc::clone(&known), until });
+            logins.insert((from, key), Login { epoch, known: Arc::clone(&known), until });
         }
         Ok(self.entry(known, from, until))
     }
@@ -387,8 +397,7 @@ impl Door {
         from: Option<IpAddr>,
     ) -> Result<Arc<Known>, Error> {
         self.attempt(name, from)?;
-        let found = self.owner(credentials, name, password).await;
-        match found {
+        match self.owner(credentials, name, password, from).await? {
             Some(owner) => {
                 self.0.failures.forget(from, name);
                 self.find(&owner, &[])
@@ -418,22 +427,26 @@ impl Door {
         credentials: Credentials<'_>,
         name: &str,
         password: &str,
-    ) -> Option<String> {
+        from: Option<IpAddr>,
+    ) -> Result<Option<String>, Error> {
         if let Some(right) = self.secrets().administrator(name, password) {
-            return right.then(|| name.to_owned());
+            return Ok(right.then(|| name.to_owned()));
         }
         let access = self.access();
         if let Some(user) = access.user_with_key(name) {
-            let key = user.keys.iter().find(|key| key.id == name)?;
-            let right = password::same(key.secret.as_bytes(), password.as_bytes());
-            return right.then(|| user.name.clone());
+            let key = user.keys.iter().find(|key| key.id == name);
+            let right =
+                key.is_some_and(|key| password::same(key.secret.as_bytes(), password.as_bytes()));
+            return Ok(right.then(|| user.name.clone()));
         }
         let permit = self.0.hashing.acquire().await;
         let _permit = permit.expect("nobody closes it");
         // Another connection may have asked the same meanwhile.
-        if let Some(entry) = self.recall(credentials, None) {
-            return Some(entry.client.principal().name().to_owned());
+        if let Some(entry) = self.recall(credentials, from) {
+            return Ok(Some(entry.client.principal().name().to_owned()));
         }
+        // Guesses that were sent at once have all passed the first check.
+        self.attempt(name, from)?;
         let known = access.user(name).cloned();
         let (text, iterations) = (password.to_owned(), self.0.options.password_iterations);
         let hashed = tokio::task::spawn_blocking(move || {
@@ -441,7 +454,7 @@ impl Door {
             password::fits(password, &text, iterations)
         });
         let right = hashed.await.unwrap_or(false);
-        right.then(|| name.to_owned())
+        Ok(right.then(|| name.to_owned()))
     }
 
     /// What somebody may do, as things are now.
@@ -471,6 +484,7 @@ impl Door {
             grants: Grants::of(&access, &name, &roles),
             usage: self.usage(&name, quota),
             principal: Principal::User(name),
+            created_ms: user.map(|user| user.created_ms),
             told_roles: told_roles.to_vec(),
             roles,
         });
@@ -513,12 +527,11 @@ impl Door {
 
     /// Resolves when a client may no longer do what it could, or may do more.
     pub(crate) async fn changed(&self, client: &Client) {
-        let Principal::User(name) = client.principal() else { return std::future::pending().await };
         let mut epoch = self.0.epoch.subscribe();
         loop {
             epoch.mark_unchanged();
-            match self.find(name, &client.known.told_roles) {
-                Ok(now) if now.grants == client.known.grants => {}
+            match self.renew(client) {
+                Ok(now) if now.known.grants == client.known.grants => {}
                 Ok(_) | Err(_) => return,
             }
             if epoch.changed().await.is_err() {

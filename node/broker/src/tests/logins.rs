@@ -1,11 +1,16 @@
 //! Who is refused, and when that is sure.
 
-use kontiki_access::{Credentials, Door};
+use std::net::IpAddr;
 
-use super::node::{TestNode, newcomer, node};
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use kontiki_access::{Credentials, Door, NewUser};
+
+use super::node::{TestNode, eventually, newcomer, node};
 use crate::{Code, Kind};
 
-const ANN: Credentials<'_> = Credentials::Password { name: "ann", password: "secret" };
+const PASSWORD: &str = "correct horse";
+const ANN: Credentials<'_> = Credentials::Password { name: "ann", password: PASSWORD };
 
 pub(super) fn door(node: &TestNode) -> Door {
     let options = kontiki_access::Options { enabled: true, ..kontiki_access::Options::default() };
@@ -28,4 +33,43 @@ async fn a_node_that_knows_its_cluster_is_sure() {
     let door = door(&node().await);
     let refused = door.enter(ANN, None).await.expect_err("there is no such user");
     assert_eq!((refused.kind, refused.code), (Kind::Denied, Code::NOT_AUTHENTICATED));
+}
+
+async fn door_with_ann(node: &TestNode) -> Door {
+    let (name, password) = ("ann".to_owned(), PASSWORD.to_owned());
+    node.broker.create_user(NewUser { name, password, ..NewUser::default() }).await.unwrap();
+    door(node)
+}
+
+#[tokio::test]
+async fn neither_haste_nor_the_login_of_its_owner_helps_to_guess_a_password() {
+    let node = node().await;
+    let door = door_with_ann(&node).await;
+    let [hers, other] = [1, 2].map(|last| Some(IpAddr::from([127, 0, 0, last])));
+    door.enter(ANN, hers).await.expect("it is right");
+    let guess = Credentials::Password { name: "ann", password: "a guess" };
+    let answers = join_all((0..20).map(|_| door.enter(guess, other))).await;
+    assert!(answers.into_iter().any(|answer| answer.unwrap_err().code == Code::THROTTLED));
+    assert!(door.recall(ANN, other).is_none(), "a right guess waits like a wrong one");
+    assert!(door.recall(ANN, hers).is_some());
+}
+
+#[tokio::test]
+async fn a_deleted_user_loses_open_connections() {
+    let node = node().await;
+    let door = door_with_ann(&node).await;
+    let ann = door.enter(ANN, None).await.unwrap().client;
+    let certified = door.enter(Credentials::Certificate("bob"), None).await.unwrap().client;
+    let deleted = async {
+        node.broker.delete_user("ann".to_owned()).await.unwrap();
+        eventually("the door knows it", || door.epoch() > 0).await;
+    };
+    tokio::select! {
+        biased;
+        () = door.run() => panic!("the node has ended"),
+        () = deleted => {}
+    }
+    assert_eq!(door.renew(&ann).unwrap_err().code, Code::NOT_AUTHENTICATED);
+    assert_eq!(ann.changed().now_or_never(), Some(()));
+    assert!(door.renew(&certified).is_ok(), "he never had a row");
 }
