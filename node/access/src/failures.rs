@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use kontiki_domain::catalog::access::PRINCIPAL_BYTES_MAX;
 use tokio::time::Instant;
 
 /// Failures that have no consequence.
@@ -19,6 +20,11 @@ const REMEMBERED: usize = 10_000;
 /// By whom a name was tried, and which.
 type Key = (Option<IpAddr>, String);
 
+/// No user has a longer name, and strangers don't decide how much is remembered.
+fn key(from: Option<IpAddr>, name: &str) -> Key {
+    (from, name.chars().take(PRINCIPAL_BYTES_MAX).collect())
+}
+
 /// Failures of late.
 #[derive(Debug, Default)]
 pub(crate) struct Failures(Mutex<HashMap<Key, (u32, Instant)>>);
@@ -27,7 +33,7 @@ impl Failures {
     /// How long somebody has to wait before they may try this name again.
     pub(crate) fn wait(&self, from: Option<IpAddr>, name: &str) -> Option<Duration> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (count, last) = known.get(&(from, name.to_owned()))?;
+        let (count, last) = known.get(&key(from, name))?;
         let left = pause(*count).checked_sub(last.elapsed())?;
         (!left.is_zero()).then_some(left)
     }
@@ -44,7 +50,7 @@ impl Failures {
             known.clear();
         }
         let now = Instant::now();
-        let entry = known.entry((from, name.to_owned())).or_insert((0, now));
+        let entry = known.entry(key(from, name)).or_insert((0, now));
         if entry.1.elapsed() >= LONGEST {
             entry.0 = 0;
         }
@@ -55,7 +61,7 @@ impl Failures {
     pub(crate) fn forget(&self, from: Option<IpAddr>, name: &str) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !known.is_empty() {
-            known.remove(&(from, name.to_owned()));
+            known.remove(&key(from, name));
         }
     }
 }

@@ -100,6 +100,8 @@ impl Tokens {
         wanted.validate_nbf = true;
         if let Some(issuer) = &self.issuer {
             wanted.set_issuer(&[issuer]);
+            // The library compares only claims that are there.
+            wanted.required_spec_claims.insert("iss".to_owned());
         }
         let checked = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &wanted);
         let claims = checked.map_err(|error| said(&error))?.claims;
@@ -142,7 +144,7 @@ fn said(error: &jsonwebtoken::errors::Error) -> String {
     } else if matches!(kind, ErrorKind::InvalidSignature) {
         "its signature is wrong"
     } else {
-        "it can't be read, or lacks a claim (exp and aud are needed)"
+        "it can't be read, or lacks a claim (exp, aud, and iss with access.token_issuer)"
     };
     text.to_owned()
 }

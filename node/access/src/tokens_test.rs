@@ -76,6 +76,7 @@ fn what_is_not_in_order_is_refused_with_the_reason() {
     assert!(refused(&header(), "exp", json!(1_000_000)).contains("expired"));
     assert!(refused(&header(), "aud", json!("others")).contains("token_audience"));
     assert!(refused(&header(), "iss", json!("others")).contains("token_issuer"));
+    assert!(refused(&header(), "iss", Value::Null).contains("lacks a claim"));
     assert!(refused(&header(), "sub", json!("")).contains("names nobody"));
     let unknown = json!({ "alg": "ES256", "kid": "two" });
     assert!(refused(&unknown, "sub", json!("ann")).contains("jwks_file"));
