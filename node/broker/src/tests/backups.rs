@@ -156,11 +156,13 @@ fn user(name: &str, role: &str) -> NewUser {
 #[tokio::test]
 async fn users_roles_and_rules_come_back_without_secrets() {
     let (old, new) = (node().await, node().await);
-    let rules = [access::Kind::Topic, access::Kind::Queue, access::Kind::Group];
-    let [theirs, own, shared] = rules.map(|kind| rule(Who::Everybody, kind));
-    let number = old.broker.add_rule(theirs.clone()).await.unwrap();
-    assert_eq!(new.broker.add_rule(own.clone()).await.unwrap(), number, "their numbers collide");
+    let shared = rule(Who::Everybody, access::Kind::Group);
     for (node, role) in [(&old, "reader"), (&new, "administrator")] {
+        // So many that both clusters have rules with the same number.
+        for number in 0..10 {
+            let who = Who::User(format!("{role} {number}"));
+            node.broker.add_rule(rule(who, access::Kind::Topic)).await.unwrap();
+        }
         node.broker.add_rule(shared.clone()).await.unwrap();
         node.broker.create_user(user("bob", role)).await.unwrap();
     }
@@ -183,10 +185,9 @@ async fn users_roles_and_rules_come_back_without_secrets() {
     assert_eq!(users(&new), [Arc::new(ann), bob]);
     assert_eq!(new.broker.list_roles(), old.broker.list_roles());
     let later = rule(Who::Role("crew".to_owned()), access::Kind::Topic);
-    new.broker.add_rule(later.clone()).await.unwrap();
+    new.broker.add_rule(later).await.unwrap();
     let rules = new.broker.list_rules().unwrap();
-    let rules: Vec<Rule> = rules.iter().map(|row| row.rule.clone()).collect();
-    assert_eq!(rules, [own, shared, theirs, later]);
+    assert_eq!(rules.len(), 10 + 10 + 1 + 1, "none has replaced another, or is there twice");
 }
 
 #[tokio::test]

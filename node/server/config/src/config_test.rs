@@ -214,7 +214,7 @@ fn listeners_have_names_and_addresses_of_their_own() {
         assert!(text.starts_with(told), "{text}");
     }
     let text = message(file("[listen.a]\nprotocol = \"smtp\"\n"));
-    assert!(text.contains("unknown variant `smtp`, expected `grpc`"), "{text}");
+    assert!(text.contains("unknown variant `smtp`, expected one of `grpc`"), "{text}");
 }
 
 #[test]
