@@ -1,21 +1,77 @@
-//! The gateway for clients of SQS and SNS.
+//! The gateway for clients of SQS and SNS: their HTTP requests, translated to use cases of the
+//! broker. An SQS queue is a queue, an SNS topic is an exchange; nothing is stored here.
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | `connection`, `body` | HTTP/1.1, and the memory that requests and responses take |
+//! | `request` | the way from a request to its response |
+//! | `signature` | who has signed a request |
+//! | `wire` | JSON and Query/XML behind one reader and one writer |
+//! | `action`, `fault` | the tables of actions and of errors |
+//! | `gateway`, `call` | what all connections share; what an action is given |
+//! | `policy` | queue policies |
+//! | `names` | URLs, ARNs and ids |
+//! | `message` | attributes, receipt handles and notifications |
+//! | `sqs`, `sns`, `batch` | the actions, and what their batches share |
+//! | [`options`] | every setting |
 
+mod action;
+mod batch;
+mod body;
+mod call;
+mod connection;
+mod fault;
+mod gateway;
+mod message;
+mod names;
 pub mod options;
+mod policy;
+mod request;
+mod signature;
+mod sns;
+mod sqs;
+#[cfg(test)]
+mod tests;
+mod wire;
 
-use kontiki_broker::Broker;
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::accept::Acceptor;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
+use self::gateway::Gateway;
 pub use self::options::{Auth, InvalidOption, Options};
 
 /// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
 /// then until every connection has ended.
 pub async fn serve(
-    _broker: Broker,
-    _options: &Options,
-    _listener: Option<&str>,
-    _acceptor: Acceptor,
+    broker: Broker,
+    options: &Options,
+    listener: Option<&str>,
+    acceptor: Acceptor,
     mut stop: watch::Receiver<bool>,
 ) {
-    let _ = stop.wait_for(|stop| *stop).await;
+    let listener = Listener { protocol: Protocol::Sqs, name: listener.map(Arc::from) };
+    let gateway = Arc::new(Gateway::new(broker, listener, options.clone()));
+    let accepted = acceptor.into_stream();
+    tokio::pin!(accepted);
+    let mut connections = JoinSet::new();
+    let stopped = stop.clone();
+    loop {
+        tokio::select! {
+            Some(accepted) = accepted.next() => {
+                if let Ok(connection) = accepted {
+                    let gateway = Arc::clone(&gateway);
+                    connections.spawn(connection::serve(gateway, connection, stopped.clone()));
+                }
+            }
+            Some(_) = connections.join_next() => {}
+            // Without a sender there is nobody left to serve for.
+            _ = stop.wait_for(|stop| *stop) => break,
+        }
+    }
+    while connections.join_next().await.is_some() {}
 }

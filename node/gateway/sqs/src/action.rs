@@ -1,0 +1,116 @@
+//! The actions of both services, by name.
+
+use kontiki_broker::access::Right;
+
+/// Whose action a request asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Service {
+    Sqs,
+    Sns,
+}
+
+macro_rules! actions {
+    ($service:ident: $($action:ident $right:ident $has_result:literal,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum $service { $($action,)* }
+
+        impl $service {
+            pub(crate) const ALL: &[Self] = &[$(Self::$action,)*];
+
+            pub(crate) fn named(name: &str) -> Option<Self> {
+                Self::ALL.iter().copied().find(|action| action.row().0 == name)
+            }
+
+            fn row(self) -> (&'static str, Right, bool) {
+                match self {
+                    $(Self::$action => (stringify!($action), Right::$right, $has_result),)*
+                }
+            }
+        }
+    };
+}
+
+// Each with the right that it needs to its queue or exchange, and whether it has a result.
+actions! { Sqs:
+    AddPermission Alter false,
+    CancelMessageMoveTask Read true,
+    ChangeMessageVisibility Read false,
+    ChangeMessageVisibilityBatch Read true,
+    CreateQueue Create true,
+    DeleteMessage Read false,
+    DeleteMessageBatch Read true,
+    DeleteQueue Delete false,
+    GetQueueAttributes Describe true,
+    GetQueueUrl Describe true,
+    ListDeadLetterSourceQueues Describe true,
+    ListMessageMoveTasks Describe true,
+    ListQueueTags Describe true,
+    ListQueues Describe true,
+    PurgeQueue Delete false,
+    ReceiveMessage Read true,
+    RemovePermission Alter false,
+    SendMessage Write true,
+    SendMessageBatch Write true,
+    SetQueueAttributes Alter false,
+    StartMessageMoveTask Read true,
+    TagQueue Alter false,
+    UntagQueue Alter false,
+}
+
+actions! { Sns:
+    CreateTopic Create true,
+    DeleteTopic Delete false,
+    GetSubscriptionAttributes Describe true,
+    GetTopicAttributes Describe true,
+    ListSubscriptions Describe true,
+    ListSubscriptionsByTopic Describe true,
+    ListTopics Describe true,
+    Publish Write true,
+    PublishBatch Write true,
+    SetSubscriptionAttributes Read false,
+    Subscribe Read true,
+    Unsubscribe Read false,
+}
+
+impl Sqs {
+    /// Its name in policies: a batch counts as the action of its entries.
+    pub(crate) fn permission(self) -> &'static str {
+        self.row().0.trim_end_matches("Batch")
+    }
+}
+
+/// An action of either service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Sqs(Sqs),
+    Sns(Sns),
+}
+
+impl Action {
+    pub(crate) fn service(self) -> Service {
+        match self {
+            Self::Sqs(_) => Service::Sqs,
+            Self::Sns(_) => Service::Sns,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        self.row().0
+    }
+
+    pub(crate) fn right(self) -> Right {
+        self.row().1
+    }
+
+    /// Whether its XML has an element for a result.
+    pub(crate) fn has_result(self) -> bool {
+        self.row().2
+    }
+
+    fn row(self) -> (&'static str, Right, bool) {
+        match self {
+            Self::Sqs(action) => action.row(),
+            Self::Sns(action) => action.row(),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! What an action is given, and how it gets to its queue: past the cluster's rules and the queue's
+//! policy.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use http::header::HOST;
+use http::request::Parts;
+use kontiki_broker::Session;
+use kontiki_broker::access::{Event, Kind, Right};
+use kontiki_broker::options::bounds::TIMEOUT_MS_DEFAULT;
+use kontiki_broker::queues::QueueInfo;
+
+use crate::action::{Action, Sqs};
+use crate::fault::{Code, Fault, shown};
+use crate::gateway::Gateway;
+use crate::options::Options;
+use crate::policy::{Effect, Question};
+use crate::wire::Input;
+
+/// How long a send or a publish may take: requests can't say.
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS_DEFAULT as u64);
+
+/// No policy denies these to an administrator, or nobody could correct it.
+const REPAIRS: [Sqs; 4] =
+    [Sqs::GetQueueUrl, Sqs::GetQueueAttributes, Sqs::SetQueueAttributes, Sqs::RemovePermission];
+
+/// A request whose caller and action are known.
+#[derive(Clone, Copy)]
+pub(crate) struct Call<'a> {
+    pub gateway: &'a Gateway,
+    pub session: &'a Session,
+    pub head: &'a Parts,
+    pub is_encrypted: bool,
+    pub action: Action,
+    pub input: Input<'a>,
+}
+
+/// A queue that the caller may use for one action.
+pub(crate) struct Queue<'a> {
+    pub info: QueueInfo,
+    /// The caller's session, with the right that the queue's policy has added.
+    pub session: Cow<'a, Session>,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn options(&self) -> &'a Options {
+        &self.gateway.options
+    }
+
+    /// Scheme and host by which the client has reached this node.
+    pub(crate) fn origin(&self) -> Result<String, Fault> {
+        let header = |name| self.head.headers.get(name).and_then(|value| value.to_str().ok());
+        let of_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
+        let is_host = |host: &&str| (1..=260).contains(&host.len()) && host.bytes().all(of_host);
+        let wrong = || Code::InvalidAddress.with("The header Host must be HOST or HOST:PORT.");
+        let host = header(HOST.as_str()).filter(is_host).ok_or_else(wrong)?;
+        let is_secure = self.is_encrypted || header("x-forwarded-proto") == Some("https");
+        Ok(format!("{}://{host}", if is_secure { "https" } else { "http" }))
+    }
+
+    /// The queue of the parameter `QueueUrl`, or of the request's path.
+    pub(crate) fn queue(&self, action: Sqs) -> Result<Queue<'a>, Fault> {
+        let path = Some(self.head.uri.path()).filter(|path| *path != "/");
+        let url =
+            self.input.text("QueueUrl")?.or(path).ok_or_else(|| Fault::missing("QueueUrl"))?;
+        self.queue_named(&self.options().name_in_url(url)?, action, None)
+    }
+
+    /// A queue by its name. `topic` is the ARN of the topic that is to send to it, if any.
+    pub(crate) fn queue_named(
+        &self,
+        name: &str,
+        action: Sqs,
+        topic: Option<&str>,
+    ) -> Result<Queue<'a>, Fault> {
+        let Gateway { broker, listener, catalog, policies, options, .. } = self.gateway;
+        let (client, right) = (self.session.client(), Action::Sqs(action).right());
+        let info = catalog.queue_info(name);
+        let policy = info.as_ref().ok().and_then(|info| policies.of(info, options));
+        let (user, roles) = (client.principal().name(), client.roles());
+        let question = Question { user, roles, action, topic, account: &options.account };
+        let is_repair = client.may_do_everything() && REPAIRS.contains(&action);
+        let session = match policy.and_then(|policy| policy.decide(&question)) {
+            Some(Effect::Deny) if !is_repair => {
+                self.audit_refusal(Kind::Queue, name);
+                return Err(Code::AccessDenied.with(format!(
+                    "{user} is not authorized to perform sqs:{} on {name}: the queue's policy \
+                     denies it.",
+                    action.permission()
+                )));
+            }
+            Some(Effect::Allow) if !client.allowed(right, Kind::Queue, name) => {
+                let client = client.with_right(right, Kind::Queue, name);
+                Cow::Owned(broker.session(listener.clone(), client))
+            }
+            Some(Effect::Allow | Effect::Deny) | None => Cow::Borrowed(self.session),
+        };
+        // Before `info` is looked at: a caller without the right isn't told which queues exist.
+        self.check(&session, right, Kind::Queue, name)?;
+        Ok(Queue { info: info?, session })
+    }
+
+    /// Checks a right before something is read from the catalog on the caller's behalf.
+    pub(crate) fn check(
+        &self,
+        session: &Session,
+        right: Right,
+        kind: Kind,
+        name: &str,
+    ) -> Result<(), Fault> {
+        let permitted = session.client().may(right, kind, name);
+        Ok(permitted.inspect_err(|_| self.audit_refusal(kind, name))?)
+    }
+
+    fn audit_refusal(&self, kind: Kind, name: &str) {
+        let client = self.session.client();
+        self.gateway.broker.door().audit(&Event {
+            who: client.principal(),
+            from: client.from(),
+            protocol: self.gateway.listener.protocol.name(),
+            verb: self.action.name(),
+            thing: (kind.name(), &shown(name)),
+            allowed: false,
+        });
+    }
+}

@@ -1,0 +1,165 @@
+//! Errors as SQS and SNS name them. SDKs choose the exception, and whether to retry, by these names
+//! and statuses.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+
+use kontiki_broker::{Code as Native, Error, Kind};
+
+use crate::action::Service;
+
+/// Characters of a client's value that an error repeats.
+const SHOWN_MAX: usize = 300;
+
+macro_rules! codes {
+    ($($code:ident $status:literal $($column:ident $text:literal)*,)*) => {
+        /// What went wrong.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Code { $($code,)* }
+
+        impl Code {
+            /// The HTTP status.
+            pub(crate) fn status(self) -> u16 {
+                match self { $(Self::$code => $status,)* }
+            }
+
+            fn spelled(self, column: &str) -> &'static str {
+                let (plain, others): (_, &[(&str, &str)]) = match self {
+                    $(Self::$code => (stringify!($code), &[$((stringify!($column), $text),)*]),)*
+                };
+                others.iter().find(|(of, _)| *of == column).map_or(plain, |(_, text)| text)
+            }
+        }
+    };
+}
+
+// Each with its status, and with what it is called where that is not its name: as a code of `sqs`
+// or `sns`, and as a `shape` in JSON.
+codes! {
+    AccessDenied 403 shape "AccessDeniedException" sns "AuthorizationError",
+    BadDigest 400,
+    BatchEntryIdsNotDistinct 400 sqs "AWS.SimpleQueueService.BatchEntryIdsNotDistinct",
+    BatchRequestTooLong 400 sqs "AWS.SimpleQueueService.BatchRequestTooLong",
+    EmptyBatchRequest 400 sqs "AWS.SimpleQueueService.EmptyBatchRequest",
+    IncompleteSignature 400,
+    InternalError 500,
+    InvalidAction 400,
+    InvalidAddress 404,
+    InvalidAttributeName 400,
+    InvalidAttributeValue 400,
+    InvalidBatchEntryId 400 sqs "AWS.SimpleQueueService.InvalidBatchEntryId",
+    InvalidClientTokenId 403,
+    InvalidMessageContents 400 sns "InvalidParameter",
+    InvalidParameterValue 400 shape "InvalidParameterValueException" sns "InvalidParameter",
+    MalformedQueryString 400,
+    MessageNotInflight 400 sqs "AWS.SimpleQueueService.MessageNotInflight",
+    MethodNotAllowed 405,
+    MissingAction 400,
+    MissingAuthenticationToken 403,
+    MissingParameter 400 shape "MissingRequiredParameterException" sns "InvalidParameter",
+    OverLimit 403,
+    PurgeQueueInProgress 403 sqs "AWS.SimpleQueueService.PurgeQueueInProgress",
+    QueueDoesNotExist 400 sqs "AWS.SimpleQueueService.NonExistentQueue" sns "InvalidParameter",
+    QueueNameExists 400 sqs "QueueAlreadyExists" sns "InvalidParameter",
+    ReceiptHandleIsInvalid 404,
+    RequestEntityTooLarge 413,
+    RequestThrottled 403 sns "Throttling",
+    RequestTimeout 408,
+    ResourceNotFoundException 404 sns "NotFound",
+    Serialization 400 shape "SerializationException" sqs "MalformedInput",
+    ServiceUnavailable 503,
+    SignatureDoesNotMatch 403,
+    TooManyEntriesInBatchRequest 400 sqs "AWS.SimpleQueueService.TooManyEntriesInBatchRequest",
+    UnsupportedOperation 400 sqs "AWS.SimpleQueueService.UnsupportedOperation",
+}
+
+impl Code {
+    pub(crate) fn with(self, message: impl Into<String>) -> Fault {
+        Fault { code: self, message: message.into() }
+    }
+
+    /// Its name in XML, in `x-amzn-query-error`, and in the failed entries of a batch.
+    pub(crate) fn name(self, service: Service) -> &'static str {
+        match service {
+            Service::Sqs => self.spelled("sqs"),
+            Service::Sns => self.spelled("sns"),
+        }
+    }
+
+    /// Its name in the `__type` of JSON.
+    pub(crate) fn shape(self) -> &'static str {
+        self.spelled("shape")
+    }
+
+    pub(crate) fn is_senders(self) -> bool {
+        self.status() < 500
+    }
+
+    /// Whose fault it is.
+    pub(crate) fn side(self) -> &'static str {
+        if self.is_senders() { "Sender" } else { "Receiver" }
+    }
+}
+
+/// A request, or an entry of a batch, that has failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Fault {
+    pub code: Code,
+    pub message: String,
+}
+
+impl Fault {
+    pub(crate) fn missing(parameter: &str) -> Self {
+        Code::MissingParameter.with(format!("The request must contain the parameter {parameter}."))
+    }
+
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Code::InvalidParameterValue.with(message)
+    }
+
+    /// A parameter can't have this value.
+    pub(crate) fn value(parameter: &str, value: impl Display, reason: impl Display) -> Self {
+        let value = value.to_string();
+        let value = shown(&value);
+        Self::invalid(format!(
+            "Value {value} for parameter {parameter} is invalid. Reason: {reason}."
+        ))
+    }
+
+    /// An attribute of a queue can't have the value that was given.
+    pub(crate) fn attribute(name: &str, reason: impl Display) -> Self {
+        let message = format!("Invalid value for the parameter {name}. Reason: {reason}.");
+        Code::InvalidAttributeValue.with(message)
+    }
+
+    pub(crate) fn no_queue() -> Self {
+        Code::QueueDoesNotExist.with("The specified queue does not exist.")
+    }
+}
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Self {
+        let code = match (error.code, error.kind) {
+            (Native::UNKNOWN_QUEUE | Native::NOT_A_QUEUE, _) => return Self::no_queue(),
+            (Native::INVALID_RECEIPT, _) => Code::ReceiptHandleIsInvalid,
+            (Native::IN_FLIGHT_LIMIT, _) => Code::OverLimit,
+            (Native::NOT_OFFERED, _) => Code::UnsupportedOperation,
+            (_, Kind::Invalid | Kind::Conflict | Kind::Fenced) => Code::InvalidParameterValue,
+            (_, Kind::NotFound) => Code::ResourceNotFoundException,
+            (_, Kind::Exists) => Code::QueueNameExists,
+            (_, Kind::Denied) => Code::AccessDenied,
+            (_, Kind::Throttled) => Code::RequestThrottled,
+            (_, Kind::NotLeader | Kind::Unavailable) => Code::ServiceUnavailable,
+            (_, Kind::Unknown | Kind::Internal) => Code::InternalError,
+        };
+        code.with(error.detail)
+    }
+}
+
+/// As much of a client's text as an error repeats.
+pub(crate) fn shown(text: &str) -> Cow<'_, str> {
+    match text.char_indices().nth(SHOWN_MAX) {
+        Some((end, _)) => format!("{}...", &text[..end]).into(),
+        None => text.into(),
+    }
+}

@@ -1,0 +1,201 @@
+//! Message attributes. Each is stored as a plain header, which every protocol and filter can read;
+//! a type other than `String` is in a second header.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use kontiki_broker::options::bounds::RESERVED_PREFIX;
+use kontiki_broker::queues::Header;
+use md5::{Digest as _, Md5};
+
+use crate::fault::{Fault, shown};
+use crate::wire::text::{as_xml_text, hex};
+use crate::wire::{Input, Member, Writer};
+
+pub(crate) const MEMBER: Member = Member::new("MessageAttributes", "MessageAttribute");
+/// With the name of an attribute, the header that has its type. Empty: it is not an attribute.
+const TYPE: &str = "kontiki.sqs.type.";
+const COUNT_MAX: usize = 10;
+const NAME_BYTES_MAX: usize = 256;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Attribute<'a> {
+    /// `String`, `Number` or `Binary`, with an optional `.label`.
+    pub data_type: &'a str,
+    pub value: Bytes,
+}
+
+/// By name, which is the order of their digest.
+#[derive(Debug, Default)]
+pub(crate) struct Attributes<'a>(pub BTreeMap<&'a str, Attribute<'a>>);
+
+impl<'a> Attribute<'a> {
+    fn read(name: &str, input: Input<'a>) -> Result<Self, Fault> {
+        let wrong = |what: &str| {
+            Fault::invalid(format!("Message (user) attribute '{}' {what}.", shown(name)))
+        };
+        check_name(name).map_err(wrong)?;
+        let data_type = input.text("DataType")?.unwrap_or_default();
+        let base = data_type.split('.').next().unwrap_or_default();
+        let is_sound =
+            data_type.len() <= NAME_BYTES_MAX && as_xml_text(data_type.as_bytes()).is_some();
+        let (own, other) = match base {
+            "String" | "Number" if is_sound => ("StringValue", "BinaryValue"),
+            "Binary" if is_sound => ("BinaryValue", "StringValue"),
+            _ => {
+                return Err(wrong(
+                    "must have the type String, Number or Binary, with an optional .label, of at \
+                     most 256 characters",
+                ));
+            }
+        };
+        let empty = || wrong(&format!("must contain a non-empty value of type '{base}'"));
+        let text = input.bytes(own)?.filter(|text| !text.is_empty()).ok_or_else(empty)?;
+        if input.bytes(other)?.is_some_and(|text| !text.is_empty()) {
+            return Err(wrong(&format!("must have only a {own}")));
+        }
+        let value = match (base, as_xml_text(text)) {
+            ("Binary", _) => BASE64_STANDARD.decode(text).map(Bytes::from).or(Err("is not base64")),
+            (_, None) => Err("has a character that XML forbids"),
+            ("Number", Some(text)) if !is_number(text) => {
+                Err("must be a number of at most 38 digits, between 10^-128 and 10^126")
+            }
+            (_, Some(_)) => Ok(text.clone()),
+        };
+        Ok(Self { data_type, value: value.map_err(wrong)? })
+    }
+
+    fn is_binary(&self) -> bool {
+        self.data_type.starts_with("Binary")
+    }
+
+    /// The value as it is sent.
+    pub(crate) fn text(&self) -> Cow<'_, str> {
+        match self.is_binary() {
+            true => BASE64_STANDARD.encode(&self.value).into(),
+            false => String::from_utf8_lossy(&self.value),
+        }
+    }
+}
+
+impl<'a> Attributes<'a> {
+    /// Those of a request.
+    pub(crate) fn read(input: Input<'a>, member: Member) -> Result<Self, Fault> {
+        let given = input.map(member)?;
+        if given.len() > COUNT_MAX {
+            return Err(Fault::invalid(format!(
+                "Number of message attributes [{}] exceeds the allowed maximum [{COUNT_MAX}].",
+                given.len()
+            )));
+        }
+        let read = |(name, input)| Ok((name, Attribute::read(name, input)?));
+        given.into_iter().map(read).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Those of a stored message that are wanted. Headers of other protocols may be too many, or
+    /// not fit: those are counted in one more attribute.
+    pub(crate) fn of(headers: &'a [Header], is_wanted: impl Fn(&str) -> bool) -> Self {
+        let named = headers.iter().filter_map(|it| Some((str::from_utf8(&it.name).ok()?, it)));
+        let data_type = |(name, header): (&'a str, &'a Header)| {
+            Some((name.strip_prefix(TYPE)?, str::from_utf8(header.value.as_deref()?).ok()?))
+        };
+        let types: BTreeMap<&str, &str> = named.clone().filter_map(data_type).collect();
+        let (mut all, mut dropped) = (Self::default(), 0_u32);
+        for (name, header) in named {
+            let declared = types.get(name).copied();
+            if name.starts_with(RESERVED_PREFIX) || declared == Some("") || !is_wanted(name) {
+                continue;
+            }
+            let value = header.value.clone().unwrap_or_default();
+            let has_room = all.0.len() < COUNT_MAX || all.0.contains_key(name);
+            if !has_room || value.is_empty() || check_name(name).is_err() {
+                dropped += 1;
+                continue;
+            }
+            // A redrive can replace a value and leave its type.
+            let data_type = match as_xml_text(&value) {
+                Some(_) => declared.unwrap_or("String"),
+                None => declared.filter(|it| it.starts_with("Binary")).unwrap_or("Binary"),
+            };
+            all.add(name, data_type, value);
+        }
+        if dropped > 0 {
+            all.add("kontiki.attributes-dropped", "Number", dropped.to_string());
+        }
+        all
+    }
+
+    pub(crate) fn add(&mut self, name: &'a str, data_type: &'a str, value: impl Into<Bytes>) {
+        self.0.insert(name, Attribute { data_type, value: value.into() });
+    }
+
+    /// What they add to the size of a message.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.iter().map(|(name, it)| name.len() + it.data_type.len() + it.value.len()).sum()
+    }
+
+    /// The MD5 that SDKs compute too; none without attributes.
+    pub(crate) fn digest(&self) -> Option<String> {
+        let sized = |md5: Md5, bytes: &[u8]| {
+            let size = u32::try_from(bytes.len()).expect("a message is far smaller than 4 GiB");
+            md5.chain_update(size.to_be_bytes()).chain_update(bytes)
+        };
+        let md5 = self.0.iter().fold(Md5::new(), |md5, (name, attribute)| {
+            let md5 = sized(sized(md5, name.as_bytes()), attribute.data_type.as_bytes());
+            sized(md5.chain_update([if attribute.is_binary() { 2 } else { 1 }]), &attribute.value)
+        });
+        (!self.0.is_empty()).then(|| hex(md5.finalize()))
+    }
+
+    pub(crate) fn headers(&self) -> Vec<Header> {
+        let mut headers = Vec::with_capacity(self.0.len());
+        for (name, Attribute { data_type, value }) in &self.0 {
+            let value = Some(value.clone());
+            headers.push(Header { name: Bytes::copy_from_slice(name.as_bytes()), value });
+            if *data_type != "String" {
+                headers.push(type_header(name, data_type));
+            }
+        }
+        headers
+    }
+
+    /// Writes them into a received message.
+    pub(crate) fn write(&self, out: &mut Writer) {
+        let Some(digest) = self.digest() else { return };
+        out.plain("MD5OfMessageAttributes", digest);
+        out.map(MEMBER, self.0.iter().map(|(name, it)| (*name, it)), |out, attribute| {
+            let field = if attribute.is_binary() { "BinaryValue" } else { "StringValue" };
+            out.text(field, &attribute.text());
+            out.text("DataType", attribute.data_type);
+        });
+    }
+}
+
+pub(super) fn type_header(name: &str, data_type: &str) -> Header {
+    Header { name: format!("{TYPE}{name}").into(), value: Some(data_type.to_owned().into()) }
+}
+
+fn check_name(name: &str) -> Result<(), &'static str> {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+    let begins =
+        |with: &str| name.get(..with.len()).is_some_and(|it| it.eq_ignore_ascii_case(with));
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(allowed) {
+        Err("must have a name of 1 to 256 letters, digits, hyphens, underscores and periods")
+    } else if name.split('.').any(str::is_empty) {
+        Err("can't have a name that begins or ends with a period, or has two in a row")
+    } else if begins("AWS.") || begins("Amazon.") || name.starts_with(RESERVED_PREFIX) {
+        Err("can't have a name that begins with 'AWS.', 'Amazon.' or 'kontiki.'")
+    } else {
+        Ok(())
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
+    let significant = mantissa.trim_matches(['+', '-', '0', '.']);
+    let is_in_range = |it: f64| significant.is_empty() || (1e-128..=1e126).contains(&it.abs());
+    significant.bytes().filter(u8::is_ascii_digit).count() <= 38
+        && text.parse().is_ok_and(is_in_range)
+}

@@ -1,0 +1,40 @@
+//! Receipt handles: the broker's receipt, with what the errors of SQS need beside it.
+
+use std::fmt;
+
+use crate::fault::{Code, Fault, shown};
+
+/// See the module.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Handle<'a> {
+    pub receipt: &'a str,
+    /// Where the message is in its queue.
+    pub offset: u64,
+    /// When it was received, in seconds since 1970; 0 where that isn't kept.
+    pub received_s: i64,
+}
+
+impl<'a> Handle<'a> {
+    pub(crate) fn parse(text: &'a str) -> Result<Self, Fault> {
+        let parsed = text.split_once('.').and_then(|(receipt, rest)| {
+            let (offset, received_s) = rest.split_once('.')?;
+            Some(Self {
+                receipt,
+                offset: offset.parse().ok()?,
+                received_s: received_s.parse().ok()?,
+            })
+        });
+        parsed.ok_or_else(|| {
+            Code::ReceiptHandleIsInvalid.with(format!(
+                "The input receipt handle \"{}\" is not a valid receipt handle.",
+                shown(text)
+            ))
+        })
+    }
+}
+
+impl fmt::Display for Handle<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.receipt, self.offset, self.received_s)
+    }
+}

@@ -1,0 +1,84 @@
+//! What queues, topics and messages are called in these protocols: names, URLs, ARNs and ids.
+
+use std::borrow::Cow;
+
+use md5::{Digest as _, Md5};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use uuid::Uuid;
+
+use crate::fault::{Code, Fault, shown};
+use crate::options::Options;
+
+/// The end of the name of a FIFO queue or topic.
+pub(crate) const FIFO: &str = ".fifo";
+/// All but the unreserved characters of RFC 3986.
+pub(crate) const RESERVED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+
+/// Whether it has 1 to `max` letters, digits, hyphens and underscores.
+pub(crate) fn is_plain(name: &str, max: usize) -> bool {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+    (1..=max).contains(&name.len()) && name.bytes().all(allowed)
+}
+
+/// Whether it is a plain name that ends with `.fifo` exactly if `fifo`. The end counts in `max`.
+pub(crate) fn is_name(name: &str, fifo: bool, max: usize) -> bool {
+    let stem = if fifo { name.strip_suffix(FIFO) } else { Some(name) };
+    name.len() <= max && stem.is_some_and(|stem| is_plain(stem, max))
+}
+
+pub(crate) fn is_account(text: &str) -> bool {
+    text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// A UUID that is always the same for the same two parts.
+pub(crate) fn uuid(space: &[u8], name: &[u8]) -> Uuid {
+    let digest = Md5::new().chain_update(space).chain_update([0]).chain_update(name).finalize();
+    uuid::Builder::from_md5_bytes(digest.into()).into_uuid()
+}
+
+impl Options {
+    /// The ARN of a queue (`sqs`) or topic (`sns`).
+    pub(crate) fn arn(&self, service: &str, name: &str) -> String {
+        format!("arn:aws:{service}:{}:{}:{name}", self.region, self.account)
+    }
+
+    /// The name in an ARN of this account. The region doesn't count: programs put in their own.
+    pub(crate) fn name_in_arn<'a>(&self, service: &str, arn: &'a str) -> Result<&'a str, String> {
+        match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
+            ["arn", _, of, _, account, name] if of == service && account == self.account => {
+                Ok(name)
+            }
+            _ => Err(format!("Must be an ARN such as {}", self.arn(service, "NAME"))),
+        }
+    }
+
+    /// Queues that were made over other protocols can have any name, so it is escaped.
+    pub(crate) fn queue_url(&self, origin: &str, name: &str) -> String {
+        format!("{origin}/{}/{}", self.account, utf8_percent_encode(name, RESERVED))
+    }
+
+    /// The name at the end of a queue's URL or path. The host doesn't count: a cluster has many.
+    pub(crate) fn name_in_url<'a>(&self, url: &'a str) -> Result<Cow<'a, str>, Fault> {
+        let path = match url.split_once("://") {
+            Some((_, rest)) => rest.split_once('/').map_or("", |(_, path)| path),
+            None => url,
+        };
+        let mut segments = path.trim_end_matches('/').rsplit('/');
+        let name = percent_decode_str(segments.next().unwrap_or_default()).decode_utf8();
+        if segments.next().is_some_and(|owner| is_account(owner) && owner != self.account) {
+            return Err(self.other_account());
+        }
+        name.ok().filter(|name| !name.is_empty()).ok_or_else(|| {
+            let url = shown(url);
+            Code::InvalidAddress.with(format!("The address {url} is not valid for this endpoint."))
+        })
+    }
+
+    pub(crate) fn other_account(&self) -> Fault {
+        Code::QueueDoesNotExist.with(format!(
+            "The specified queue does not exist. All queues are in account {} (sqs.account).",
+            self.account
+        ))
+    }
+}

@@ -1,0 +1,173 @@
+//! Compiles a policy. Whatever would not be evaluated is an error: an ignored condition would allow
+//! more than its author meant.
+
+use serde_json::Value;
+
+use super::{Condition, Effect, Key, Policy, Principal, Statement, like};
+use crate::action::Sqs;
+use crate::names::is_account;
+use crate::options::Options;
+use crate::wire::json::{self, Document};
+
+/// The limits of SQS.
+const BYTES_MAX: usize = 8_192;
+const STATEMENTS_MAX: usize = 20;
+
+impl Policy {
+    /// Compiles the policy of a queue; the error is for people.
+    pub(crate) fn parse(text: &str, queue: &str, options: &Options) -> Result<Self, String> {
+        if text.len() > BYTES_MAX {
+            return Err(format!("It has {} bytes, at most {BYTES_MAX} are allowed", text.len()));
+        }
+        let policy = json::document(text)?;
+        only(&policy, &["Version", "Id", "Statement"])?;
+        if policy.get("Version").is_some_and(|it| it != "2012-10-17" && it != "2008-10-17") {
+            return Err("Version must be 2012-10-17 or 2008-10-17".to_owned());
+        }
+        let statements = one_or_many(policy.get("Statement").ok_or("Statement is missing")?);
+        if statements.len() > STATEMENTS_MAX {
+            return Err(format!("At most {STATEMENTS_MAX} statements are allowed"));
+        }
+        let mut compiled = Vec::new();
+        for fields in statements {
+            let fields = fields.as_object().ok_or("A statement must be an object")?;
+            let statement = statement(fields, &options.account)?;
+            if is_about(fields.get("Resource"), queue, &options.account)? {
+                compiled.push(statement);
+            }
+        }
+        Ok(Self(compiled))
+    }
+}
+
+fn statement(fields: &Document, account: &str) -> Result<Statement, String> {
+    only(fields, &["Sid", "Effect", "Principal", "Action", "Resource", "Condition"])?;
+    let field = |name: &str| fields.get(name).ok_or_else(|| format!("{name} is missing"));
+    let effect = match field("Effect")?.as_str() {
+        Some("Allow") => Effect::Allow,
+        Some("Deny") => Effect::Deny,
+        _ => return Err("Effect must be Allow or Deny".to_owned()),
+    };
+    Ok(Statement {
+        effect,
+        principals: principals(field("Principal")?, account)?,
+        actions: actions(field("Action")?)?,
+        conditions: fields.get("Condition").map_or(Ok(Vec::new()), conditions)?,
+    })
+}
+
+/// As in all ARNs, the region doesn't count.
+fn is_about(resources: Option<&Value>, queue: &str, account: &str) -> Result<bool, String> {
+    let Some(resources) = resources else { return Ok(true) };
+    let own = format!("{account}:{queue}");
+    let mut matches = false;
+    for resource in texts("Resource", resources)? {
+        matches |= match resource.splitn(5, ':').collect::<Vec<_>>()[..] {
+            ["*"] | ["arn", _, "sqs", "*"] => true,
+            ["arn", _, "sqs", _, rest] => like(rest, &own),
+            _ => return Err(format!("The resource {resource} is not the ARN of a queue")),
+        };
+    }
+    Ok(matches)
+}
+
+fn principals(value: &Value, account: &str) -> Result<Vec<Principal>, String> {
+    if value == "*" {
+        return Ok(vec![Principal::Everybody]);
+    }
+    let mut all = Vec::new();
+    for (kind, names) in value.as_object().ok_or("Principal must be * or an object")? {
+        for name in texts("Principal", names)? {
+            all.push(principal(kind, name, account).ok_or_else(|| {
+                format!(
+                    "The principal {kind} {name} is not supported: use *, an account, \
+                     arn:aws:iam::{account}:user/NAME, arn:aws:iam::{account}:role/NAME, or the \
+                     service sns.amazonaws.com"
+                )
+            })?);
+        }
+    }
+    Ok(all)
+}
+
+fn principal(kind: &str, name: &str, own: &str) -> Option<Principal> {
+    let (account, who) = match (kind, name.strip_prefix("arn:aws:iam::")) {
+        ("Service", _) if name == "sns.amazonaws.com" => return Some(Principal::Sns),
+        ("AWS", _) if name == "*" => return Some(Principal::Everybody),
+        ("AWS", Some(rest)) if !rest.contains(['*', '?']) => rest.split_once(':')?,
+        ("AWS", None) => (name, "root"),
+        _ => return None,
+    };
+    match (who.split_once('/'), account == own) {
+        (Some(("user", name)), true) => Some(Principal::User(name.to_owned())),
+        (Some(("role", name)), true) => Some(Principal::Role(name.to_owned())),
+        (None, true) if who == "root" => Some(Principal::OwnAccount),
+        // A cluster is one account; a role stands for another one.
+        (None, false) if who == "root" && is_account(account) => {
+            Some(Principal::Role(account.to_owned()))
+        }
+        _ => None,
+    }
+}
+
+fn actions(value: &Value) -> Result<Vec<Sqs>, String> {
+    let patterns = texts("Action", value)?;
+    let names = |pattern: &str, action: &Sqs| {
+        like(&pattern.to_lowercase(), &format!("sqs:{}", action.permission().to_lowercase()))
+    };
+    let is_unknown = |pattern: &&&str| !Sqs::ALL.iter().any(|action| names(pattern, action));
+    if let Some(unknown) = patterns.iter().find(is_unknown) {
+        return Err(format!("{unknown} is no action of a policy, such as sqs:SendMessage"));
+    }
+    let is_named = |action: &Sqs| patterns.iter().any(|pattern| names(pattern, action));
+    Ok(Sqs::ALL.iter().copied().filter(is_named).collect())
+}
+
+fn conditions(value: &Value) -> Result<Vec<Condition>, String> {
+    let mut all = Vec::new();
+    for (operator, keys) in value.as_object().ok_or("Condition must be an object")? {
+        for (name, values) in keys.as_object().ok_or("A condition must be an object")? {
+            let unsupported = || {
+                format!(
+                    "The condition {operator} {name} is not supported, only ArnEquals, ArnLike, \
+                     StringEquals and StringLike on aws:SourceArn and aws:SourceAccount"
+                )
+            };
+            let has_wildcards = match operator.as_str() {
+                "ArnEquals" | "ArnLike" | "StringLike" => true,
+                "StringEquals" => false,
+                _ => return Err(unsupported()),
+            };
+            let key = match name.to_lowercase().as_str() {
+                "aws:sourcearn" => Key::SourceArn,
+                "aws:sourceaccount" => Key::SourceAccount,
+                _ => return Err(unsupported()),
+            };
+            let values = texts(name, values)?.into_iter().map(str::to_owned).collect();
+            all.push(Condition { key, has_wildcards, values });
+        }
+    }
+    Ok(all)
+}
+
+fn only(fields: &Document, known: &[&str]) -> Result<(), String> {
+    match fields.keys().find(|name| !known.contains(&name.as_str())) {
+        Some(name) => Err(format!("{name} is not supported, only {}", known.join(", "))),
+        None => Ok(()),
+    }
+}
+
+/// Wherever a policy has a list, it may have a single element instead.
+pub(crate) fn one_or_many(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
+fn texts<'a>(name: &str, value: &'a Value) -> Result<Vec<&'a str>, String> {
+    let all: Option<Vec<&str>> = one_or_many(value).iter().map(Value::as_str).collect();
+    let all = all.filter(|all| !all.is_empty());
+    let all = all.ok_or_else(|| format!("{name} must be one or more strings"))?;
+    if all.iter().any(|text| text.contains("${")) {
+        return Err(format!("Variables in {name} are not supported"));
+    }
+    Ok(all)
+}

@@ -1,0 +1,149 @@
+//! The way from a request to its response: body, signature, parameters, action.
+
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Method, Request, Response, header};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use kontiki_broker::{Client, Kind};
+use kontiki_gateway::line::Line;
+use md5::{Digest as _, Md5};
+use tokio::sync::Notify;
+
+use crate::action::{Action, Service, Sns, Sqs};
+use crate::call::Call;
+use crate::fault::{Code, Fault, shown};
+use crate::gateway::Gateway;
+use crate::signature::Signature;
+use crate::wire::{self, Form, Input, Writer};
+use crate::{body, sns, sqs};
+
+const TARGET: &str = "x-amz-target";
+
+/// The connection that a request came on.
+pub(crate) struct Peer {
+    pub line: Line,
+    pub is_encrypted: bool,
+    /// Closes the connection.
+    pub close: Arc<Notify>,
+}
+
+pub(crate) async fn answer(
+    gateway: &Gateway,
+    peer: &Peer,
+    request: Request<Incoming>,
+) -> Response<Full<Bytes>> {
+    let (head, body) = request.into_parts();
+    let form = if head.headers.contains_key(TARGET) { Form::Json } else { Form::Query };
+    let mut out = Writer::new(form);
+    let done = perform(gateway, peer, &head, body, &mut out).await;
+    let id = gateway.unique_id().to_string();
+    // No header repeats anything that the client has sent.
+    let mut response = Response::builder()
+        .header(header::CONTENT_TYPE, form.content_type())
+        .header("x-amzn-requestid", &id);
+    let bytes = match done {
+        Ok(()) => out.finish(&id),
+        Err(fault) => {
+            response = response.status(fault.code.status());
+            if form == Form::Json {
+                let (code, side) = (fault.code.name(Service::Sqs), fault.code.side());
+                response = response.header("x-amzn-query-error", format!("{code};{side}"));
+            }
+            out.fail(&fault, &id)
+        }
+    };
+    let body = Full::new(body::counted(bytes, &gateway.memory, &peer.close));
+    response.body(body).expect("status and headers are our own")
+}
+
+async fn perform(
+    gateway: &Gateway,
+    peer: &Peer,
+    head: &Parts,
+    body: Incoming,
+    out: &mut Writer,
+) -> Result<(), Fault> {
+    if head.method != Method::POST && head.method != Method::GET {
+        return Err(Code::MethodNotAllowed.with("SQS and SNS take GET and POST."));
+    }
+    let (body, _body_share) = body::read(body, &gateway.memory, &gateway.options).await?;
+    let client = authenticate(gateway, peer, head, &body)?;
+    check_digest(head, &body)?;
+    let (parameters, values) = match out.form() {
+        Form::Json => wire::json::parse(&body)?,
+        Form::Query => wire::query::parse(head.uri.query().unwrap_or_default(), &body)?,
+    };
+    let _tree_share = wire::room_for(values, &gateway.memory)?;
+    let input = Input::new(&parameters, out.form());
+    let action = action(head, input)?;
+    out.begin(action);
+    let session = &gateway.broker.session(gateway.listener.clone(), client);
+    let call = &Call { gateway, session, head, is_encrypted: peer.is_encrypted, action, input };
+    match action {
+        Action::Sqs(action) => sqs::perform(action, call, out).await,
+        Action::Sns(action) => sns::perform(action, call, out).await,
+    }
+}
+
+fn authenticate(
+    gateway: &Gateway,
+    peer: &Peer,
+    head: &Parts,
+    body: &[u8],
+) -> Result<Client, Fault> {
+    if !gateway.needs_signatures() {
+        return Ok(gateway.catalog.client().clone());
+    }
+    let signature = Signature::of(head)?;
+    signature.check_scope(gateway.catalog.time_ms())?;
+    let from = peer.line.from().map(|address| address.ip());
+    let mut is_wrong = false;
+    let entered = gateway.broker.door().enter_signed(signature.key(), from, |secret| {
+        is_wrong = !signature.matches(head, body, secret);
+        !is_wrong
+    });
+    let client = entered.map_err(|error| match (is_wrong, error.kind == Kind::Denied) {
+        (true, _) => Code::SignatureDoesNotMatch.with(
+            "The request signature we calculated does not match the signature you provided. Check \
+             your secret access key, and that no proxy changes a signed header such as Host.",
+        ),
+        (false, true) => Code::InvalidClientTokenId.with(error.detail),
+        (false, false) => error.into(),
+    })?;
+    peer.line.belongs_to(&client)?;
+    Ok(client)
+}
+
+/// RFC 1864.
+fn check_digest(head: &Parts, body: &[u8]) -> Result<(), Fault> {
+    match head.headers.get("content-md5") {
+        Some(given) if *given != BASE64_STANDARD.encode(Md5::digest(body)) => {
+            Err(Code::BadDigest.with("The header Content-MD5 does not match the body."))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn action(head: &Parts, input: Input<'_>) -> Result<Action, Fault> {
+    let sqs = |name| Sqs::named(name).map(Action::Sqs);
+    let sns = |name| Sns::named(name).map(Action::Sns);
+    let (name, action) = if let Some(target) = head.headers.get(TARGET) {
+        let target = target.to_str().unwrap_or_default();
+        (target, target.strip_prefix("AmazonSQS.").and_then(sqs))
+    } else {
+        let missing = "This is the endpoint for SQS and SNS. The request must contain the \
+                       parameter Action or the header X-Amz-Target.";
+        let name = input.text("Action")?.ok_or_else(|| Code::MissingAction.with(missing))?;
+        // Both services have an action AddPermission.
+        let is_sns = input.text("Version")? == Some("2010-03-31");
+        (name, if is_sns { sns(name) } else { sqs(name).or_else(|| sns(name)) })
+    };
+    action.ok_or_else(|| {
+        let name = shown(name);
+        Code::InvalidAction.with(format!("The action {name} is not valid for this endpoint."))
+    })
+}

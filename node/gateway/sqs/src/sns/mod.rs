@@ -1,0 +1,57 @@
+//! The actions of SNS that fan out to queues.
+//!
+//! The topic `NAME` is the direct exchange `sns.NAME`. A subscription is a binding: its filter is
+//! the filter policy, and its key says in which form its queue gets messages.
+
+mod publish;
+mod subscription;
+mod subscriptions;
+mod topics;
+
+use crate::action::Sns;
+use crate::call::Call;
+use crate::fault::{Fault, shown};
+use crate::options::UnknownAttributes;
+use crate::wire::{Member, Writer};
+
+/// What the exchange of a topic has before the topic's name.
+const PREFIX: &str = "sns.";
+/// The keys of bindings with and without raw delivery.
+const RAW: &str = "raw";
+const NOTIFICATION: &str = "notification";
+/// Topics or subscriptions in a response.
+const PAGE: u32 = 100;
+const ATTRIBUTES: Member = Member::query("Attributes.entry").with_entry("key", "value");
+
+pub(crate) async fn perform(action: Sns, call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+    match action {
+        Sns::Publish => Box::pin(publish::one(call, out)).await,
+        Sns::PublishBatch => Box::pin(publish::many(call, out)).await,
+        Sns::CreateTopic => Box::pin(topics::create(call, out)).await,
+        Sns::DeleteTopic => Box::pin(topics::delete(call)).await,
+        Sns::GetTopicAttributes => Box::pin(topics::get(call, out)).await,
+        Sns::ListTopics => topics::list(call, out),
+        Sns::Subscribe => Box::pin(subscriptions::subscribe(call, out)).await,
+        Sns::Unsubscribe => Box::pin(subscriptions::unsubscribe(call)).await,
+        Sns::GetSubscriptionAttributes => subscriptions::get(call, out),
+        Sns::SetSubscriptionAttributes => Box::pin(subscriptions::set(call)).await,
+        Sns::ListSubscriptions => subscriptions::list(call, None, out),
+        Sns::ListSubscriptionsByTopic => {
+            subscriptions::list(call, Some(&topics::Topic::of(call)?), out)
+        }
+    }
+}
+
+fn flag(name: &str, value: &str) -> Result<bool, Fault> {
+    value.to_lowercase().parse().map_err(|_| Fault::value(name, value, "Must be true or false"))
+}
+
+/// Refuses or ignores an attribute that would have no effect.
+fn unsupported(call: &Call<'_>, name: &str, supported: &str) -> Result<(), Fault> {
+    // Whoever sets a policy relies on it.
+    if call.options().unknown_attributes == UnknownAttributes::Ignore && name != "Policy" {
+        return Ok(());
+    }
+    let name = shown(name);
+    Err(Fault::invalid(format!("The attribute {name} is not supported, only {supported}.")))
+}

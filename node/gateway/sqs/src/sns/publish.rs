@@ -1,0 +1,132 @@
+//! `Publish` and `PublishBatch`.
+
+use bytes::Bytes;
+use kontiki_broker::exchanges::{Ends, Publication, Publish};
+use kontiki_broker::queues::{Header, Outgoing};
+use uuid::Uuid;
+
+use super::topics::Topic;
+use super::{NOTIFICATION, PAGE, RAW};
+use crate::batch::{self, Batch};
+use crate::call::{Call, TIMEOUT};
+use crate::fault::Fault;
+use crate::message::attributes::Attributes;
+use crate::message::{self, notification};
+use crate::wire::json::document;
+use crate::wire::text::{as_xml_text, is_xml_char};
+use crate::wire::{Input, Member, Writer};
+
+const BATCH: Batch = Batch {
+    entries: Member::query("PublishBatchRequestEntries.member"),
+    successful: Member::query("Successful.member"),
+    failed: Member::query("Failed.member"),
+};
+/// The largest message, and the most that a batch may bring.
+const BYTES_MAX: usize = 256 << 10;
+const SUBJECT_CHARS_MAX: usize = 100;
+
+/// A message that has been read from a request.
+struct Checked {
+    id: Uuid,
+    message: Outgoing,
+    /// What makes it a notification.
+    mark: Header,
+    bytes: usize,
+}
+
+pub(super) async fn one(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let topic = Topic::of(call)?;
+    let checked = read(call, &topic, call.input)?;
+    batch::check_message_bytes(checked.bytes, BYTES_MAX)?;
+    for outcome in publish(call, &topic, vec![Ok(checked)]).await? {
+        out.plain("MessageId", outcome?);
+    }
+    Ok(())
+}
+
+pub(super) async fn many(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let topic = Topic::of(call)?;
+    let (ids, entries) = BATCH.read(call.input)?;
+    let all: Vec<_> = entries.into_iter().map(|entry| read(call, &topic, entry)).collect();
+    batch::check_bytes(all.iter().flatten().map(|it| it.bytes).sum(), BYTES_MAX)?;
+    let outcomes = publish(call, &topic, all).await?;
+    BATCH.write(out, &ids, &outcomes, |out, id| out.plain("MessageId", id));
+    Ok(())
+}
+
+/// Publishes each message once for each form of delivery.
+async fn publish(
+    call: &Call<'_>,
+    topic: &Topic,
+    all: Vec<Result<Checked, Fault>>,
+) -> Result<Vec<Result<Uuid, Fault>>, Fault> {
+    let keys = keys(call, topic)?;
+    let mut messages = Vec::new();
+    for checked in all.iter().flatten() {
+        for &key in keys {
+            let (routing_key, mut message) = (key.to_owned(), checked.message.clone());
+            message.headers.extend((key == NOTIFICATION).then(|| checked.mark.clone()));
+            messages.push(Publication { routing_key, message, ..Publication::default() });
+        }
+    }
+    let mut published = Vec::new();
+    if !messages.is_empty() {
+        let exchange = topic.exchange.name.clone();
+        published = call.session.publish(Publish { exchange, messages, timeout: TIMEOUT }).await?;
+    }
+    let mut published = published.chunks(keys.len());
+    let outcome = |checked: Result<Checked, Fault>| {
+        let id = checked?.id;
+        let failure = published.next().into_iter().flatten().find_map(|it| it.as_ref().err());
+        failure.map_or(Ok(id), |error| Err(error.clone().into()))
+    };
+    Ok(all.into_iter().map(outcome).collect())
+}
+
+/// The forms that the topic's subscriptions want. Another one would be counted as unroutable.
+fn keys(call: &Call<'_>, topic: &Topic) -> Result<&'static [&'static str], Fault> {
+    let ends = Ends { source: Some(topic.exchange.name.clone()), limit: PAGE, ..Ends::default() };
+    let (bindings, more) = call.gateway.catalog.list_bindings(&ends)?;
+    let is_wanted = |key| more || bindings.iter().any(|binding| binding.bound.key == key);
+    Ok(match (is_wanted(RAW), is_wanted(NOTIFICATION)) {
+        (true, true) => &[RAW, NOTIFICATION],
+        (false, true) => &[NOTIFICATION],
+        (_, false) => &[RAW],
+    })
+}
+
+fn read(call: &Call<'_>, topic: &Topic, input: Input<'_>) -> Result<Checked, Fault> {
+    let given = message::body(input, "Message")?;
+    let body = match input.text("MessageStructure")? {
+        Some("json") => for_queues(input.required("Message")?)?,
+        _ => given.clone(),
+    };
+    let subject = input.text("Subject")?;
+    let is_line = |text: &str| {
+        (1..=SUBJECT_CHARS_MAX).contains(&text.chars().count())
+            && text.chars().all(|it| is_xml_char(it) && !it.is_control())
+    };
+    if let Some(wrong) = subject.filter(|subject| !is_line(subject)) {
+        let reason = format!("Must be 1 to {SUBJECT_CHARS_MAX} printable characters");
+        return Err(Fault::value("Subject", wrong, reason));
+    }
+    let (group, deduplication_id) = topic.order().ids(input, given)?;
+    let attributes = Attributes::read(input, Member::query("MessageAttributes.entry"))?;
+    let (id, headers) = (call.gateway.unique_id(), attributes.headers());
+    Ok(Checked {
+        id,
+        message: Outgoing { body, headers, group, deduplication_id, ..Outgoing::default() },
+        mark: notification::mark(&topic.arn, id, subject, call.session.time_ms()),
+        bytes: given.len() + attributes.bytes(),
+    })
+}
+
+/// The text for queues in a message that has one for each protocol.
+fn for_queues(message: &str) -> Result<Bytes, Fault> {
+    let texts = document(message).map_err(|why| Fault::value("Message", message, why))?;
+    let text = |key| texts.get(key).and_then(serde_json::Value::as_str);
+    let chosen = text("default").map(|default| text("sqs").unwrap_or(default));
+    let chosen = chosen.filter(|text| !text.is_empty() && as_xml_text(text.as_bytes()).is_some());
+    let reason = "It must have an entry default, and its entries must be valid messages";
+    Ok(chosen.ok_or_else(|| Fault::value("Message", message, reason))?.to_owned().into())
+}

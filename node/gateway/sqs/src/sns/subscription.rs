@@ -1,0 +1,109 @@
+//! A subscription as a binding, and back.
+
+use std::collections::BTreeMap;
+
+use kontiki_broker::exchanges::{Argument, Bound, FilterText, Language, PatternSyntax, To};
+
+use super::{NOTIFICATION, PREFIX, RAW, flag, unsupported};
+use crate::call::Call;
+use crate::fault::Fault;
+use crate::names;
+use crate::options::Options;
+use crate::wire::json::document;
+
+/// The argument of a binding whose filter policy is about the body, also while it has none.
+const ON_BODY: &str = "sns.filter-on-body";
+/// The argument with a digest of the filter policy. Bindings that differ only in their filters
+/// can't exist together, and they have to while a policy is changed.
+const DIGEST: &str = "sns.filter";
+
+/// A queue's subscription to a topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Subscription {
+    pub exchange: String,
+    pub queue: String,
+    pub is_raw: bool,
+    pub is_on_body: bool,
+    pub policy: Option<String>,
+}
+
+impl Subscription {
+    /// `None`: the binding is no subscription.
+    pub(super) fn of(bound: &Bound) -> Option<Self> {
+        let To::Queue(queue) = &bound.to else { return None };
+        let is_ours =
+            bound.source.starts_with(PREFIX) && [RAW, NOTIFICATION].contains(&&*bound.key);
+        is_ours.then(|| Self {
+            exchange: bound.source.clone(),
+            queue: queue.clone(),
+            is_raw: bound.key == RAW,
+            is_on_body: bound.arguments.iter().any(|argument| argument.name == ON_BODY),
+            policy: bound.filter.as_ref().map(|filter| filter.text.clone()),
+        })
+    }
+
+    pub(super) fn binding(&self) -> Bound {
+        let language =
+            if self.is_on_body { Language::PolicyOnBody } else { Language::PolicyOnHeaders };
+        let digest = self.policy.as_ref().map(|text| Argument {
+            name: DIGEST.to_owned(),
+            value: Some(names::uuid(b"", text.as_bytes()).to_string().into_bytes()),
+        });
+        let on_body = self.is_on_body.then(|| Argument { name: ON_BODY.to_owned(), value: None });
+        Bound {
+            source: self.exchange.clone(),
+            to: To::Queue(self.queue.clone()),
+            key: if self.is_raw { RAW } else { NOTIFICATION }.to_owned(),
+            syntax: PatternSyntax::Amqp,
+            arguments: digest.into_iter().chain(on_body).collect(),
+            filter: self.policy.clone().map(|text| FilterText { language, text }),
+            labels: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn set(&mut self, call: &Call<'_>, name: &str, value: &str) -> Result<(), Fault> {
+        match (name, value) {
+            ("RawMessageDelivery", _) => self.is_raw = flag(name, value)?,
+            ("FilterPolicy", "") => self.policy = None,
+            ("FilterPolicy", _) => {
+                let fields = document(value).map_err(|why| Fault::value(name, value, why))?;
+                self.policy = (!fields.is_empty()).then(|| value.to_owned());
+            }
+            ("FilterPolicyScope", "MessageAttributes") => self.is_on_body = false,
+            ("FilterPolicyScope", "MessageBody") => self.is_on_body = true,
+            ("FilterPolicyScope", _) => {
+                return Err(Fault::value(name, value, "Must be MessageAttributes or MessageBody"));
+            }
+            _ => unsupported(call, name, "RawMessageDelivery, FilterPolicy and FilterPolicyScope")?,
+        }
+        Ok(())
+    }
+
+    /// The end of its ARN. It stays the same when its binding is replaced.
+    pub(super) fn id(&self) -> String {
+        names::uuid(self.exchange.as_bytes(), self.queue.as_bytes()).to_string()
+    }
+
+    /// What lists show of it.
+    pub(super) fn summary(&self, options: &Options) -> Vec<(&'static str, String)> {
+        let topic = options.arn("sns", &self.exchange[PREFIX.len()..]);
+        vec![
+            ("SubscriptionArn", format!("{topic}:{}", self.id())),
+            ("TopicArn", topic),
+            ("Owner", options.account.clone()),
+            ("Protocol", "sqs".to_owned()),
+            ("Endpoint", options.arn("sqs", &self.queue)),
+        ]
+    }
+
+    pub(super) fn attributes(&self, options: &Options) -> Vec<(&'static str, String)> {
+        let mut all = self.summary(options);
+        all.push(("PendingConfirmation", "false".to_owned()));
+        all.push(("RawMessageDelivery", self.is_raw.to_string()));
+        if let Some(policy) = &self.policy {
+            let scope = if self.is_on_body { "MessageBody" } else { "MessageAttributes" };
+            all.extend([("FilterPolicy", policy.clone()), ("FilterPolicyScope", scope.to_owned())]);
+        }
+        all
+    }
+}

@@ -1,0 +1,134 @@
+//! The actions on subscriptions.
+
+use kontiki_broker::exchanges::{Bound, Ends};
+
+use super::subscription::Subscription;
+use super::topics::Topic;
+use super::{ATTRIBUTES, PAGE};
+use crate::action::Sqs;
+use crate::call::Call;
+use crate::fault::{Code, Fault};
+use crate::wire::{Member, Writer};
+
+/// A subscription with its bindings, oldest first: several only if a change was interrupted.
+struct Found {
+    subscription: Subscription,
+    bindings: Vec<Bound>,
+}
+
+pub(super) async fn subscribe(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let topic = Topic::of(call)?;
+    let protocol = call.input.required("Protocol")?;
+    if protocol != "sqs" {
+        return Err(Fault::value("Protocol", protocol, "Only sqs is supported"));
+    }
+    let endpoint = call.input.required("Endpoint")?;
+    let wrong = |why: &str| Fault::value("Endpoint", endpoint, why);
+    let name = call.options().name_in_arn("sqs", endpoint).map_err(|why| wrong(&why))?;
+    let queue = call.queue_named(name, Sqs::SendMessage, Some(&topic.arn))?;
+    if queue.info.settings.fifo && !topic.order().is_fifo {
+        return Err(wrong("FIFO SQS Queues can not be subscribed to standard SNS topics"));
+    }
+    let exchange = topic.exchange.name.clone();
+    let plain = Subscription { exchange, queue: name.to_owned(), ..Subscription::default() };
+    let known = find(call, &topic, &plain.id())?.map(|found| found.subscription);
+    let mut wanted = known.clone().unwrap_or(plain);
+    for (name, value) in call.input.text_map(ATTRIBUTES)? {
+        wanted.set(call, name, value)?;
+    }
+    match known {
+        None => drop(queue.session.bind(wanted.binding()).await?),
+        Some(known) if known == wanted => {}
+        Some(_) => {
+            return Err(Fault::invalid("Subscription already exists with different attributes."));
+        }
+    }
+    out.text("SubscriptionArn", &format!("{}:{}", topic.arn, wanted.id()));
+    Ok(())
+}
+
+/// Ending a subscription that doesn't exist succeeds.
+pub(super) async fn unsubscribe(call: &Call<'_>) -> Result<(), Fault> {
+    let (topic, Found { subscription, bindings }) = match named(call) {
+        Err(fault) if fault.code == Code::ResourceNotFoundException => return Ok(()),
+        found => found?,
+    };
+    // A policy may give the right to the queue, but one that denies must not keep it subscribed.
+    let queue = call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn));
+    let session = queue.as_ref().map_or(call.session, |queue| &queue.session);
+    for binding in bindings {
+        session.unbind(binding).await?;
+    }
+    Ok(())
+}
+
+pub(super) fn get(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let (_, found) = named(call)?;
+    out.text_map(ATTRIBUTES, found.subscription.attributes(call.options()));
+    Ok(())
+}
+
+pub(super) async fn set(call: &Call<'_>) -> Result<(), Fault> {
+    let _editing = call.gateway.editing.lock().await;
+    let (topic, Found { mut subscription, bindings }) = named(call)?;
+    let value = call.input.text("AttributeValue")?.unwrap_or_default();
+    subscription.set(call, call.input.required("AttributeName")?, value)?;
+    let queue = call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn))?;
+    // The new binding comes first, so that no message is lost in between.
+    let new = subscription.binding();
+    queue.session.bind(new.clone()).await?;
+    for old in bindings {
+        if (&old.key, &old.arguments) != (&new.key, &new.arguments) {
+            queue.session.unbind(old).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn list(call: &Call<'_>, topic: Option<&Topic>, out: &mut Writer) -> Result<(), Fault> {
+    let token = call.input.text("NextToken")?.filter(|token| !token.is_empty());
+    let after = token.map_or(Ok(0), str::parse);
+    let after = after.map_err(|_| Fault::invalid("Invalid NextToken value."))?;
+    let source = topic.map(|topic| topic.exchange.name.clone());
+    let mut ends = Ends { source, after, ..Ends::default() };
+    let (mut page, mut more) = (Vec::new(), true);
+    // Bindings of other exchanges lie in between.
+    while more && page.len() <= PAGE as usize {
+        let bindings;
+        (bindings, more) = call.session.list_bindings(&ends)?;
+        ends.after = bindings.last().map_or(u64::MAX, |last| last.id);
+        page.extend(bindings.iter().filter_map(|it| Some((it.id, Subscription::of(&it.bound)?))));
+    }
+    if let Some((next, _)) = page.get(PAGE as usize) {
+        out.plain("NextToken", next - 1);
+    }
+    page.truncate(PAGE as usize);
+    out.list(Member::query("Subscriptions.member"), page, |out, (_, subscription)| {
+        subscription.summary(call.options()).iter().for_each(|(name, text)| out.text(name, text));
+    });
+    Ok(())
+}
+
+/// The subscription that a request names.
+fn named(call: &Call<'_>) -> Result<(Topic, Found), Fault> {
+    let (topic, id) = call.input.required("SubscriptionArn")?.rsplit_once(':').unwrap_or_default();
+    let topic = Topic::named(call, topic)?;
+    let missing = || Code::ResourceNotFoundException.with("Subscription does not exist");
+    let found = find(call, &topic, id)?.ok_or_else(missing)?;
+    Ok((topic, found))
+}
+
+fn find(call: &Call<'_>, topic: &Topic, id: &str) -> Result<Option<Found>, Fault> {
+    let mut ends = Ends { source: Some(topic.exchange.name.clone()), ..Ends::default() };
+    let is_meant = |bound: &Bound| Subscription::of(bound).is_some_and(|it| it.id() == id);
+    let mut bindings = Vec::new();
+    loop {
+        let (page, more) = call.gateway.catalog.list_bindings(&ends)?;
+        ends.after = page.last().map_or(u64::MAX, |last| last.id);
+        bindings.extend(page.into_iter().map(|listed| listed.bound).filter(is_meant));
+        if !more {
+            let newest = bindings.last().and_then(Subscription::of);
+            return Ok(newest.map(|subscription| Found { subscription, bindings }));
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! A queue's settings and counts as the attributes of SQS, and `GetQueueAttributes`.
+//!
+//! An attribute is read from its setting, so it shows a change over any protocol. Those without a
+//! setting are kept in the labels `sqs.NAME`.
+
+use std::collections::BTreeMap;
+
+use kontiki_broker::queues::{Deduplication, QueueInfo, Scope};
+
+use super::{MESSAGE_BYTES_MAX, WAIT_S_MAX, dead_letters};
+use crate::call::{Call, Queue};
+use crate::fault::{Code, Fault, shown};
+use crate::options::{Options, UnknownAttributes};
+use crate::wire::{Member, Writer};
+
+pub(super) const MEMBER: Member = Member::new("Attributes", "Attribute");
+pub(super) const NAMES: Member = Member::new("AttributeNames", "AttributeName");
+pub(super) const RETENTION_S_MAX: u32 = 1_209_600;
+const COUNTS: [&str; 3] = [
+    "ApproximateNumberOfMessages",
+    "ApproximateNumberOfMessagesNotVisible",
+    "ApproximateNumberOfMessagesDelayed",
+];
+
+/// The lease for a visibility timeout. There is no lease of 0.
+pub(super) fn lease_ms(visibility_s: u32) -> i64 {
+    (i64::from(visibility_s) * 1_000).max(1)
+}
+
+/// `ReceiveMessageWaitTimeSeconds`.
+pub(super) fn wait_s(queue: &QueueInfo) -> u32 {
+    number(queue, "sqs.ReceiveMessageWaitTimeSeconds").unwrap_or(0).min(WAIT_S_MAX)
+}
+
+/// `MaximumMessageSize`.
+pub(super) fn message_bytes_max(queue: &QueueInfo) -> usize {
+    let own = number(queue, "sqs.MaximumMessageSize").unwrap_or(MESSAGE_BYTES_MAX);
+    own.min(queue.message_bytes_max) as usize
+}
+
+fn number(queue: &QueueInfo, label: &str) -> Option<u32> {
+    queue.settings.labels.get(label)?.parse().ok()
+}
+
+/// All attributes but the counts; `None` where this queue doesn't have one.
+pub(super) fn of(queue: &QueueInfo, options: &Options) -> BTreeMap<&'static str, Option<String>> {
+    let settings = &queue.settings;
+    let label = |name: &str| settings.labels.get(&format!("sqs.{name}")).cloned();
+    let kept = |name, default: Option<String>| (name, label(name).or(default));
+    let seconds = |ms: i64| Some((ms / 1_000).to_string());
+    let fifo = |is: bool, yes: &str, no: &str| {
+        settings.fifo.then(|| if is { yes.to_owned() } else { no.to_owned() })
+    };
+    // SQS has no word for "for ever".
+    let retention_ms = Some(settings.retention_ms).filter(|ms| *ms >= 0);
+    let retention_ms = retention_ms.unwrap_or(i64::from(RETENTION_S_MAX) * 1_000);
+    let has_key = label("KmsMasterKeyId").is_some();
+    let by_content = settings.deduplication == Deduplication::Content;
+    let [ids_by_group, rate_by_group] =
+        [settings.deduplication_scope, settings.send_rate_scope].map(|it| it == Scope::Group);
+    BTreeMap::from([
+        ("QueueArn", Some(options.arn("sqs", &queue.name))),
+        ("CreatedTimestamp", seconds(queue.created_ms)),
+        kept("LastModifiedTimestamp", seconds(queue.created_ms)),
+        ("VisibilityTimeout", seconds(settings.lease_ms)),
+        ("DelaySeconds", seconds(settings.delay_ms)),
+        ("MessageRetentionPeriod", seconds(retention_ms)),
+        ("MaximumMessageSize", Some(message_bytes_max(queue).to_string())),
+        ("ReceiveMessageWaitTimeSeconds", Some(wait_s(queue).to_string())),
+        ("RedrivePolicy", dead_letters::policy_of(settings, options)),
+        kept("RedriveAllowPolicy", None),
+        kept("Policy", None),
+        kept("KmsMasterKeyId", None),
+        kept("KmsDataKeyReusePeriodSeconds", has_key.then(|| "300".to_owned())),
+        kept("SqsManagedSseEnabled", Some((!has_key).to_string())),
+        ("FifoQueue", settings.fifo.then(|| "true".to_owned())),
+        ("ContentBasedDeduplication", fifo(by_content, "true", "false")),
+        ("DeduplicationScope", fifo(ids_by_group, "messageGroup", "queue")),
+        ("FifoThroughputLimit", fifo(rate_by_group, "perMessageGroupId", "perQueue")),
+    ])
+}
+
+/// Refuses or ignores an attribute that SQS doesn't have.
+pub(super) fn unknown(name: &str, options: &Options) -> Result<(), Fault> {
+    match options.unknown_attributes {
+        UnknownAttributes::Ignore => Ok(()),
+        UnknownAttributes::Refuse => {
+            Err(Code::InvalidAttributeName.with(format!("Unknown Attribute {}.", shown(name))))
+        }
+    }
+}
+
+pub(super) async fn get(call: &Call<'_>, queue: &Queue<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let names = call.input.texts(NAMES)?;
+    let mut all = of(&queue.info, call.options());
+    for name in &names {
+        if *name != "All" && !all.contains_key(name) && !COUNTS.contains(name) {
+            unknown(name, call.options())?;
+        }
+    }
+    let is_wanted = |name| names.contains(&"All") || names.contains(&name);
+    // Only the counts need the queue's leader.
+    if COUNTS.into_iter().any(is_wanted) {
+        let now = queue.session.describe_queue(&queue.info.name).await?;
+        let counts = [now.available, now.leased, now.scheduled].map(|it| Some(it.to_string()));
+        all.extend(COUNTS.into_iter().zip(counts));
+    }
+    let wanted = all.into_iter().filter(|(name, _)| is_wanted(name));
+    out.text_map(MEMBER, wanted.filter_map(|(name, value)| Some((name, value?))));
+    Ok(())
+}

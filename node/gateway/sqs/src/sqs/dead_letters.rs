@@ -1,0 +1,88 @@
+//! The attributes `RedrivePolicy` and `RedriveAllowPolicy`.
+
+use kontiki_broker::access::{Kind, Right};
+use kontiki_broker::queues::QueueSettings;
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::fault::Fault;
+use crate::options::Options;
+use crate::wire::json::document;
+
+const RECEIVES_DEFAULT: u32 = 10;
+const RECEIVES_MAX: u32 = 1_000;
+const SOURCES_MAX: usize = 10;
+
+pub(super) fn policy(target: &str, count: u32, options: &Options) -> String {
+    json!({"deadLetterTargetArn": options.arn("sqs", target), "maxReceiveCount": count}).to_string()
+}
+
+pub(super) fn policy_of(settings: &QueueSettings, options: &Options) -> Option<String> {
+    let target = settings.dead_letter.as_ref().filter(|_| settings.attempts_max > 0)?;
+    Some(policy(target, settings.attempts_max, options))
+}
+
+/// The dead-letter queue and the number of receives in the `RedrivePolicy` of a queue.
+pub(super) fn read_policy(
+    call: &Call<'_>,
+    queue: &str,
+    fifo: bool,
+    text: &str,
+) -> Result<(String, u32), Fault> {
+    let wrong = |why: &str| Fault::value("RedrivePolicy", text, why);
+    let (name, count) = parse_policy(text, call.options()).map_err(|why| wrong(&why))?;
+    call.check(call.session, Right::Write, Kind::Queue, &name)?;
+    let target = call.gateway.catalog.queue_info(&name);
+    let target = target.map_err(|_| wrong("Dead letter target does not exist"))?;
+    if target.settings.fifo != fifo {
+        return Err(wrong("Dead-letter queue must be same type of queue as the source"));
+    }
+    if let Some(allow) = target.settings.labels.get("sqs.RedriveAllowPolicy") {
+        let sources = allowed_sources(allow, call.options()).map_err(|why| wrong(&why))?;
+        if sources.is_some_and(|sources| sources.iter().all(|source| source != queue)) {
+            return Err(wrong("The target's RedriveAllowPolicy does not allow this queue"));
+        }
+    }
+    Ok((name, count))
+}
+
+fn parse_policy(text: &str, options: &Options) -> Result<(String, u32), String> {
+    let mut fields = document(text)?;
+    let arn = fields.remove("deadLetterTargetArn").unwrap_or_default();
+    let arn = arn.as_str().ok_or("Redrive policy does not contain deadLetterTargetArn")?;
+    let count = match fields.remove("maxReceiveCount") {
+        None => Ok(RECEIVES_DEFAULT),
+        Some(Value::String(text)) => text.parse(),
+        Some(other) => other.to_string().parse(),
+    };
+    let count = count.ok().filter(|count| (1..=RECEIVES_MAX).contains(count));
+    let count = count.ok_or_else(|| format!("maxReceiveCount must be from 1 to {RECEIVES_MAX}"))?;
+    if !fields.is_empty() {
+        return Err("Only deadLetterTargetArn and maxReceiveCount are supported".to_owned());
+    }
+    Ok((options.name_in_arn("sqs", arn)?.to_owned(), count))
+}
+
+/// The queues that a `RedriveAllowPolicy` allows; `None`: all.
+pub(super) fn allowed_sources(
+    text: &str,
+    options: &Options,
+) -> Result<Option<Vec<String>>, String> {
+    let mut fields = document(text)?;
+    let permission = fields.remove("redrivePermission").unwrap_or_default();
+    let arns = fields.remove("sourceQueueArns");
+    let name = |arn: &Value| {
+        options.name_in_arn("sqs", arn.as_str().unwrap_or_default()).map(str::to_owned)
+    };
+    match (permission.as_str().filter(|_| fields.is_empty()), arns) {
+        (Some("allowAll"), None) => Ok(None),
+        (Some("denyAll"), None) => Ok(Some(Vec::new())),
+        (Some("byQueue"), Some(Value::Array(arns))) if (1..=SOURCES_MAX).contains(&arns.len()) => {
+            arns.iter().map(name).collect::<Result<_, _>>().map(Some)
+        }
+        _ => Err(format!(
+            "It must have only a redrivePermission: allowAll, denyAll, or byQueue with 1 to \
+             {SOURCES_MAX} sourceQueueArns"
+        )),
+    }
+}

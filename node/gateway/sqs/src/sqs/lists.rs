@@ -1,0 +1,73 @@
+//! `ListQueues` and `ListDeadLetterSourceQueues`.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use kontiki_broker::Session;
+
+use crate::call::{Call, Queue};
+use crate::fault::Fault;
+use crate::wire::{Member, Writer};
+
+const PAGE_MAX: u32 = 1_000;
+
+/// Which queues are looked for.
+#[derive(Clone, Copy)]
+pub(super) struct Search<'a> {
+    pub prefix: &'a str,
+    /// Only those that have this dead-letter queue.
+    pub dead_letter: Option<&'a str>,
+}
+
+pub(super) fn queues(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let prefix = call.input.text("QueueNamePrefix")?.unwrap_or_default();
+    let urls = page(call, Search { prefix, dead_letter: None }, out)?;
+    if !urls.is_empty() {
+        out.texts(Member::new("QueueUrls", "QueueUrl"), urls);
+    }
+    Ok(())
+}
+
+pub(super) fn sources(call: &Call<'_>, queue: &Queue<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let urls = page(call, Search { prefix: "", dead_letter: Some(&queue.info.name) }, out)?;
+    out.texts(Member::new("queueUrls", "QueueUrl"), urls);
+    Ok(())
+}
+
+/// The URLs of a page; writes the token for the next one.
+fn page(call: &Call<'_>, search: Search<'_>, out: &mut Writer) -> Result<Vec<String>, Fault> {
+    let asked = call.input.number("MaxResults", 1..=PAGE_MAX)?;
+    let token = call.input.text("NextToken")?.unwrap_or_default();
+    let after = BASE64.decode(token).ok().and_then(|name| String::from_utf8(name).ok());
+    let after = after.ok_or_else(|| Fault::invalid("Invalid NextToken value."))?;
+    let max = asked.unwrap_or(PAGE_MAX) as usize;
+    let names = search.names(call.session, after, max + 1)?;
+    // As in SQS, only a request with MaxResults gets a token.
+    if names.len() > max && asked.is_some() {
+        out.plain("NextToken", BASE64.encode(&names[max - 1]));
+    }
+    let origin = call.origin()?;
+    Ok(names.iter().take(max).map(|name| call.options().queue_url(&origin, name)).collect())
+}
+
+impl Search<'_> {
+    /// Names after a name: at least `enough` of them, if there are so many.
+    pub(super) fn names(
+        self,
+        session: &Session,
+        mut after: String,
+        enough: usize,
+    ) -> Result<Vec<String>, Fault> {
+        let mut names = Vec::new();
+        loop {
+            let mut page = session.queue_infos(self.prefix, &after, PAGE_MAX)?;
+            let is_last = page.len() < PAGE_MAX as usize;
+            after = page.last().map(|queue| queue.name.clone()).unwrap_or_default();
+            if self.dead_letter.is_some() {
+                page.retain(|queue| queue.settings.dead_letter.as_deref() == self.dead_letter);
+            }
+            names.extend(page.into_iter().map(|queue| queue.name));
+            if is_last || names.len() >= enough {
+                return Ok(names);
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The actions of SQS.
+//!
+//! | module | actions |
+//! |---|---|
+//! | `send`, `receive`, `settle` | those on messages |
+//! | `queues`, `lists` | create, find, change, purge and delete queues; list them |
+//! | `attributes`, `settings` | a queue's settings as attributes, and back |
+//! | `dead_letters`, `moves` | redrive policies; move tasks |
+//! | `tags`, `permissions` | what is kept in labels |
+
+mod attributes;
+mod dead_letters;
+mod lists;
+mod moves;
+mod permissions;
+mod queues;
+mod receive;
+mod send;
+mod settings;
+mod settle;
+mod tags;
+
+use crate::action::Sqs;
+use crate::call::Call;
+use crate::fault::Fault;
+use crate::wire::Writer;
+
+/// The largest message, and the most that a batch may bring.
+const MESSAGE_BYTES_MAX: u32 = 1 << 20;
+const VISIBILITY_S_MAX: u32 = 43_200;
+const DELAY_S_MAX: u32 = 900;
+const WAIT_S_MAX: u32 = 20;
+
+/// Futures are boxed, so that a long poll takes the memory of its own and not of the largest.
+pub(crate) async fn perform(action: Sqs, call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let queue = || call.queue(action);
+    match action {
+        Sqs::SendMessage => Box::pin(send::one(call, &queue()?, out)).await,
+        Sqs::SendMessageBatch => Box::pin(send::many(call, &queue()?, out)).await,
+        Sqs::ReceiveMessage => Box::pin(receive::receive(call, &queue()?, out)).await,
+        Sqs::DeleteMessage => Box::pin(settle::DELETE.one(call, &queue()?)).await,
+        Sqs::DeleteMessageBatch => Box::pin(settle::DELETE.many(call, &queue()?, out)).await,
+        Sqs::ChangeMessageVisibility => Box::pin(settle::CHANGE.one(call, &queue()?)).await,
+        Sqs::ChangeMessageVisibilityBatch => {
+            Box::pin(settle::CHANGE.many(call, &queue()?, out)).await
+        }
+        Sqs::CreateQueue => Box::pin(queues::create(call, out)).await,
+        Sqs::GetQueueUrl => queues::url(call, out),
+        Sqs::GetQueueAttributes => Box::pin(attributes::get(call, &queue()?, out)).await,
+        Sqs::SetQueueAttributes => Box::pin(queues::set(call, &queue()?)).await,
+        Sqs::PurgeQueue => Box::pin(queues::purge(&queue()?)).await,
+        Sqs::DeleteQueue => Box::pin(queues::delete(&queue()?)).await,
+        Sqs::ListQueues => lists::queues(call, out),
+        Sqs::ListDeadLetterSourceQueues => lists::sources(call, &queue()?, out),
+        Sqs::TagQueue => Box::pin(tags::add(call, &queue()?)).await,
+        Sqs::UntagQueue => Box::pin(tags::remove(call, &queue()?)).await,
+        Sqs::ListQueueTags => queue().map(|queue| tags::list(&queue, out)),
+        Sqs::AddPermission => Box::pin(permissions::add(call)).await,
+        Sqs::RemovePermission => Box::pin(permissions::remove(call)).await,
+        Sqs::StartMessageMoveTask => Box::pin(moves::start(call, out)).await,
+        Sqs::ListMessageMoveTasks => Box::pin(moves::list(call, out)).await,
+        Sqs::CancelMessageMoveTask => Box::pin(moves::cancel(call, out)).await,
+    }
+}
+
+/// The place of a message in its queue.
+fn offset(message_id: &str) -> u64 {
+    kontiki_broker::queues::offset_of(message_id).map_or(0, |offset| offset.0)
+}
+
+/// Twenty digits, the first of which is not 0: it sorts the same as text and as a number.
+fn sequence_number(message_id: &str) -> String {
+    format!("1{:019}", offset(message_id))
+}

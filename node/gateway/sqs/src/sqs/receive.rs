@@ -1,0 +1,147 @@
+//! `ReceiveMessage`. A long poll waits at the queue's leader, and ends when its future is dropped.
+
+use std::borrow::Cow;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use kontiki_broker::queues::{Action, Message, Receive, Settle};
+use md5::{Digest as _, Md5};
+
+use super::{VISIBILITY_S_MAX, WAIT_S_MAX, attributes, offset, sequence_number};
+use crate::call::{Call, Queue};
+use crate::fault::Fault;
+use crate::message::attributes::Attributes;
+use crate::message::handle::Handle;
+use crate::message::{self, SENDER, header, notification, trace};
+use crate::wire::text::{as_xml_text, hex};
+use crate::wire::{Member, Writer};
+
+const MESSAGES: Member = Member::new("Messages", "Message");
+const NAMES: Member = Member::new("MessageAttributeNames", "MessageAttributeName");
+const SYSTEM_NAMES: Member =
+    Member::new("MessageSystemAttributeNames", "MessageSystemAttributeName");
+/// What a message usually takes in a response beside its body.
+const FRAME_BYTES: usize = 320;
+
+pub(super) async fn receive(
+    call: &Call<'_>,
+    queue: &Queue<'_>,
+    out: &mut Writer,
+) -> Result<(), Fault> {
+    let (input, settings) = (call.input, &queue.info.settings);
+    let wait_s = input.number("WaitTimeSeconds", 0..=WAIT_S_MAX)?;
+    let wait_ms = wait_s.unwrap_or_else(|| attributes::wait_s(&queue.info)) * 1_000;
+    let lease_ms =
+        input.number("VisibilityTimeout", 0..=VISIBILITY_S_MAX)?.map(attributes::lease_ms);
+    let attempt = message::token(input, "ReceiveRequestAttemptId")?.filter(|_| settings.fifo);
+    let names = input.texts(NAMES)?;
+    let system_names = [input.texts(SYSTEM_NAMES)?, input.texts(attributes::NAMES)?].concat();
+    let receive = Receive {
+        queue: queue.info.name.clone(),
+        max: input.number("MaxNumberOfMessages", 1..=10)?.unwrap_or(1),
+        lease_ms,
+        wait_ms,
+        attempt_id: attempt.unwrap_or_default().to_owned(),
+        refuse_at_limit: wait_ms == 0 && !settings.fifo,
+        ..Receive::default()
+    };
+    let messages = tokio::select! {
+        biased;
+        received = queue.session.receive(receive) => received?,
+        // The client polls again: at another node, or with the rights that it has now.
+        _ = call.session.ended(), if wait_ms > 0 => Vec::new(),
+    };
+    if messages.is_empty() {
+        return Ok(());
+    }
+    if lease_ms.unwrap_or(settings.lease_ms) == attributes::lease_ms(0) {
+        Box::pin(release(queue, &messages)).await;
+    }
+    // A repeated attempt has to return the same handles.
+    let received_s = if attempt.is_some() { 0 } else { call.session.time_ms() / 1_000 };
+    let view = View { call, is_fifo: settings.fifo, names, system_names, received_s };
+    out.reserve(messages.iter().map(|message| message.body.len() + FRAME_BYTES).sum());
+    out.list(MESSAGES, &messages, |out, message| view.write(message, out));
+    Ok(())
+}
+
+/// With a visibility timeout of 0, the very next receive must find the messages again.
+async fn release(queue: &Queue<'_>, messages: &[Message]) {
+    let action = Action::Release { delay_ms: Some(0), failed: false };
+    let settle =
+        |message: &Message| Settle { receipt: message.receipt.clone(), action, said: None };
+    // If this fails, the leases end by themselves in a moment.
+    let _ = queue.session.settle(&queue.info.name, messages.iter().map(settle).collect()).await;
+}
+
+/// What a receiver wants to see of each message.
+struct View<'a> {
+    call: &'a Call<'a>,
+    is_fifo: bool,
+    names: Vec<&'a str>,
+    system_names: Vec<&'a str>,
+    received_s: i64,
+}
+
+impl View<'_> {
+    fn write(&self, message: &Message, out: &mut Writer) {
+        let Message { message_id, receipt, headers, .. } = message;
+        let id = of_dead_letter(message, "kontiki.dlq.original-id").unwrap_or(message_id);
+        out.plain("MessageId", self.call.gateway.message_id(id.as_bytes()));
+        let handle = Handle { receipt, offset: offset(message_id), received_s: self.received_s };
+        out.plain("ReceiptHandle", handle);
+        let wanted = || Attributes::of(headers, |name| self.wants(name));
+        let (body, attributes): (Cow<'_, str>, _) = match as_xml_text(&message.body) {
+            Some(text) => match notification::body(headers, text) {
+                Some(notification) => (notification.into(), Attributes::default()),
+                None => (text.into(), wanted()),
+            },
+            None => {
+                // Also if it isn't asked for: the body can't be understood without it.
+                let mut attributes = wanted();
+                attributes.add("kontiki.encoding", "String", "base64");
+                (BASE64_STANDARD.encode(&message.body).into(), attributes)
+            }
+        };
+        out.plain("MD5OfBody", hex(Md5::digest(body.as_bytes())));
+        out.text("Body", &body);
+        if !self.system_names.is_empty() {
+            self.write_system(message, out);
+        }
+        attributes.write(out);
+    }
+
+    fn wants(&self, name: &str) -> bool {
+        self.names.iter().any(|wanted| match wanted.strip_suffix(".*") {
+            Some(prefix) => name.starts_with(prefix),
+            None => ["All", "*", name].contains(wanted),
+        })
+    }
+
+    fn write_system(&self, message: &Message, out: &mut Writer) {
+        let (headers, options) = (&message.headers, self.call.options());
+        let earlier = |name| of_dead_letter(message, name).and_then(|it| it.parse::<i64>().ok());
+        let count = i64::from(message.acquired) + earlier("kontiki.dlq.deliveries").unwrap_or(0);
+        let sent_ms = earlier("kontiki.dlq.original-sent-at").filter(|_| !self.is_fifo);
+        let source = of_dead_letter(message, "kontiki.dlq.source");
+        let number = |number: i64| Some(Cow::from(number.to_string()));
+        let all = [
+            ("SenderId", Some(header(headers, SENDER).unwrap_or(&options.account).into())),
+            ("SentTimestamp", number(sent_ms.unwrap_or(message.sent_ms))),
+            ("ApproximateReceiveCount", number(count)),
+            ("ApproximateFirstReceiveTimestamp", number(message.first_received_ms)),
+            ("SequenceNumber", self.is_fifo.then(|| sequence_number(&message.message_id).into())),
+            ("MessageGroupId", Some(Cow::from(&message.group)).filter(|it| !it.is_empty())),
+            ("MessageDeduplicationId", header(headers, "kontiki.dedup-id").map(Cow::from)),
+            (trace::ATTRIBUTE, trace::of(headers)),
+            ("DeadLetterQueueSourceArn", source.map(|name| options.arn("sqs", name).into())),
+        ];
+        let is_wanted = |name| self.system_names.iter().any(|it| ["All", name].contains(it));
+        let wanted = all.into_iter().filter(|(name, _)| is_wanted(*name));
+        out.text_map(attributes::MEMBER, wanted.filter_map(|(name, value)| Some((name, value?))));
+    }
+}
+
+/// A header about a dead letter's past. A redrive removes the path: the message is a new one then.
+fn of_dead_letter<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
+    header(&message.headers, "kontiki.dlq.path").and_then(|_| header(&message.headers, name))
+}

@@ -1,0 +1,130 @@
+//! `SendMessage` and `SendMessageBatch`.
+
+use kontiki_broker::Principal;
+use kontiki_broker::queues::{Deduplication, Header, Outgoing, Send, Sent};
+use md5::{Digest as _, Md5};
+
+use super::{DELAY_S_MAX, MESSAGE_BYTES_MAX, attributes::message_bytes_max, sequence_number};
+use crate::batch::{self, Batch};
+use crate::call::{Call, Queue, TIMEOUT};
+use crate::fault::Fault;
+use crate::message::attributes::{self, Attributes};
+use crate::message::{self, Order, SENDER, trace};
+use crate::wire::text::hex;
+use crate::wire::{Input, Member, Writer};
+
+const BATCH: Batch = Batch::of_sqs("SendMessageBatchRequestEntry", "SendMessageBatchResultEntry");
+const SYSTEM: Member = Member::new("MessageSystemAttributes", "MessageSystemAttribute");
+/// System attributes don't count in the size of a message, so they need a limit of their own.
+const SYSTEM_BYTES_MAX: usize = 4 << 10;
+
+/// A message that has been read from a request.
+struct Checked {
+    message: Outgoing,
+    bytes: usize,
+    digests: Digests,
+}
+
+/// What SDKs compare with what they have sent.
+type Digests = [(&'static str, Option<String>); 3];
+
+pub(super) async fn one(call: &Call<'_>, queue: &Queue<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let Checked { message, bytes, digests } = read(queue, call.input)?;
+    batch::check_message_bytes(bytes, message_bytes_max(&queue.info))?;
+    for sent in store(queue, vec![message]).await? {
+        write(call, queue, &digests, &sent, out);
+    }
+    Ok(())
+}
+
+pub(super) async fn many(
+    call: &Call<'_>,
+    queue: &Queue<'_>,
+    out: &mut Writer,
+) -> Result<(), Fault> {
+    let (ids, entries) = BATCH.read(call.input)?;
+    for entry in &entries {
+        // SQS refuses the whole batch for this, and with another code than a single message.
+        order(queue).check(*entry).map_err(|fault| Fault::invalid(fault.message))?;
+    }
+    let all: Vec<_> = entries.into_iter().map(|entry| read(queue, entry)).collect();
+    batch::check_bytes(all.iter().flatten().map(|it| it.bytes).sum(), MESSAGE_BYTES_MAX as usize)?;
+    let (mut messages, bytes_max) = (Vec::with_capacity(all.len()), message_bytes_max(&queue.info));
+    let accept = |checked: Result<Checked, Fault>| {
+        let Checked { message, bytes, digests } = checked?;
+        batch::check_message_bytes(bytes, bytes_max)?;
+        messages.push(message);
+        Ok((digests, messages.len() - 1))
+    };
+    let outcomes: Vec<_> = all.into_iter().map(accept).collect();
+    let sent = if messages.is_empty() { Vec::new() } else { store(queue, messages).await? };
+    BATCH.write(out, &ids, &outcomes, |out, (digests, at)| {
+        write(call, queue, digests, &sent[*at], out);
+    });
+    Ok(())
+}
+
+async fn store(queue: &Queue<'_>, messages: Vec<Outgoing>) -> Result<Vec<Sent>, Fault> {
+    let send = Send { queue: queue.info.name.clone(), messages, timeout: TIMEOUT };
+    Ok(queue.session.send(send).await?)
+}
+
+fn order(queue: &Queue<'_>) -> Order {
+    let settings = &queue.info.settings;
+    let is_content_based = settings.deduplication == Deduplication::Content;
+    Order { of: "queue", is_fifo: settings.fifo, is_content_based }
+}
+
+fn read(queue: &Queue<'_>, input: Input<'_>) -> Result<Checked, Fault> {
+    let body = message::body(input, "MessageBody")?.clone();
+    let order = order(queue);
+    let delay_ms = match (input.number("DelaySeconds", 0..=DELAY_S_MAX)?, order.is_fifo) {
+        (None, _) | (Some(0), true) => None,
+        (Some(seconds), true) => return Err(order.misplaced("DelaySeconds", &seconds.to_string())),
+        (Some(seconds), false) => Some(i64::from(seconds) * 1_000),
+    };
+    let (group, deduplication_id) = order.ids(input, &body)?;
+    let attributes = Attributes::read(input, attributes::MEMBER)?;
+    let system = Attributes::read(input, SYSTEM)?;
+    let mut headers = attributes.headers();
+    for (name, attribute) in &system.0 {
+        let is_trace = *name == trace::ATTRIBUTE && attribute.data_type == "String";
+        if !is_trace || attribute.value.len() > SYSTEM_BYTES_MAX {
+            let reason =
+                format!("Only AWSTraceHeader can be set, to a String of {SYSTEM_BYTES_MAX} bytes");
+            return Err(Fault::value("MessageSystemAttributes", name, reason));
+        }
+        trace::store(&attribute.text(), &mut headers);
+    }
+    if let Principal::User(name) = queue.session.client().principal() {
+        headers.push(Header::new(SENDER, name.to_string()));
+    }
+    Ok(Checked {
+        bytes: body.len() + attributes.bytes(),
+        digests: [
+            ("MD5OfMessageBody", Some(hex(Md5::digest(&body)))),
+            ("MD5OfMessageAttributes", attributes.digest()),
+            ("MD5OfMessageSystemAttributes", system.digest()),
+        ],
+        message: Outgoing {
+            body,
+            headers,
+            delay_ms,
+            group,
+            deduplication_id,
+            ..Outgoing::default()
+        },
+    })
+}
+
+fn write(call: &Call<'_>, queue: &Queue<'_>, digests: &Digests, sent: &Sent, out: &mut Writer) {
+    out.plain("MessageId", call.gateway.message_id(sent.message_id.as_bytes()));
+    for (name, digest) in digests {
+        if let Some(digest) = digest {
+            out.plain(name, digest);
+        }
+    }
+    if queue.info.settings.fifo {
+        out.plain("SequenceNumber", sequence_number(&sent.message_id));
+    }
+}

@@ -1,0 +1,200 @@
+//! Attributes that a client sets, as changes to a queue's settings.
+
+use std::collections::BTreeMap;
+
+use kontiki_broker::Kind;
+
+use super::attributes::{self, RETENTION_S_MAX, lease_ms};
+use super::{DELAY_S_MAX, MESSAGE_BYTES_MAX, VISIBILITY_S_MAX, WAIT_S_MAX, dead_letters};
+use crate::call::{Call, Queue};
+use crate::fault::{Code, Fault};
+use crate::policy::Policy;
+use crate::wire::json;
+
+/// Where the defaults of SQS differ from those of a queue.
+const OF_NEW_QUEUES: [(&str, &str); 7] = [
+    ("attempts_counted", "deliveries"),
+    ("backoff_base_ms", "0"),
+    ("in_flight_max", "120000"),
+    // It limits a stored batch: 1 MiB of messages, and 128 KiB for the headers that they get.
+    ("message_bytes_max", "1179648"),
+    ("purge_interval_ms", "60000"),
+    ("purge_scope", "all"),
+    ("retention_ms", "345600000"),
+];
+/// How often a change is tried while others change the same queue.
+const ATTEMPTS: usize = 8;
+
+/// Settings to set and to reset.
+#[derive(Debug, Default)]
+pub(super) struct Change {
+    pub set: BTreeMap<String, String>,
+    pub reset: Vec<String>,
+    /// The attributes that were given, as the queue will show them; empty: not at all.
+    pub shown: BTreeMap<String, String>,
+}
+
+impl Change {
+    pub(super) fn of_new_queue(fifo: bool) -> Self {
+        let mut change = Self::default();
+        OF_NEW_QUEUES.iter().for_each(|(name, value)| change.setting(name, value));
+        change.setting("fifo", fifo);
+        change.setting("fair_groups", !fifo);
+        change
+    }
+
+    pub(super) fn setting(&mut self, name: &str, value: impl ToString) {
+        self.set.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Keeps an attribute in its label; an empty one is removed.
+    pub(super) fn label(&mut self, attribute: &str, value: impl ToString) {
+        let (name, value) = (format!("label.sqs.{attribute}"), value.to_string());
+        if value.is_empty() { self.reset.push(name) } else { self.setting(&name, value) }
+    }
+
+    /// Adds the attributes of a request for the queue of this name.
+    pub(super) fn read(&mut self, call: &Call<'_>, queue: &str, fifo: bool) -> Result<(), Fault> {
+        for (name, value) in call.input.text_map(attributes::MEMBER)? {
+            let shown = match name {
+                "FifoQueue" if flag(name, value)? != fifo => {
+                    return Err(Fault::attribute(name, "Modifying queue type is not supported"));
+                }
+                "FifoQueue" => if fifo { "true" } else { "" }.to_owned(),
+                "ContentBasedDeduplication" | "DeduplicationScope" | "FifoThroughputLimit" => {
+                    self.of_fifo(name, value, fifo)?
+                }
+                "RedrivePolicy" => self.redrive(call, queue, fifo, value)?,
+                "VisibilityTimeout" | "DelaySeconds" | "MessageRetentionPeriod" => {
+                    self.time(name, value)?.to_string()
+                }
+                _ => {
+                    let Some(value) = for_label(call, queue, name, value)? else { continue };
+                    self.label(name, &value);
+                    value
+                }
+            };
+            self.shown.insert(name.to_owned(), shown);
+        }
+        self.choose_encryption()
+    }
+
+    fn time(&mut self, name: &str, value: &str) -> Result<u32, Fault> {
+        let ms = |seconds| i64::from(seconds) * 1_000;
+        let (setting, low, high, in_ms): (_, _, _, fn(u32) -> i64) = match name {
+            "VisibilityTimeout" => ("lease_ms", 0, VISIBILITY_S_MAX, lease_ms),
+            "DelaySeconds" => ("delay_ms", 0, DELAY_S_MAX, ms),
+            _ => ("retention_ms", 60, RETENTION_S_MAX, ms),
+        };
+        number(name, value, low, high).inspect(|seconds| self.setting(setting, in_ms(*seconds)))
+    }
+
+    fn of_fifo(&mut self, name: &str, value: &str, fifo: bool) -> Result<String, Fault> {
+        if !fifo {
+            let text = format!("You can specify the {name} only when FifoQueue is set to true.");
+            return Err(Code::InvalidAttributeName.with(text));
+        }
+        let (setting, theirs, ours) = match name {
+            "DeduplicationScope" => {
+                ("deduplication_scope", ["queue", "messageGroup"], ["queue", "group"])
+            }
+            "FifoThroughputLimit" => {
+                ("send_rate_scope", ["perQueue", "perMessageGroupId"], ["queue", "group"])
+            }
+            _ => ("deduplication", ["false", "true"], ["explicit", "content"]),
+        };
+        let chosen = choice(name, value, theirs)?;
+        self.setting(setting, ours[chosen]);
+        Ok(theirs[chosen].to_owned())
+    }
+
+    fn redrive(
+        &mut self,
+        call: &Call<'_>,
+        queue: &str,
+        fifo: bool,
+        value: &str,
+    ) -> Result<String, Fault> {
+        if value.is_empty() {
+            self.reset.extend(["dead_letter", "attempts_max"].map(str::to_owned));
+            return Ok(String::new());
+        }
+        let (target, count) = dead_letters::read_policy(call, queue, fifo, value)?;
+        self.setting("dead_letter", &target);
+        self.setting("attempts_max", count);
+        self.setting("attempts_counted", "deliveries");
+        Ok(dead_letters::policy(&target, count, call.options()))
+    }
+
+    /// The two kinds of encryption exclude each other: setting one removes the other.
+    fn choose_encryption(&mut self) -> Result<(), Fault> {
+        let has_key = self.shown.get("KmsMasterKeyId").is_some_and(|key| !key.is_empty());
+        let is_managed = self.shown.get("SqsManagedSseEnabled").is_some_and(|it| it == "true");
+        match (has_key, is_managed) {
+            (true, true) => {
+                let text = "You can use one type of server-side encryption (SSE) at one time.";
+                return Err(Code::InvalidAttributeName.with(text));
+            }
+            (true, false) => self.label("SqsManagedSseEnabled", ""),
+            (false, true) => self.label("KmsMasterKeyId", ""),
+            (false, false) => {}
+        }
+        Ok(())
+    }
+
+    /// Changes the queue.
+    pub(super) async fn apply(&self, queue: &Queue<'_>) -> Result<(), Fault> {
+        for _ in 0..ATTEMPTS {
+            let (set, reset) = (self.set.clone(), self.reset.clone());
+            match queue.session.alter_queue(&queue.info.name, set, reset, false).await {
+                Err(error) if error.kind == Kind::Conflict => {}
+                done => return Ok(done.map(drop)?),
+            }
+        }
+        Err(Code::RequestThrottled.with("Others keep changing this queue. Try again."))
+    }
+}
+
+/// The checked value of an attribute that has no setting. `None`: it is ignored.
+fn for_label(
+    call: &Call<'_>,
+    queue: &str,
+    name: &str,
+    value: &str,
+) -> Result<Option<String>, Fault> {
+    let wrong = |why| Fault::attribute(name, why);
+    // Without white space and in one order, so that equal documents are equal texts.
+    let compact = || json::document(value).map(|it| serde_json::Value::Object(it).to_string());
+    Ok(Some(match name {
+        "MaximumMessageSize" => number(name, value, 1_024, MESSAGE_BYTES_MAX)?.to_string(),
+        "ReceiveMessageWaitTimeSeconds" => number(name, value, 0, WAIT_S_MAX)?.to_string(),
+        "KmsDataKeyReusePeriodSeconds" => number(name, value, 60, 86_400)?.to_string(),
+        "SqsManagedSseEnabled" => flag(name, value)?.to_string(),
+        "KmsMasterKeyId" => value.to_owned(),
+        "Policy" | "RedriveAllowPolicy" if value.is_empty() => String::new(),
+        "Policy" => {
+            let text = compact().map_err(wrong)?;
+            Policy::parse(&text, queue, call.options()).map_err(wrong)?;
+            text
+        }
+        "RedriveAllowPolicy" => {
+            dead_letters::allowed_sources(value, call.options()).map_err(wrong)?;
+            compact().map_err(wrong)?
+        }
+        _ => return attributes::unknown(name, call.options()).map(|()| None),
+    }))
+}
+
+fn number(name: &str, value: &str, low: u32, high: u32) -> Result<u32, Fault> {
+    let number = value.parse().ok().filter(|number| (low..=high).contains(number));
+    number.ok_or_else(|| Fault::attribute(name, format!("Must be an integer from {low} to {high}")))
+}
+
+pub(super) fn flag(name: &str, value: &str) -> Result<bool, Fault> {
+    Ok(choice(name, value, ["false", "true"])? == 1)
+}
+
+fn choice(name: &str, value: &str, words: [&str; 2]) -> Result<usize, Fault> {
+    let chosen = words.iter().position(|word| word.eq_ignore_ascii_case(value));
+    chosen.ok_or_else(|| Fault::attribute(name, format!("Must be {}", words.join(" or "))))
+}

@@ -1,0 +1,117 @@
+//! `DeleteMessage`, `ChangeMessageVisibility`, and their batches.
+
+use kontiki_broker::Code as Native;
+use kontiki_broker::queues::{Action, Settle};
+
+use super::{VISIBILITY_S_MAX, offset};
+use crate::batch::Batch;
+use crate::call::{Call, Queue};
+use crate::fault::{Code, Fault};
+use crate::message::handle::Handle;
+use crate::wire::{Input, Writer};
+
+/// One of the two ways to settle.
+pub(super) struct Verb {
+    batch: Batch,
+    /// What an entry asks for, given the seconds since its message was received.
+    action: fn(Input<'_>, i64) -> Result<Action, Fault>,
+}
+
+pub(super) static DELETE: Verb = Verb {
+    batch: Batch::of_sqs("DeleteMessageBatchRequestEntry", "DeleteMessageBatchResultEntry"),
+    action: |_, _| Ok(Action::Delete),
+};
+
+pub(super) static CHANGE: Verb = Verb {
+    batch: Batch::of_sqs(
+        "ChangeMessageVisibilityBatchRequestEntry",
+        "ChangeMessageVisibilityBatchResultEntry",
+    ),
+    action: change,
+};
+
+impl Verb {
+    pub(super) async fn one(&self, call: &Call<'_>, queue: &Queue<'_>) -> Result<(), Fault> {
+        self.settle(queue, &[call.input]).await?.into_iter().collect()
+    }
+
+    pub(super) async fn many(
+        &self,
+        call: &Call<'_>,
+        queue: &Queue<'_>,
+        out: &mut Writer,
+    ) -> Result<(), Fault> {
+        let (ids, entries) = self.batch.read(call.input)?;
+        let outcomes = self.settle(queue, &entries).await?;
+        self.batch.write(out, &ids, &outcomes, |_, ()| {});
+        Ok(())
+    }
+
+    async fn settle(
+        &self,
+        queue: &Queue<'_>,
+        entries: &[Input<'_>],
+    ) -> Result<Vec<Result<(), Fault>>, Fault> {
+        let now_s = queue.session.time_ms() / 1_000;
+        let (mut outcomes, mut asked, mut settlements) = (Vec::new(), Vec::new(), Vec::new());
+        for (at, entry) in entries.iter().enumerate() {
+            outcomes.push(self.read(*entry, now_s).map(|(handle, action)| {
+                asked.push((at, handle, action));
+                settlements.push(Settle { receipt: handle.receipt.to_owned(), action, said: None });
+            }));
+        }
+        if asked.is_empty() {
+            return Ok(outcomes);
+        }
+        let settled = queue.session.settle(&queue.info.name, settlements).await?;
+        for ((at, handle, action), settled) in asked.into_iter().zip(settled) {
+            outcomes[at] = match settled {
+                Ok(_) => Ok(()),
+                Err(error) if error.code == Native::LEASE_ENDED => {
+                    Box::pin(after_lease(queue, handle, action)).await
+                }
+                Err(error) => Err(error.into()),
+            };
+        }
+        Ok(outcomes)
+    }
+
+    fn read<'a>(&self, entry: Input<'a>, now_s: i64) -> Result<(Handle<'a>, Action), Fault> {
+        let handle = Handle::parse(entry.required("ReceiptHandle")?)?;
+        // Whole seconds: the clock may have passed one right after the receive.
+        let held_s = if handle.received_s > 0 { now_s - handle.received_s - 1 } else { 0 };
+        Ok((handle, (self.action)(entry, held_s)?))
+    }
+}
+
+fn change(entry: Input<'_>, held_s: i64) -> Result<Action, Fault> {
+    const NAME: &str = "VisibilityTimeout";
+    match entry.number(NAME, 0..=VISIBILITY_S_MAX)?.map(i64::from) {
+        None => Err(Fault::missing(NAME)),
+        Some(0) => Ok(Action::Release { delay_ms: Some(0), failed: false }),
+        Some(seconds) if held_s + seconds > VISIBILITY_S_MAX.into() => {
+            let reason = format!(
+                "Total {NAME} for the message is beyond the limit [{VISIBILITY_S_MAX} seconds]"
+            );
+            Err(Fault::value(NAME, seconds, reason))
+        }
+        Some(seconds) => Ok(Action::Extend { lease_ms: seconds * 1_000 }),
+    }
+}
+
+/// The answer to a handle whose lease has ended depends on whether the message is still there.
+async fn after_lease(queue: &Queue<'_>, handle: Handle<'_>, action: Action) -> Result<(), Fault> {
+    let peeked = queue.session.peek(&queue.info.name, handle.offset, 1).await?;
+    let is_there = peeked.messages.iter().any(|(it, _)| offset(&it.message_id) == handle.offset);
+    let reason = match (action == Action::Delete, is_there) {
+        (true, false) => return Ok(()),
+        (true, true) => "The receipt handle has expired",
+        (false, false) => {
+            "Message does not exist or is not available for visibility timeout change"
+        }
+        (false, true) => {
+            return Err(Code::MessageNotInflight.with("The message referred to isn't in flight."));
+        }
+    };
+    Err(Fault::value("ReceiptHandle", handle, reason))
+}

@@ -1,0 +1,117 @@
+//! Signatures, rules and policies on a node that has users.
+
+use kontiki_broker::access::{self, Kind, Names, NewUser, Right, Rights, Rule, Who};
+use kontiki_domain::catalog::access::{ADMINISTRATOR, WRITER};
+use serde_json::{Value, json};
+
+use super::node::{TestNode, post, until};
+use crate::signature::Signature;
+use crate::{Auth, Options};
+
+const OK: &str = "200 OK";
+const DENIED: &str = "403 AccessDenied";
+
+#[derive(Clone)]
+struct User<'a> {
+    node: &'a TestNode,
+    key: String,
+    secret: String,
+}
+
+/// `auth = "off"` must not open it.
+async fn start() -> TestNode {
+    let access = access::Options { enabled: true, ..access::Options::default() };
+    TestNode::start_with(Options { auth: Auth::Off, ..Options::default() }, access).await
+}
+
+impl<'a> User<'a> {
+    async fn new(node: &'a TestNode, name: &str, roles: &[&str]) -> Self {
+        let (door, roles) = (node.broker.door(), roles.iter().map(|it| it.to_string()).collect());
+        door.create_user(NewUser { name: name.into(), roles, ..NewUser::default() }).await.unwrap();
+        let (key, secret) = door.create_key(name.into()).await.unwrap();
+        Self { node, key, secret }
+    }
+
+    async fn call(&self, action: &str, parameters: Value) -> String {
+        let now = chrono::DateTime::from_timestamp_millis(self.node.session().time_ms()).unwrap();
+        let (time, body) = (now.format("%Y%m%dT%H%M%SZ").to_string(), parameters.to_string());
+        let unsigned = format!(
+            "AWS4-HMAC-SHA256 Credential={}/{}/eu-west-1/sqs/aws4_request, \
+             SignedHeaders=host;x-amz-target, Signature=",
+            self.key,
+            &time[..8]
+        );
+        let request = http::Request::post("/jobs")
+            .header("host", "node")
+            .header("x-amz-target", format!("AmazonSQS.{action}"))
+            .header("x-amz-date", &time)
+            .header("authorization", &unsigned);
+        let head = request.body(()).unwrap().into_parts().0;
+        let digits = Signature::of(&head).unwrap().expected(&head, body.as_bytes(), &self.secret);
+        let head = post(action, body.len());
+        let head = format!("{head}\r\nx-amz-date: {time}\r\nauthorization: {unsigned}{digits}");
+        self.node.raw(&head, &body).await.outcome()
+    }
+
+    async fn send(&self) -> String {
+        self.call("SendMessage", json!({"MessageBody": "a"})).await
+    }
+
+    async fn set_policy(&self, effect: &str, who: &str, action: &str) {
+        let principal = json!({"AWS": format!("arn:aws:iam::000000000000:{who}")});
+        let policy =
+            json!({"Statement": {"Effect": effect, "Principal": principal, "Action": action}});
+        let set = json!({"Attributes": {"Policy": policy.to_string()}});
+        assert_eq!(self.call("SetQueueAttributes", set).await, OK);
+    }
+}
+
+#[tokio::test]
+async fn only_the_owner_of_a_key_gets_in_and_only_while_it_exists() {
+    let node = start().await;
+    let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+    assert_eq!(node.call("ListQueues", "").await.outcome(), "403 MissingAuthenticationToken");
+    assert_eq!(root.call("ListQueues", json!({})).await, OK);
+    let guessing = User { secret: "guess".to_owned(), ..root.clone() };
+    assert_eq!(guessing.send().await, "403 SignatureDoesNotMatch");
+    node.broker.door().delete_key("root".to_owned(), root.key.clone()).await.unwrap();
+    assert_eq!(root.send().await, "403 InvalidClientTokenId");
+}
+
+#[tokio::test]
+async fn a_policy_allows_single_actions_but_not_what_a_rule_denies() {
+    let node = start().await;
+    let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+    let (ann, bob) = (User::new(&node, "ann", &[]).await, User::new(&node, "bob", &[]).await);
+    assert_eq!(ann.send().await, DENIED, "she isn't told that there is no such queue");
+    assert_eq!(root.call("CreateQueue", json!({"QueueName": "jobs"})).await, OK);
+    root.set_policy("Allow", "user/ann", "sqs:SendMessage").await;
+    assert_eq!([ann.send().await, bob.send().await], [OK, DENIED]);
+    for action in ["ReceiveMessage", "ListQueueTags", "GetQueueUrl", "CreateQueue", "DeleteQueue"] {
+        assert_eq!(ann.call(action, json!({"QueueName": "jobs"})).await, DENIED, "{action}");
+    }
+    let rule = Rule {
+        who: Who::User("ann".to_owned()),
+        allow: false,
+        rights: Rights::of(&[Right::Write]),
+        kind: Some(Kind::Queue),
+        names: Names::Prefix(String::new()),
+    };
+    node.broker.door().add_rule(rule).await.unwrap();
+    until(async || ann.send().await == DENIED).await;
+}
+
+#[tokio::test]
+async fn a_policy_denies_what_rules_allow_and_an_administrator_can_correct_it() {
+    let node = start().await;
+    let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+    let ann = User::new(&node, "ann", &[WRITER]).await;
+    assert_eq!(root.call("CreateQueue", json!({"QueueName": "jobs"})).await, OK);
+    root.set_policy("Deny", "root", "sqs:*").await;
+    assert_eq!([ann.send().await, root.send().await], [DENIED, DENIED]);
+    root.set_policy("Deny", "user/bob", "sqs:*").await;
+    assert_eq!(ann.send().await, OK);
+    let broken = [("label.sqs.Policy".to_owned(), "{".to_owned())];
+    node.session().alter_queue("jobs", broken.into(), Vec::new(), false).await.unwrap();
+    assert_eq!(ann.send().await, DENIED);
+}

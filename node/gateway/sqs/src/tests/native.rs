@@ -1,0 +1,87 @@
+//! The same queue over SQS and through a session of another protocol.
+
+use std::collections::BTreeMap;
+
+use kontiki_broker::queues::{Create, Header, Outgoing, Receive, Send};
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::node::{TestNode, post, until};
+use crate::Options;
+use crate::call::TIMEOUT;
+use crate::message::handle::Handle;
+use crate::message::header;
+
+const X_RAY: &str = "Root=1-5759e988-bd862e3fe1be46a994272793;Parent=53995c3f42cd8ad8;Sampled=1";
+const W3C: &str = "00-5759e988bd862e3fe1be46a994272793-53995c3f42cd8ad8-01";
+
+#[tokio::test]
+async fn attributes_are_plain_headers_for_other_protocols() {
+    let node = TestNode::start(Options::default()).await;
+    let send = json!({
+        "MessageBody": "tea",
+        "MessageAttributes": {"price": {"DataType": "Number", "StringValue": "4.5"}},
+        "MessageSystemAttributes": {"AWSTraceHeader": {"DataType": "String", "StringValue": X_RAY}},
+    });
+    node.call("SendMessage", send).await.json();
+    let receive = Receive { queue: "jobs".to_owned(), max: 1, ..Receive::default() };
+    let message = node.session().receive(receive).await.unwrap().remove(0);
+    assert_eq!(message.body, "tea");
+    assert_eq!(header(&message.headers, "price"), Some("4.5"));
+    assert_eq!(header(&message.headers, "traceparent"), Some(W3C));
+}
+
+#[tokio::test]
+async fn names_bodies_and_headers_that_sqs_forbids_are_still_received() {
+    let node = TestNode::start(Options::default()).await;
+    let (queue, settings) = ("a b/ü".to_owned(), BTreeMap::new());
+    let create =
+        Create { queue: queue.clone(), settings, validate_only: false, if_not_exists: false };
+    node.session().create_queue(create).await.unwrap();
+    let url = &node.call("GetQueueUrl", json!({"QueueName": queue})).await.json()["QueueUrl"];
+    assert_eq!(url, "http://node/000000000000/a%20b%2F%C3%BC");
+    let mut headers = vec![Header::new("raw", vec![255]), Header::new("traceparent", W3C)];
+    headers.extend("no name,a,b,c,d,e,f,g,h,i".split(',').map(|name| Header::new(name, "1")));
+    let messages = vec![Outgoing { body: vec![0, 255].into(), headers, ..Outgoing::default() }];
+    node.session().send(Send { queue, messages, timeout: TIMEOUT }).await.unwrap();
+    let all = json!({"QueueUrl": url, "MessageAttributeNames": ["All"], "AttributeNames": ["All"]});
+    let message = &node.call("ReceiveMessage", all).await.json()["Messages"][0];
+    let attributes = &message["MessageAttributes"];
+    assert_eq!(message["Body"], "AP8=");
+    assert_eq!(message["Attributes"]["AWSTraceHeader"], X_RAY);
+    assert_eq!(attributes["kontiki.encoding"]["StringValue"], "base64");
+    assert_eq!(attributes["raw"], json!({"DataType": "Binary", "BinaryValue": "/w=="}));
+    assert_eq!(attributes["kontiki.attributes-dropped"]["StringValue"], "2");
+}
+
+#[tokio::test]
+async fn a_long_poll_ends_with_its_connection() {
+    let (node, body) = (TestNode::start(Options::default()).await, r#"{"WaitTimeSeconds":20}"#);
+    let mut poll = node.begin(&post("ReceiveMessage", body.len()), body).await;
+    until(async || node.session().describe_queue("jobs").await.unwrap().consumers == 1).await;
+    poll.shutdown().await.unwrap();
+    assert_eq!(poll.read(&mut [0]).await.unwrap(), 0, "it is closed without an answer");
+    node.call("SendMessage", json!({"MessageBody": "next"})).await.json();
+    let receive = json!({"WaitTimeSeconds": 20, "AttributeNames": ["All"]});
+    let message = &node.call("ReceiveMessage", receive).await.json()["Messages"][0];
+    assert_eq!(message["Attributes"]["ApproximateReceiveCount"], "1");
+}
+
+#[tokio::test]
+async fn messages_in_flight_are_limited_in_number_and_to_twelve_hours() {
+    let node = TestNode::start(Options::default()).await;
+    let set = BTreeMap::from([("in_flight_max".to_owned(), "1".to_owned())]);
+    node.session().alter_queue("jobs", set, Vec::new(), false).await.unwrap();
+    for body in ["a", "b"] {
+        node.call("SendMessage", json!({"MessageBody": body})).await.json();
+    }
+    let received = node.call("ReceiveMessage", json!({"VisibilityTimeout": 600})).await.json();
+    assert_eq!(node.call("ReceiveMessage", "").await.outcome(), "403 OverLimit");
+    let mut handle =
+        Handle::parse(received["Messages"][0]["ReceiptHandle"].as_str().unwrap()).unwrap();
+    handle.received_s -= 11 * 3_600;
+    for (seconds, outcome) in [(3_000, "200 OK"), (3_602, "400 InvalidParameterValue")] {
+        let change = json!({"ReceiptHandle": handle.to_string(), "VisibilityTimeout": seconds});
+        assert_eq!(node.call("ChangeMessageVisibility", change).await.outcome(), outcome);
+    }
+}

@@ -1,0 +1,174 @@
+//! The node, and a client that sends whatever it is told to.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use kontiki_broker::{Broker, Client, Listener, Protocol, Session, Start, access, cluster};
+use kontiki_domain::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_gateway::accept::{AcceptOptions, Acceptor};
+use kontiki_gateway::connections::Connections;
+use kontiki_raft::Dialer;
+use kontiki_storage::id::NodeId;
+use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tonic::transport::{Channel, Endpoint};
+
+use crate::Options;
+
+/// No other node is there.
+struct Nowhere;
+
+impl Dialer for Nowhere {
+    fn dial(&self, _: &str) -> Channel {
+        Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
+    }
+}
+
+fn now_ms() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
+    i64::try_from(since.as_millis()).expect("it is before the year 292 million")
+}
+
+async fn broker(access: access::Options) -> Broker {
+    let mut options = kontiki_broker::Options::default();
+    options.timers.topics_check_ms = 20;
+    let (disk, numbers) = (Disk::new(), AtomicU64::new(1));
+    let peer = "127.0.0.1:1".to_owned();
+    let start = Start {
+        spec: NodeSpec {
+            node: NodeId(1),
+            disk: DiskId([0; 16]),
+            peer_address: peer.clone(),
+            client_address: "127.0.0.1:2".to_owned(),
+            listeners: BTreeMap::new(),
+            rack: Some("a".to_owned()),
+            labels: BTreeMap::new(),
+            features: FeatureRange::THIS_RELEASE,
+        },
+        engine: MemoryEngine::open(&disk),
+        payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
+        dialer: Arc::new(Nowhere),
+        clock: Arc::new(now_ms),
+        random: Arc::new(move || u128::from(numbers.fetch_add(1, Ordering::SeqCst)).to_be_bytes()),
+        fatal: Arc::new(|error| panic!("fatal: {error}")),
+        probe: Arc::new(kontiki_raft::NoProbe),
+        initial_members: BTreeMap::from([(NodeId(1), peer)]),
+        join: Vec::new(),
+        options,
+        cluster: cluster::Options { shards: 2, check_ms: 50, ..cluster::Options::default() },
+        raft: kontiki_raft::Options::default(),
+        access,
+    };
+    let (broker, committer) = Broker::start(start).await.expect("it starts");
+    tokio::spawn(committer.run());
+    let running = broker.clone();
+    tokio::spawn(async move { running.run().await.expect("it runs") });
+    let ready = async {
+        while broker.is_ready().is_err() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), ready).await.expect("the node is ready");
+    broker
+}
+
+/// A node that serves SQS clients.
+pub(super) struct TestNode {
+    pub broker: Broker,
+    address: SocketAddr,
+    _stop: watch::Sender<bool>,
+}
+
+/// A response.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub head: String,
+    pub body: String,
+}
+
+impl TestNode {
+    /// One with the queue `jobs`.
+    pub(super) async fn start(options: Options) -> Self {
+        let node = Self::start_with(options, access::Options::default()).await;
+        node.call("CreateQueue", json!({"QueueName": "jobs"})).await.json();
+        node
+    }
+
+    pub(super) async fn start_with(options: Options, access: access::Options) -> Self {
+        let limits = AcceptOptions::new(64, 60_000);
+        let bound = Acceptor::bind("sqs", "127.0.0.1:0", limits, Connections::default()).await;
+        let acceptor = bound.expect("there is a free port");
+        let address = acceptor.address().expect("it is bound");
+        let broker = broker(access).await;
+        let (stop, stopped) = watch::channel(false);
+        let serving = broker.clone();
+        tokio::spawn(async move { crate::serve(serving, &options, None, acceptor, stopped).await });
+        Self { broker, address, _stop: stop }
+    }
+
+    /// A client of another protocol.
+    pub(super) fn session(&self) -> Session {
+        self.broker.session(Listener::own(Protocol::Grpc), Client::anonymous())
+    }
+
+    /// Sends a request and doesn't wait. `head` lacks the headers that all requests have.
+    pub(super) async fn begin(&self, head: &str, body: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(self.address).await.expect("it listens");
+        let request = format!("{head}\r\nhost: node\r\nconnection: close\r\n\r\n{body}");
+        stream.write_all(request.as_bytes()).await.expect("it is read");
+        stream
+    }
+
+    pub(super) async fn raw(&self, head: &str, body: &str) -> Answer {
+        let mut text = String::new();
+        self.begin(head, body).await.read_to_string(&mut text).await.expect("it answers");
+        let (head, body) = text.split_once("\r\n\r\n").expect("it is HTTP");
+        Answer { head: head.to_owned(), body: body.to_owned() }
+    }
+
+    pub(super) async fn get(&self, uri: &str) -> Answer {
+        self.raw(&format!("GET {uri} HTTP/1.1"), "").await
+    }
+
+    /// An action in JSON, on the queue `jobs` unless the parameters name another.
+    pub(super) async fn call(&self, action: &str, parameters: impl ToString) -> Answer {
+        let body = parameters.to_string();
+        self.raw(&post(action, body.len()), &body).await
+    }
+}
+
+/// The head of a request in JSON.
+pub(super) fn post(action: &str, length: usize) -> String {
+    format!("POST /jobs HTTP/1.1\r\nx-amz-target: AmazonSQS.{action}\r\ncontent-length: {length}")
+}
+
+impl Answer {
+    /// The status, and the code of the error if it is one.
+    pub(super) fn outcome(&self) -> String {
+        let code = self.head.split_once("x-amzn-query-error: ").or(self.body.split_once("<Code>"));
+        let code = code.and_then(|(_, rest)| rest.split([';', '<']).next());
+        format!("{} {}", &self.head[9..12], code.unwrap_or("OK"))
+    }
+
+    #[track_caller]
+    pub(super) fn json(&self) -> Value {
+        assert_eq!(self.outcome(), "200 OK", "{}", self.body);
+        serde_json::from_str(&self.body).expect("it is JSON")
+    }
+}
+
+/// Waits until a condition holds.
+pub(super) async fn until(condition: impl AsyncFn() -> bool) {
+    let holds = async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), holds).await.expect("it comes true");
+}

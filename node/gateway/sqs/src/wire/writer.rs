@@ -1,0 +1,233 @@
+//! Writes a result or an error straight into the body of the response, as JSON or as XML.
+
+use std::fmt::Display;
+use std::io::Write as _;
+
+use super::text::escape_xml;
+use super::{Form, Member};
+use crate::action::{Action, Service};
+use crate::fault::Fault;
+
+/// The body of a response. Empty maps are left out, as SQS does.
+pub(crate) struct Writer {
+    form: Form,
+    action: Option<Action>,
+    out: Vec<u8>,
+}
+
+impl Writer {
+    pub(crate) fn new(form: Form) -> Self {
+        Self { form, action: None, out: Vec::with_capacity(256) }
+    }
+
+    pub(crate) fn form(&self) -> Form {
+        self.form
+    }
+
+    pub(crate) fn service(&self) -> Service {
+        self.action.map_or(Service::Sqs, Action::service)
+    }
+
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.out.reserve(bytes);
+    }
+
+    /// Begins the result of an action.
+    pub(crate) fn begin(&mut self, action: Action) {
+        self.action = Some(action);
+        if self.form == Form::Json {
+            return self.raw(&["{"]);
+        }
+        self.root(action.name());
+        if action.has_result() {
+            self.raw(&["<", action.name(), "Result>"]);
+        }
+    }
+
+    /// Ends the result.
+    pub(crate) fn finish(mut self, request_id: &str) -> Vec<u8> {
+        let action = self.action.expect("a result has begun");
+        if self.form == Form::Json {
+            self.raw(&["}"]);
+            return self.out;
+        }
+        if action.has_result() {
+            self.raw(&["</", action.name(), "Result>"]);
+        }
+        self.member("ResponseMetadata", |out| out.text("RequestId", request_id));
+        self.raw(&["</", action.name(), "Response>"]);
+        self.out
+    }
+
+    /// Replaces all that was written by an error.
+    pub(crate) fn fail(mut self, fault: &Fault, request_id: &str) -> Vec<u8> {
+        self.out.clear();
+        if self.form == Form::Json {
+            self.structure(|out| {
+                out.plain("__type", format_args!("com.amazonaws.sqs#{}", fault.code.shape()));
+                out.text("message", &fault.message);
+            });
+            return self.out;
+        }
+        let message = match *fault == Fault::no_queue() && self.service() == Service::Sqs {
+            true => "The specified queue does not exist for this wsdl version.",
+            false => &fault.message,
+        };
+        self.root("Error");
+        self.member("Error", |out| {
+            out.text("Type", fault.code.side());
+            out.text("Code", fault.code.name(out.service()));
+            out.text("Message", message);
+            out.raw(&["<Detail/>"]);
+        });
+        self.text("RequestId", request_id);
+        self.raw(&["</ErrorResponse>"]);
+        self.out
+    }
+
+    pub(crate) fn text(&mut self, name: &str, text: &str) {
+        self.member(name, |out| out.string(text));
+    }
+
+    /// A text of our own that needs no escaping, such as an id.
+    pub(crate) fn plain(&mut self, name: &str, text: impl Display) {
+        match self.form {
+            Form::Json => self.literal(name, format_args!("\"{text}\"")),
+            Form::Query => self.literal(name, text),
+        }
+    }
+
+    /// A number or a boolean.
+    pub(crate) fn literal(&mut self, name: &str, value: impl Display) {
+        self.member(name, |out| write!(out.out, "{value}").expect("a vector takes everything"));
+    }
+
+    /// A list of structures; `fields` writes those of one.
+    pub(crate) fn list<T>(
+        &mut self,
+        member: Member,
+        items: impl IntoIterator<Item = T>,
+        mut fields: impl FnMut(&mut Self, T),
+    ) {
+        self.elements(member, items, |out, item| out.structure(|out| fields(out, item)));
+    }
+
+    pub(crate) fn texts(&mut self, member: Member, texts: impl IntoIterator<Item = String>) {
+        self.elements(member, texts, |out, text| out.string(&text));
+    }
+
+    /// A map of structures; `fields` writes those of one.
+    pub(crate) fn map<'a, T>(
+        &mut self,
+        member: Member,
+        entries: impl IntoIterator<Item = (&'a str, T)>,
+        mut fields: impl FnMut(&mut Self, T),
+    ) {
+        self.entries(member, entries, |out, item| out.structure(|out| fields(out, item)));
+    }
+
+    pub(crate) fn text_map<'a>(
+        &mut self,
+        member: Member,
+        entries: impl IntoIterator<Item = (&'a str, impl AsRef<str>)>,
+    ) {
+        self.entries(member, entries, |out, text| out.string(text.as_ref()));
+    }
+
+    fn elements<T>(
+        &mut self,
+        member: Member,
+        items: impl IntoIterator<Item = T>,
+        mut value: impl FnMut(&mut Self, T),
+    ) {
+        let items = items.into_iter();
+        match (self.form, member.query.split_once('.')) {
+            (Form::Json, _) => self.member(member.json, |out| {
+                out.raw(&["["]);
+                for item in items {
+                    out.comma();
+                    value(out, item);
+                }
+                out.raw(&["]"]);
+            }),
+            (Form::Query, Some((around, each))) => self.member(around, |out| {
+                items.for_each(|item| out.member(each, |out| value(out, item)));
+            }),
+            (Form::Query, None) => {
+                items.for_each(|item| self.member(member.query, |out| value(out, item)));
+            }
+        }
+    }
+
+    fn entries<'a, T>(
+        &mut self,
+        member: Member,
+        entries: impl IntoIterator<Item = (&'a str, T)>,
+        mut value: impl FnMut(&mut Self, T),
+    ) {
+        let mut entries = entries.into_iter().peekable();
+        if entries.peek().is_none() {
+            return;
+        }
+        match self.form {
+            Form::Json => self.member(member.json, |out| {
+                out.structure(|out| {
+                    entries.for_each(|(key, item)| out.member(key, |out| value(out, item)));
+                });
+            }),
+            Form::Query => self.elements(member, entries, |out, (key, item)| {
+                out.text(member.entry.0, key);
+                out.member(member.entry.1, |out| value(out, item));
+            }),
+        }
+    }
+
+    /// In XML the name is one of ours; in JSON it may be a client's key.
+    fn member(&mut self, name: &str, value: impl FnOnce(&mut Self)) {
+        match self.form {
+            Form::Json => {
+                self.comma();
+                self.string(name);
+                self.raw(&[":"]);
+                value(self);
+            }
+            Form::Query => {
+                self.raw(&["<", name, ">"]);
+                value(self);
+                self.raw(&["</", name, ">"]);
+            }
+        }
+    }
+
+    fn structure(&mut self, fields: impl FnOnce(&mut Self)) {
+        let (open, close) = if self.form == Form::Json { ("{", "}") } else { ("", "") };
+        self.raw(&[open]);
+        fields(self);
+        self.raw(&[close]);
+    }
+
+    fn string(&mut self, text: &str) {
+        match self.form {
+            Form::Json => serde_json::to_writer(&mut self.out, text).expect("a vector takes all"),
+            Form::Query => escape_xml(text, &mut self.out),
+        }
+    }
+
+    fn comma(&mut self) {
+        if !matches!(self.out.last(), Some(b'{' | b'[')) {
+            self.out.push(b',');
+        }
+    }
+
+    fn root(&mut self, name: &str) {
+        let space = match self.service() {
+            Service::Sqs => "http://queue.amazonaws.com/doc/2012-11-05/",
+            Service::Sns => "http://sns.amazonaws.com/doc/2010-03-31/",
+        };
+        self.raw(&["<?xml version=\"1.0\"?><", name, "Response xmlns=\"", space, "\">"]);
+    }
+
+    fn raw(&mut self, parts: &[&str]) {
+        parts.iter().for_each(|part| self.out.extend_from_slice(part.as_bytes()));
+    }
+}
