@@ -33,6 +33,7 @@ struct Node {
     peer: u16,
     http: u16,
     kafka: u16,
+    sqs: u16,
     child: Option<Child>,
 }
 
@@ -48,16 +49,17 @@ impl Cluster {
         let folder = dir.join(format!(".kontiki-bench-{}", std::process::id()));
         fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
         let folder = fs::canonicalize(&folder)?;
-        let ports = free_ports(4 * count as usize)?;
+        let ports = free_ports(5 * count as usize)?;
         let node = |(id, ports): (u32, &[u16])| Node {
             id,
             client: ports[0],
             peer: ports[1],
             http: ports[2],
             kafka: ports[3],
+            sqs: ports[4],
             child: None,
         };
-        let nodes: Vec<Node> = (1..).zip(ports.chunks_exact(4)).map(node).collect();
+        let nodes: Vec<Node> = (1..).zip(ports.chunks_exact(5)).map(node).collect();
         let member = |node: &Node| format!("{}=127.0.0.1:{}", node.id, node.peer);
         let members = nodes.iter().map(member).collect::<Vec<_>>().join(",");
         let (binary, config) = (binary.to_owned(), config.map(Path::to_owned));
@@ -93,6 +95,7 @@ impl Cluster {
             .args(["--initial-members", &self.members])
             // Not an option: older releases, which may be compared with, would refuse it.
             .env("KONTIKI_KAFKA_LISTEN", format!("127.0.0.1:{}", node.kafka))
+            .env("KONTIKI_SQS_LISTEN", format!("127.0.0.1:{}", node.sqs))
             .args(&self.credentials.settings)
             // They end with this process, however it ends.
             .args(["--parent-pid", &std::process::id().to_string()])
@@ -136,6 +139,11 @@ impl Cluster {
     /// Where clients reach the nodes.
     fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.client)).collect()
+    }
+
+    /// Where SQS clients reach the first node.
+    pub fn sqs_address(&self) -> String {
+        format!("127.0.0.1:{}", self.nodes[0].sqs)
     }
 
     /// Where Kafka clients reach the nodes.

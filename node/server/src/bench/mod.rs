@@ -21,6 +21,7 @@ mod produce;
 mod queue;
 mod report;
 mod restart;
+mod sqs;
 
 use std::path::PathBuf;
 
@@ -98,6 +99,8 @@ enum Workload {
     /// Kafka's protocol through librdkafka, beside gRPC on the same cluster. Not part of `all`.
     #[cfg(feature = "kafka-bench")]
     Kafka(kafka::KafkaArgs),
+    /// The protocol of SQS beside gRPC on the same queue, and idle long polls. Not part of `all`.
+    Sqs(sqs::SqsArgs),
     /// All of these, and one table.
     All,
 }
@@ -156,6 +159,7 @@ async fn once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         Workload::Peers(_) => unreachable!("it is not one of ours"),
         #[cfg(feature = "kafka-bench")]
         Workload::Kafka(own) => kafka::run(args, own).await?,
+        Workload::Sqs(own) => Box::pin(sqs::run(args, own)).await?,
         Workload::All => all(args).await?,
     })
 }

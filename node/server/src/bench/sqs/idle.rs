@@ -1,0 +1,52 @@
+//! What consumers of an empty queue cost: each polls for 20 seconds, again and again.
+
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::QUEUE;
+use super::client::Sqs;
+use crate::bench::BenchArgs;
+use crate::bench::cluster::Cluster;
+use crate::bench::report::Report;
+
+/// The longest poll of SQS.
+const WAIT: Duration = Duration::from_secs(20);
+
+pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Result<[Report; 2]> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    // If the limit stays too low, connecting says so.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let watch = async |name: String, time: Duration| {
+        let before = cluster.cost();
+        sleep(time).await;
+        let share = cluster.cost().since(before).cpu_s / time.as_secs_f64();
+        Report { cluster_cpu_share: Some(share), ..Report::new(name, args.nodes, 0) }
+    };
+    let without = watch("SQS: no long poll".to_owned(), WAIT / 4).await;
+    let rss_before = cluster.cost().rss_bytes;
+    // Spread evenly, as independent consumers are: polls that end together would share their cost.
+    let begin = |number| poll(cluster.sqs_address(), WAIT * number / polls);
+    let mut consumers: JoinSet<_> = (0..polls).map(begin).collect();
+    sleep(WAIT).await;
+    let mut with = watch(format!("SQS: {polls} idle long polls"), WAIT).await;
+    if let Some(ended) = consumers.try_join_next() {
+        ended??;
+    }
+    let grown = cluster.cost().rss_bytes.saturating_sub(rss_before);
+    with.kib_each = Some(grown as f64 / 1_024.0 / f64::from(polls));
+    Ok([without, with])
+}
+
+/// Ends only with an error.
+async fn poll(address: String, after: Duration) -> anyhow::Result<()> {
+    sleep(after).await;
+    let mut sqs = Sqs::connect(&address).await?;
+    loop {
+        let parameters = json!({"QueueUrl": QUEUE, "WaitTimeSeconds": WAIT.as_secs()});
+        sqs.call("ReceiveMessage", parameters).await?;
+    }
+}

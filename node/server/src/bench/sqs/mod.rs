@@ -1,0 +1,44 @@
+//! The protocol of SQS beside gRPC, on the same queue and through the same node.
+
+mod client;
+mod idle;
+mod rounds;
+
+use clap::Args;
+use serde_json::json;
+
+use self::client::Sqs;
+use super::BenchArgs;
+use super::connections::Connections;
+use super::report::Report;
+
+const QUEUE: &str = "bench";
+
+/// Options of `bench sqs`.
+#[derive(Debug, Clone, Args)]
+pub struct SqsArgs {
+    /// Rounds of send, receive and delete, for each protocol and size of a batch; 0 skips them.
+    #[arg(long)]
+    rounds: Option<u64>,
+    /// Long polls that wait on the empty queue, each on its own connection; 0 skips them.
+    #[arg(long, default_value_t = 10_000)]
+    polls: u32,
+}
+
+pub async fn run(args: &BenchArgs, own: &SqsArgs) -> anyhow::Result<Vec<Report>> {
+    anyhow::ensure!(args.connections == Connections::Plain, "bench sqs has no --tls or --users");
+    let cluster = args.cluster().await?;
+    let mut sqs = Sqs::connect(&cluster.sqs_address()).await?;
+    sqs.call("CreateQueue", json!({"QueueName": QUEUE})).await?;
+    let mut reports = Vec::new();
+    let rounds = args.records(own.rounds, 1_000, 5_000);
+    if rounds > 0 {
+        for batch in [1, 10] {
+            reports.extend(rounds::run(args, &cluster, rounds, batch).await?);
+        }
+    }
+    if own.polls > 0 {
+        reports.extend(idle::run(args, &cluster, own.polls).await?);
+    }
+    Ok(reports)
+}

@@ -1,0 +1,109 @@
+//! Send, receive and delete, one call after the other. A latency is that of all three.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use kontiki_client::{Client, v1};
+use kontiki_figures::Latencies;
+use serde_json::{Value, json};
+
+use super::QUEUE;
+use super::client::Sqs;
+use crate::bench::BenchArgs;
+use crate::bench::cluster::Cluster;
+use crate::bench::produce::noise;
+use crate::bench::report::Report;
+
+/// The protocols take so many turns, so that a machine that is slower for a while slows both.
+const TURNS: u64 = 10;
+
+enum Protocol {
+    Grpc(Client),
+    Sqs(Sqs),
+}
+
+#[derive(Default)]
+struct Measured {
+    latencies: Latencies,
+    elapsed: Duration,
+    cpu_s: f64,
+}
+
+pub async fn run(
+    args: &BenchArgs,
+    cluster: &Cluster,
+    rounds: u64,
+    batch: u32,
+) -> anyhow::Result<[Report; 2]> {
+    let letter = |byte: &u8| char::from(b'a' + byte % 26);
+    let body: String = noise(args.record_bytes).iter().map(letter).collect();
+    let sqs = Sqs::connect(&cluster.sqs_address()).await?;
+    let protocols = [Protocol::Grpc(cluster.client()?), Protocol::Sqs(sqs)];
+    let mut sides = protocols.map(|protocol| (protocol, Measured::default()));
+    let per_turn = rounds.div_ceil(TURNS);
+    for _ in 0..TURNS {
+        for (protocol, measured) in &mut sides {
+            let before = cluster.cost();
+            for _ in 0..per_turn {
+                let begun = Instant::now();
+                match protocol {
+                    Protocol::Grpc(client) => over_grpc(client, &body, batch).await?,
+                    Protocol::Sqs(sqs) if batch == 1 => one_over_sqs(sqs, &body).await?,
+                    Protocol::Sqs(sqs) => many_over_sqs(sqs, &body, batch).await?,
+                }
+                measured.latencies.note(begun.elapsed());
+                measured.elapsed += begun.elapsed();
+            }
+            measured.cpu_s += cluster.cost().since(before).cpu_s;
+        }
+    }
+    let messages = TURNS * per_turn * u64::from(batch);
+    let report = |name: &str, measured: &Measured| {
+        let name = format!("{name}: send, receive, delete");
+        let mut report = Report::new(name, args.nodes, args.record_bytes);
+        report.in_flight = Some(batch as usize);
+        report.rate(messages, measured.elapsed.as_secs_f64());
+        report.latencies(&measured.latencies);
+        report.cluster_cpu_s_per_million = Some(measured.cpu_s * 1e6 / messages as f64);
+        report
+    };
+    let [(_, grpc), (_, sqs)] = &sides;
+    let cpu_of_grpc = (grpc.cpu_s > 0.0).then(|| sqs.cpu_s / grpc.cpu_s);
+    Ok([report("gRPC", grpc), Report { cpu_of_grpc, ..report("SQS", sqs) }])
+}
+
+async fn over_grpc(client: &Client, body: &str, batch: u32) -> anyhow::Result<()> {
+    let (admin, queue) = (client.admin(), || QUEUE.to_owned());
+    let message = v1::OutgoingMessage { body: body.to_owned().into(), ..Default::default() };
+    let messages = vec![message; batch as usize];
+    admin.send(v1::SendRequest { queue: queue(), messages, ..Default::default() }).await?;
+    let request = v1::ReceiveRequest { queue: queue(), max_messages: batch, ..Default::default() };
+    let messages = admin.receive(request).await?.messages;
+    ensure!(messages.len() == batch as usize, "{} of {batch} messages came", messages.len());
+    let receipts = messages.into_iter().map(|message| message.receipt).collect();
+    let request = v1::AcknowledgeRequest { queue: queue(), receipts, even_if_ended: false };
+    let results = admin.acknowledge(request).await?.results;
+    ensure!(results.iter().all(|result| result.error.is_none()), "not acknowledged: {results:?}");
+    Ok(())
+}
+
+async fn one_over_sqs(sqs: &mut Sqs, body: &str) -> anyhow::Result<()> {
+    sqs.call("SendMessage", json!({"QueueUrl": QUEUE, "MessageBody": body})).await?;
+    let received = sqs.call("ReceiveMessage", json!({"QueueUrl": QUEUE})).await?;
+    let handle = received["Messages"][0]["ReceiptHandle"].as_str().context("no message came")?;
+    sqs.call("DeleteMessage", json!({"QueueUrl": QUEUE, "ReceiptHandle": handle})).await?;
+    Ok(())
+}
+
+async fn many_over_sqs(sqs: &mut Sqs, body: &str, batch: u32) -> anyhow::Result<()> {
+    let entries = |entry: &dyn Fn(usize) -> Value| json!({"QueueUrl": QUEUE, "Entries": (0..batch as usize).map(entry).collect::<Value>()});
+    let sends = entries(&|at| json!({"Id": at.to_string(), "MessageBody": body}));
+    sqs.call("SendMessageBatch", sends).await?;
+    let receive = json!({"QueueUrl": QUEUE, "MaxNumberOfMessages": batch});
+    let received = sqs.call("ReceiveMessage", receive).await?;
+    // A message that didn't come makes its entry fail.
+    let handle = |at: usize| &received["Messages"][at]["ReceiptHandle"];
+    let deletes = entries(&|at| json!({"Id": at.to_string(), "ReceiptHandle": handle(at)}));
+    sqs.call("DeleteMessageBatch", deletes).await?;
+    Ok(())
+}
