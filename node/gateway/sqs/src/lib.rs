@@ -15,6 +15,9 @@
 //! | `sqs`, `sns`, `batch` | the actions, and what their batches share |
 //! | [`options`] | every setting |
 
+// The futures of use cases are nested deeply.
+#![recursion_limit = "256"]
+
 mod action;
 mod batch;
 mod body;

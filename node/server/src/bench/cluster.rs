@@ -141,9 +141,11 @@ impl Cluster {
         self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.client)).collect()
     }
 
-    /// Where SQS clients reach the first node.
-    pub fn sqs_address(&self) -> String {
-        format!("127.0.0.1:{}", self.nodes[0].sqs)
+    /// Where SQS clients reach the nodes, beginning with the node `first`.
+    pub fn sqs_addresses(&self, first: u32) -> Vec<String> {
+        let mut nodes: Vec<&Node> = self.nodes.iter().collect();
+        nodes.sort_by_key(|node| node.id != first);
+        nodes.iter().map(|node| format!("127.0.0.1:{}", node.sqs)).collect()
     }
 
     /// Where Kafka clients reach the nodes.

@@ -7,8 +7,8 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::QUEUE;
 use super::client::Sqs;
+use super::{QUEUE, addresses};
 use crate::bench::BenchArgs;
 use crate::bench::cluster::Cluster;
 use crate::bench::report::Report;
@@ -28,8 +28,9 @@ pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Res
     };
     let without = watch("SQS: no long poll".to_owned(), WAIT / 4).await;
     let rss_before = cluster.cost().rss_bytes;
+    let leader = addresses(cluster).await?.remove(0);
     // Spread evenly, as independent consumers are: polls that end together would share their cost.
-    let begin = |number| poll(cluster.sqs_address(), WAIT * number / polls);
+    let begin = |number| poll(leader.clone(), WAIT * number / polls);
     let mut consumers: JoinSet<_> = (0..polls).map(begin).collect();
     sleep(WAIT).await;
     let mut with = watch(format!("SQS: {polls} idle long polls"), WAIT).await;

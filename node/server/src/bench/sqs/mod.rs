@@ -1,14 +1,17 @@
-//! The protocol of SQS beside gRPC, on the same queue and through the same node.
+//! The protocol of SQS beside gRPC, on the same queue. The gRPC client finds the queue's leader. An
+//! SQS client can't, so it is measured there and at a node that forwards.
 
 mod client;
 mod idle;
 mod rounds;
 
+use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;
 
 use self::client::Sqs;
 use super::BenchArgs;
+use super::cluster::Cluster;
 use super::connections::Connections;
 use super::report::Report;
 
@@ -28,7 +31,7 @@ pub struct SqsArgs {
 pub async fn run(args: &BenchArgs, own: &SqsArgs) -> anyhow::Result<Vec<Report>> {
     anyhow::ensure!(args.connections == Connections::Plain, "bench sqs has no --tls or --users");
     let cluster = args.cluster().await?;
-    let mut sqs = Sqs::connect(&cluster.sqs_address()).await?;
+    let mut sqs = Sqs::connect(&cluster.sqs_addresses(1)[0]).await?;
     sqs.call("CreateQueue", json!({"QueueName": QUEUE})).await?;
     let mut reports = Vec::new();
     let rounds = args.records(own.rounds, 1_000, 5_000);
@@ -41,4 +44,11 @@ pub async fn run(args: &BenchArgs, own: &SqsArgs) -> anyhow::Result<Vec<Report>>
         reports.extend(idle::run(args, &cluster, own.polls).await?);
     }
     Ok(reports)
+}
+
+/// Where SQS clients reach the nodes, the queue's leader first.
+async fn addresses(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
+    let metadata = cluster.client()?.metadata(&[QUEUE]).await?;
+    let partition = metadata.topics.first().and_then(|queue| queue.partitions.first());
+    Ok(cluster.sqs_addresses(partition.context("the queue has no leader")?.leader))
 }

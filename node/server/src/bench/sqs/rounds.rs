@@ -7,14 +7,14 @@ use kontiki_client::{Client, v1};
 use kontiki_figures::Latencies;
 use serde_json::{Value, json};
 
-use super::QUEUE;
 use super::client::Sqs;
+use super::{QUEUE, addresses};
 use crate::bench::BenchArgs;
 use crate::bench::cluster::Cluster;
 use crate::bench::produce::noise;
 use crate::bench::report::Report;
 
-/// The protocols take so many turns, so that a machine that is slower for a while slows both.
+/// The protocols take so many turns, so that a machine that is slower for a while slows all.
 const TURNS: u64 = 10;
 
 enum Protocol {
@@ -34,15 +34,16 @@ pub async fn run(
     cluster: &Cluster,
     rounds: u64,
     batch: u32,
-) -> anyhow::Result<[Report; 2]> {
+) -> anyhow::Result<Vec<Report>> {
     let letter = |byte: &u8| char::from(b'a' + byte % 26);
     let body: String = noise(args.record_bytes).iter().map(letter).collect();
-    let sqs = Sqs::connect(&cluster.sqs_address()).await?;
-    let protocols = [Protocol::Grpc(cluster.client()?), Protocol::Sqs(sqs)];
-    let mut sides = protocols.map(|protocol| (protocol, Measured::default()));
+    let mut sides = vec![("gRPC", Protocol::Grpc(cluster.client()?), Measured::default())];
+    for (address, name) in addresses(cluster).await?.iter().zip(["SQS", "SQS, forwarded"]) {
+        sides.push((name, Protocol::Sqs(Sqs::connect(address).await?), Measured::default()));
+    }
     let per_turn = rounds.div_ceil(TURNS);
     for _ in 0..TURNS {
-        for (protocol, measured) in &mut sides {
+        for (_, protocol, measured) in &mut sides {
             let before = cluster.cost();
             for _ in 0..per_turn {
                 let begun = Instant::now();
@@ -58,18 +59,18 @@ pub async fn run(
         }
     }
     let messages = TURNS * per_turn * u64::from(batch);
-    let report = |name: &str, measured: &Measured| {
+    let grpc_cpu_s = sides[0].2.cpu_s;
+    let report = |(name, _, measured): (&str, Protocol, Measured)| {
         let name = format!("{name}: send, receive, delete");
         let mut report = Report::new(name, args.nodes, args.record_bytes);
         report.in_flight = Some(batch as usize);
         report.rate(messages, measured.elapsed.as_secs_f64());
         report.latencies(&measured.latencies);
         report.cluster_cpu_s_per_million = Some(measured.cpu_s * 1e6 / messages as f64);
+        report.cpu_of_grpc = (grpc_cpu_s > 0.0).then(|| measured.cpu_s / grpc_cpu_s);
         report
     };
-    let [(_, grpc), (_, sqs)] = &sides;
-    let cpu_of_grpc = (grpc.cpu_s > 0.0).then(|| sqs.cpu_s / grpc.cpu_s);
-    Ok([report("gRPC", grpc), Report { cpu_of_grpc, ..report("SQS", sqs) }])
+    Ok(sides.into_iter().map(report).collect())
 }
 
 async fn over_grpc(client: &Client, body: &str, batch: u32) -> anyhow::Result<()> {
