@@ -105,7 +105,7 @@ def check_filled_over_sqs_and_emptied_over_grpc_and_back() -> None:
     printed = kontiki("queue", "receive", queue.name, "--max", "100", "--ack")
     assert [json.loads(line)["body"] for line in printed.splitlines()] == all_bodies
     assert queue.counts() == [0, 0, 0]
-    kontiki("queue", "send", queue.name, lines="\n".join(all_bodies))
+    kontiki("publish", "", "--key", queue.name, lines="\n".join(all_bodies))
     messages = [message for _ in range(10) for message in queue.receive()]
     assert bodies(messages) == all_bodies
     for message in messages:

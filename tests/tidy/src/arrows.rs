@@ -113,7 +113,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("kontiki-kafka", &["kontiki-broker", "kontiki-gateway", "kontiki-records", "kontiki-storage"]),
-    ("kontiki-sqs", &["kontiki-broker", "kontiki-gateway", "kontiki-storage"]),
+    ("kontiki-sqs", &["kontiki-broker", "kontiki-gateway"]),
     ("kontiki-amqp", &["kontiki-broker", "kontiki-gateway", "kontiki-records", "kontiki-storage"]),
     (
         "kontiki-management",
@@ -187,7 +187,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
 pub const FOR_TESTS: &[(&str, &[&str])] = &[
     // To start a node in memory.
     ("kontiki-kafka", &["kontiki-domain", "kontiki-raft"]),
-    ("kontiki-sqs", &["kontiki-domain", "kontiki-raft"]),
+    ("kontiki-sqs", &["kontiki-domain", "kontiki-raft", "kontiki-storage"]),
     ("kontiki-amqp", &["kontiki-domain", "kontiki-raft"]),
     ("kontiki-management", &["kontiki-domain", "kontiki-raft"]),
     ("kontiki-pages", &["kontiki-domain", "kontiki-raft", "kontiki-storage"]),
