@@ -92,6 +92,8 @@ pub struct Membership {
     /// The client has given something up since the coordinator was asked last.
     released: bool,
     heartbeat: Duration,
+    /// The next question waits until then, unless the client gives something up.
+    paused_until: Option<Instant>,
     asks: FuturesUnordered<BoxFuture<'static, Asked>>,
     asked: u64,
     /// The newest question that was answered.
@@ -149,6 +151,7 @@ impl Groups {
             released: false,
             heartbeat: Duration::ZERO,
             asks: FuturesUnordered::new(),
+            paused_until: None,
             asked: 0,
             answered: 0,
             join,
@@ -217,7 +220,9 @@ impl Membership {
         loop {
             self.ask();
             let silent_at = self.heard_at + self.session;
+            let paused_until = self.paused_until.unwrap_or(silent_at);
             tokio::select! {
+                () = tokio::time::sleep_until(paused_until), if self.paused_until.is_some() => {}
                 Some(asked) = self.asks.next() => {
                     if let Some(news) = self.take(asked)? {
                         return Ok(news);
@@ -255,14 +260,17 @@ impl Membership {
             Some(_) => (every, Duration::ZERO),
             None => (Duration::ZERO, self.heartbeat),
         };
-        self.released = false;
+        let now = Instant::now();
+        if !pause.is_zero() && now < *self.paused_until.get_or_insert(now + pause) {
+            return;
+        }
+        (self.released, self.paused_until) = (false, None);
         self.asked += 1;
         let (number, beat) = (self.asked, self.beat(wait));
         let (groups, group) = (Arc::clone(&self.groups), self.join.group.clone());
         // Whoever joins hears at once why that can't be.
-        let until = Instant::now() + if joined { pause + self.session } else { Duration::ZERO };
+        let until = now + if joined { self.session } else { Duration::ZERO };
         self.asks.push(Box::pin(async move {
-            tokio::time::sleep(pause).await;
             let outcome = groups.hear(&group, beat, until).await;
             drop(place);
             Asked { number, outcome }

@@ -216,3 +216,21 @@ async fn members_that_died_with_their_coordinator_are_removed() {
     }
     panic!("she is a member for ever");
 }
+
+#[tokio::test]
+async fn a_member_that_has_given_something_up_still_hears_of_changes_at_once() {
+    let node = node().await;
+    node.create("orders", 2, Overrides::default()).await;
+    let patient = Join { session_ms: Some(1_800_000), ..reads("ann") };
+    let mut ann = node.broker.join_group(patient).expect("she may");
+    assigned(&mut ann).await;
+    let mut bob = node.broker.join_group(reads("bob")).expect("he may");
+    assigned(&mut bob).await;
+    assert_eq!(assigned(&mut ann).await.partitions.len(), 1);
+    assert!(tokio::time::timeout(Duration::ZERO, ann.next()).await.is_err());
+    ann.release([("orders".to_owned(), 0), ("orders".to_owned(), 1)]);
+    assigned(&mut ann).await;
+    bob.leave().await.expect("he may");
+    let told = tokio::time::timeout(Duration::from_secs(60), assigned(&mut ann)).await;
+    assert_eq!(told.expect("not only with her next heartbeat").partitions.len(), 2);
+}

@@ -99,7 +99,9 @@ fn response(
         Ok(found) => found,
         Err(error) => return response.with_error_code(error.code()),
     };
-    let epoch = if version >= 4 { epoch(found.leader_epoch) } else { -1 };
+    // Records may be of earlier epochs, and clients order positions by epoch first.
+    let is_end = at(asked.timestamp) == Some(At::Latest);
+    let epoch = if version >= 4 && is_end { epoch(found.leader_epoch) } else { -1 };
     let Some((offset, timestamp_ms)) = found.offset else { return response };
     response
         .with_offset(i64::try_from(offset).unwrap_or(i64::MAX))

@@ -66,13 +66,15 @@ fn response(
     let found = latest.and_then(|latest| Ok((latest, end?)));
     let found = found.map_err(|error| retried(code(&error, Thing::Topic)));
     let found = found.and_then(|(latest, end)| {
+        // An empty partition has no epochs. Clients would take "no end" for a truncated log, and
+        // reset their position.
+        let end = Found { offset: end.offset.or(latest.offset), ..end };
         check_epoch(asked.current_leader_epoch, latest.leader_epoch).map(|()| end)
     });
     match found {
         Ok(Found { offset: Some((end, _)), leader_epoch }) => response
             .with_leader_epoch(epoch(leader_epoch))
             .with_end_offset(i64::try_from(end).unwrap_or(i64::MAX)),
-        // Nothing was ever written.
         Ok(_) => response,
         Err(error) => response.with_error_code(error.code()),
     }

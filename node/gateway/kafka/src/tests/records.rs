@@ -286,3 +286,14 @@ async fn offsets_are_found_by_time_and_by_epoch() {
     assert_eq!((end.error_code, end.end_offset), (0, 3));
     assert!(end.leader_epoch > 0);
 }
+
+#[tokio::test]
+async fn an_empty_partition_does_not_look_truncated() {
+    let (_node, mut client) = ready().await;
+    let partition = OffsetForLeaderPartition::default().with_leader_epoch(1);
+    let topic =
+        OffsetForLeaderTopic::default().with_topic(topic()).with_partitions(vec![partition]);
+    let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+    let end = &client.ask(4, &request).await.topics[0].partitions[0];
+    assert_eq!((end.error_code, end.leader_epoch, end.end_offset), (0, 1, 0));
+}

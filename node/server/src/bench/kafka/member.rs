@@ -6,7 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use kontiki_client::{Client, GroupEvent, GroupOptions, v1};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerContext, Rebalance};
+use rdkafka::error::KafkaError;
 use rdkafka::{ClientConfig, ClientContext, Offset};
 use tokio::task::JoinHandle;
 
@@ -132,7 +135,18 @@ async fn over_grpc(client: Client, counts: Arc<Counts>) -> anyhow::Result<()> {
 
 struct Rebalances(Arc<Counts>);
 
-impl ClientContext for Rebalances {}
+/// Connections fail on purpose here.
+impl ClientContext for Rebalances {
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        if facility != "FAIL" {
+            DefaultClientContext.log(level, facility, message);
+        }
+    }
+
+    fn error(&self, error: KafkaError, reason: &str) {
+        tracing::debug!(%error, reason, "librdkafka tries again");
+    }
+}
 
 impl ConsumerContext for Rebalances {
     fn post_rebalance(&self, rebalance: &Rebalance<'_>) {
