@@ -116,7 +116,7 @@ async fn a_cluster_becomes_what_another_one_was() {
     node.send_one("jobs", vec![2]).await;
     let leased = node.receive_one("jobs").await;
     let (topic, metadata) = ("letters".to_owned(), String::new());
-    let read = vec![Offset { topic, partition: 0, offset: 1, leader_epoch: None, metadata }];
+    let read = vec![Offset { topic, partition: 0, offset: 1, leader_epoch: Some(9), metadata }];
     let by = Committer::default();
     node.broker.commit_offsets("billing", by, read, Routing::Forward).await.expect("stored");
     let stored = store(&old.nodes[&2].broker).await;
@@ -137,6 +137,8 @@ async fn a_cluster_becomes_what_another_one_was() {
     assert_eq!(written.base_offset, Some(2));
     let (lag, _) = node.broker.group_lag("billing", None).await.expect("the group is there");
     assert_eq!(lag[0].records(), Some(2), "it has read one of three");
+    let epoch = lag[0].position.committed.as_ref().map(|committed| committed.leader_epoch);
+    assert_eq!(epoch, Some(None), "epochs begin anew");
     assert_eq!(bodies(node, "jobs", 1).await, [vec![2]]);
     // It is still leased: whoever had it can say so here.
     node.reject("jobs", leased.receipt, "late").await;

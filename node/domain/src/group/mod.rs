@@ -97,11 +97,11 @@ pub struct Committed {
 }
 
 impl Committed {
-    fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
     }
 
-    fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
             .map_err(|fault| Error::corrupt_row(shard, "committed offset", fault.to_string()))
     }

@@ -13,6 +13,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::ShardMachine;
 use crate::effect::Effect;
+use crate::group::Committed;
 use crate::partition::{Context, EpochStart, Merged, PartitionState, Partitions};
 use crate::rejection::Rejection;
 use crate::restore::{Progress, Restore, Restored, RestoredRow, Step, unreadable};
@@ -149,6 +150,10 @@ fn one(space: Space, row: &RestoredRow, payload: Option<&PayloadRef>) -> Result<
             state.epochs = vec![EpochStart { term: 0, start: Offset(0) }];
         }
         state.encode()
+    } else if key::group::row_of(&full) == Some(key::group::Row::Committed) {
+        // Kafka's clients compare this epoch with those of records and leaders.
+        let committed = Committed::decode(space.shard, &value);
+        Committed { leader_epoch: None, ..committed.map_err(|_| unreadable("an offset"))? }.encode()
     } else {
         Partitions::check_row(space, &full, &value).map_err(|_| unreadable("of a shard"))?;
         value
