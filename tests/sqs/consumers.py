@@ -103,7 +103,7 @@ def check_filled_over_sqs_and_emptied_over_grpc_and_back() -> None:
     for body in all_bodies:
         queue.send(body)
     printed = kontiki("queue", "receive", queue.name, "--max", "100", "--ack")
-    assert [json.loads(line)["body"] for line in printed.splitlines()] == all_bodies
+    assert [message["body"] for message in json.loads(printed)] == all_bodies
     assert queue.counts() == [0, 0, 0]
     kontiki("publish", "", "--key", queue.name, lines="\n".join(all_bodies))
     messages = [message for _ in range(10) for message in queue.receive()]
