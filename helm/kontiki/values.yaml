@@ -49,6 +49,8 @@ persistence:
   size: 10Gi
   # Default: the cluster's default class.
   storageClass: null
+  # `helm uninstall` deletes the volumes too. Kubernetes 1.27 and later.
+  deleteWithRelease: false
 
 resources:
   requests:
@@ -59,6 +61,8 @@ resources:
 
 # How long a node that should stop waits for shards that aren't healthy: another one may be catching up.
 stopWaitSeconds: 60
+# An upgrade fails before it changes anything while a node or a replica is missing.
+upgradeOnlyIfHealthy: false
 
 scheduling:
   # Pods on one machine: avoid them where possible (preferred), or never start one there (required).
@@ -93,6 +97,10 @@ networkPolicy:
   enabled: true
   # Who may reach the ports for clients and for the page: NetworkPolicyPeers. Default: everybody.
   clients: []
+  # Prometheus and the collector of traces, as NetworkPolicyPeers: they reach the page, and nodes reach them.
+  monitoring: []
+  # Nodes connect only to each other, to DNS and to `monitoring`.
+  restrictEgress: false
 
 monitoring:
   # For the Prometheus operator: a ServiceMonitor.

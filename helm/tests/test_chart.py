@@ -293,6 +293,23 @@ def test_each_port_of_a_service_leads_to_a_node(
         assert {named[each["targetPort"]] for each in ports} <= allowed
 
 
+def test_guards_are_there_when_asked_for() -> None:
+    values = yaml.safe_load((CHART / "ci/guarded.yaml").read_text())
+    usual, guarded = render(), render(values)
+    assert guarded.keys() - usual.keys() == {"Job/kontiki-healthy"}
+    check_commands([guarded["Job/kontiki-healthy"]["spec"]["template"]])
+    retention = "persistentVolumeClaimRetentionPolicy"
+    assert retention not in usual["StatefulSet/kontiki"]["spec"]
+    assert guarded["StatefulSet/kontiki"]["spec"][retention]["whenScaled"] == "Retain"
+    assert usual["NetworkPolicy/kontiki"]["spec"]["policyTypes"] == ["Ingress"]
+    policy = guarded["NetworkPolicy/kontiki"]["spec"]
+    monitoring = values["networkPolicy"]["monitoring"]
+    page = [{"port": 9642, "protocol": "TCP"}]
+    assert {"from": monitoring, "ports": page} in policy["ingress"]
+    assert {"to": monitoring} in policy["egress"]
+    assert {"to": [{"podSelector": policy["podSelector"]}]} in policy["egress"]
+
+
 def test_pods_have_no_rights_and_need_none() -> None:
     for pod in render().pods():
         spec = pod["spec"]

@@ -7,7 +7,21 @@ metadata:
 spec:
   podSelector:
     matchLabels: {{- include "kontiki.selector" . | nindent 6 }}
+  {{- if .Values.networkPolicy.restrictEgress }}
+  policyTypes: [Ingress, Egress]
+  egress:
+    - to:
+        - podSelector:
+            matchLabels: {{- include "kontiki.selector" . | nindent 14 }}
+    - ports:
+        - {port: 53, protocol: UDP}
+        - {port: 53, protocol: TCP}
+    {{- with .Values.networkPolicy.monitoring }}
+    - to: {{- toYaml . | nindent 8 }}
+    {{- end }}
+  {{- else }}
   policyTypes: [Ingress]
+  {{- end }}
   ingress:
     - ports:
         - port: 9641
@@ -30,6 +44,12 @@ spec:
               app.kubernetes.io/instance: {{ $.Release.Name }}
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- with .Values.networkPolicy.monitoring }}
+    - ports:
+        - port: 9642
+          protocol: TCP
+      from: {{- toYaml . | nindent 8 }}
+    {{- end }}
     {{- if .Values.external.enabled }}
     - ports:
         - port: {{ int .Values.external.port }}

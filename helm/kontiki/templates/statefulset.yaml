@@ -12,6 +12,12 @@ spec:
   serviceName: {{ include "kontiki.nodes" . }}
   # One after the other, a node would wait for others that start only once it is ready.
   podManagementPolicy: Parallel
+  {{- if .Values.persistence.deleteWithRelease }}
+  persistentVolumeClaimRetentionPolicy:
+    whenDeleted: Delete
+    # `kubectl scale` moves no data off the nodes that it stops.
+    whenScaled: Retain
+  {{- end }}
   updateStrategy:
     type: RollingUpdate
   selector:

@@ -1,0 +1,6 @@
+upgradeOnlyIfHealthy: true
+persistence: {deleteWithRelease: true}
+networkPolicy:
+  clients: [{podSelector: {}}]
+  monitoring: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
+  restrictEgress: true

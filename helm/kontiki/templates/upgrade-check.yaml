@@ -1,0 +1,16 @@
+{{- /* Before anything is changed, and before data moves off nodes that will go. */}}
+{{- if .Values.upgradeOnlyIfHealthy }}
+{{- $args := list "cluster" "health" "--wait" "30s" }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "kontiki.name" . }}-healthy
+  labels: {{- include "kontiki.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  {{- $job := include "kontiki.job" (dict "root" . "containers" (list (dict "name" "health" "args" $args))) }}
+  {{- set (fromYaml $job) "backoffLimit" 0 | toYaml | nindent 2 }}
+{{- end }}
