@@ -8,8 +8,8 @@ use kontiki_storage::row::BatchRow;
 
 use super::{Shard, spec};
 use crate::catalog::{
-    Bind, Command as C, CreateExchange, CreateSubscription, CreateTopic, Destination, ExchangeKind,
-    FeatureLevel, InitCluster, Limits, Route, Start,
+    Bind, Command as C, Component, CreateExchange, CreateSubscription, CreateTopic, Destination,
+    ExchangeKind, FeatureLevel, InitCluster, Limits, Parameter, ParameterKey, Route, Start,
 };
 use crate::filter::PatternSyntax;
 use crate::partition::{
@@ -251,6 +251,10 @@ fn catalog() -> Shard {
         C::CreateExchange(exchange),
         C::Bind(Bind { route, filter: None, labels: Default::default() }),
         subscription("reader"),
+        C::SetParameter(Parameter {
+            key: ParameterKey::new(Component::Permission, "/", "ann"),
+            value: "{}".to_owned(),
+        }),
         C::DeleteTopic { topic: TopicId(2) },
         C::AllocateProducerIds { count: 50 },
     ] {
@@ -268,6 +272,8 @@ fn a_catalog_appears_at_once_in_another_cluster() {
         let (theirs, ours) = (old.machine.catalog().unwrap(), new.machine.catalog().unwrap());
         assert!(theirs.topics().eq(ours.topics()) && theirs.routes() == ours.routes());
         assert!(theirs.subscriptions_after("").eq(ours.subscriptions_after("")));
+        assert_eq!(theirs.parameters(), ours.parameters());
+        assert_eq!(ours.access().permissions("ann").count(), 1);
         let cluster = ours.cluster().unwrap();
         assert_eq!((cluster.cluster_id.as_str(), cluster.limits.topics_max), ("new", 77));
         assert_eq!(ours.nodes().count(), 1);

@@ -1,20 +1,93 @@
-//! The HTTP API that RabbitMQ's tools use.
+//! The HTTP API that RabbitMQ's tools use: <https://www.rabbitmq.com/docs/http-api-reference>.
+//!
+//! What is declared here follows the same rules as over AMQP: see [`kontiki_amqp::topology`].
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | `connection`, `routes` | HTTP and the login; the table of paths |
+//! | `call`, `fields`, `answer`, `listing` | who asks, what they send, what they get |
+//! | `cluster`, `health`, `ports` | overview, nodes, health checks |
+//! | `hosts`, `users`, `parameters` | virtual hosts, users, permissions, policies, limits |
+//! | `queues`, `exchanges`, `bindings` | what is declared |
+//! | `messages`, `properties` | publishing and getting messages |
+//! | `clients` | connections, channels and consumers of all nodes |
+//! | `export`, `import` | definitions |
+//! | [`options`] | every limit |
 
+mod answer;
+mod bindings;
+mod call;
+mod clients;
+mod cluster;
+mod connection;
+mod exchanges;
+mod export;
+mod fields;
+mod health;
+mod hosts;
+mod import;
+mod listing;
+mod messages;
 pub mod options;
+mod parameters;
+mod ports;
+mod properties;
+mod queues;
+mod routes;
+#[cfg(test)]
+mod tests;
+mod users;
 
-use kontiki_broker::Broker;
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use kontiki_amqp::Registry;
+use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::accept::Acceptor;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
 
 pub use self::options::{InvalidOption, Options};
+pub use self::ports::Port;
 
-/// Serves the clients of a listener until `stop` is true.
+/// What all connections of a listener share.
+struct Gateway {
+    broker: Broker,
+    listener: Listener,
+    options: Options,
+    ports: Arc<[Port]>,
+    turns: Semaphore,
+}
+
+/// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
+/// then until every connection has ended.
 pub async fn serve(
-    _broker: Broker,
-    _options: &Options,
-    _listener: Option<&str>,
-    _acceptor: Acceptor,
+    broker: Broker,
+    options: &Options,
+    listener: Option<&str>,
+    acceptor: Acceptor,
+    registry: Registry,
+    ports: Arc<[Port]>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let _ = stop.wait_for(|stop| *stop).await;
+    clients::answer_from(&broker, registry);
+    let listener = Listener { protocol: Protocol::Amqp, name: listener.map(Arc::from) };
+    let turns = Semaphore::new(options.requests_max);
+    let gateway = Arc::new(Gateway { broker, listener, options: options.clone(), ports, turns });
+    let accepted = acceptor.into_stream();
+    tokio::pin!(accepted);
+    let (mut connections, stopped) = (JoinSet::new(), stop.clone());
+    loop {
+        tokio::select! {
+            Some(accepted) = accepted.next() => {
+                if let Ok(connection) = accepted {
+                    let gateway = Arc::clone(&gateway);
+                    connections.spawn(connection::serve(gateway, connection, stopped.clone()));
+                }
+            }
+            Some(_) = connections.join_next() => {}
+            _ = stop.wait_for(|stop| *stop) => break,
+        }
+    }
+    while connections.join_next().await.is_some() {}
 }

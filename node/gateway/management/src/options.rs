@@ -11,11 +11,14 @@ pub struct Options {
     /// Time to send the headers of a request, and again to send its body. An idle connection is
     /// closed after it. 1,000 ..= 600,000; default 60,000.
     pub read_timeout_ms: u64,
+    /// Requests that are worked on at a time; others wait. Health checks never do.
+    /// 1 ..= 256; default 8.
+    pub requests_max: usize,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { request_bytes_max: 8 << 20, read_timeout_ms: 60_000 }
+        Self { request_bytes_max: 8 << 20, read_timeout_ms: 60_000, requests_max: 8 }
     }
 }
 
@@ -39,7 +42,8 @@ impl Options {
     /// # Errors
     /// The first one that is out of it.
     pub fn validate(&self) -> Result<(), InvalidOption> {
-        let rows: [(&'static str, u64, u64, u64); 2] = [
+        let rows: [(&'static str, u64, u64, u64); 3] = [
+            ("requests_max", self.requests_max as u64, 1, 256),
             ("request_bytes_max", self.request_bytes_max as u64, 64 << 10, 64 << 20),
             ("read_timeout_ms", self.read_timeout_ms, 1_000, 600_000),
         ];

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use kontiki_amqp::Registry;
 use kontiki_broker::Broker;
+use kontiki_management::Port;
 use kontiki_pages::Pages;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -108,11 +109,13 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     let peers = listeners::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
     let registry = Registry::default();
+    let ports: Arc<[Port]> = listeners.clients.iter().map(port).collect();
     for listener in listeners.clients {
         let clients = for_clients(
             Arc::clone(&config),
             broker.clone(),
             registry.clone(),
+            Arc::clone(&ports),
             listener,
             stopped.clone(),
         );
@@ -143,6 +146,7 @@ async fn for_clients(
     config: Arc<Config>,
     broker: Broker,
     registry: Registry,
+    ports: Arc<[Port]>,
     listener: ForClients,
     stop: watch::Receiver<bool>,
 ) -> Result<(), String> {
@@ -164,10 +168,30 @@ async fn for_clients(
             kontiki_amqp::serve(broker, &config.amqp, name, acceptor, registry, stop).await;
         }
         ListenProtocol::Management => {
-            kontiki_management::serve(broker, &config.management, name, acceptor, stop).await;
+            kontiki_management::serve(
+                broker,
+                &config.management,
+                name,
+                acceptor,
+                registry,
+                ports,
+                stop,
+            )
+            .await;
         }
     }
     Ok(())
+}
+
+fn port(listener: &ForClients) -> Port {
+    let protocol = match listener.protocol {
+        ListenProtocol::Grpc => "grpc",
+        ListenProtocol::Kafka => "kafka",
+        ListenProtocol::Sqs => "sqs",
+        ListenProtocol::Amqp => "amqp",
+        ListenProtocol::Management => "http",
+    };
+    Port::new(protocol, &listener.acceptor)
 }
 
 fn pages(config: &Config, metrics: &Metrics, state: &State) -> Pages {

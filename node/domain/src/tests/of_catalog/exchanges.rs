@@ -5,8 +5,9 @@ use std::fmt::Write as _;
 use kontiki_storage::id::{NodeId, TopicId};
 
 use crate::catalog::{
-    Argument, Bind, BindingId, Catalog, Command, CreateExchange, CreateTopic, Destination,
-    ExchangeKind, FeatureLevel, InitCluster, Limits, Reply, Route, RoutingChange,
+    AlterExchange, Argument, Bind, BindingId, Catalog, Command, Component, CreateExchange,
+    CreateTopic, Destination, ExchangeKind, FeatureLevel, InitCluster, Limits, Parameter,
+    ParameterKey, Reply, Route, RoutingChange,
 };
 use crate::effect::Effect;
 use crate::filter::{FilterText, Language, PatternSyntax};
@@ -303,6 +304,75 @@ fn numbers_of_bindings_are_not_given_twice() {
     shard.reload();
     assert!(changed(&mut shard, to_queue("direct", 1, "a")));
     assert_eq!(known(&shard).routes().binding_of(&route).unwrap().id, BindingId(2));
+}
+
+fn parameter(component: Component, host: &str, name: &str) -> Command {
+    let key = ParameterKey::new(component, host, name);
+    Command::SetParameter(Parameter { key, value: "{}".to_owned() })
+}
+
+#[test]
+fn a_virtual_host_goes_with_all_that_is_in_it_and_nothing_else() {
+    let mut shard = catalog();
+    assert_eq!(refused(&mut shard, parameter(Component::Policy, "a", "p")).code(), 280);
+    assert_eq!(refused(&mut shard, to_queue("vhost:a:amq.topic", 1, "")).code(), 260);
+    for (host, id) in [("a", 4), ("ab", 5)] {
+        for command in [
+            parameter(Component::Host, host, ""),
+            parameter(Component::Permission, host, "ann"),
+            topic(&format!("vhost:{host}:log"), None),
+            parameter(Component::Stream, host, "log"),
+            to_queue(&format!("vhost:{host}:amq.topic"), id, "#"),
+        ] {
+            shard.apply(command, &[]).unwrap();
+        }
+    }
+    let foreign = AlterExchange {
+        name: "vhost:a:amq.topic".to_owned(),
+        alternate: Some("all".to_owned()),
+        labels: Default::default(),
+    };
+    assert_eq!(refused(&mut shard, Command::AlterExchange(foreign)).code(), 3);
+    shard.reload();
+    shard.apply(Command::ClearParameter(ParameterKey::new(Component::Host, "a", "")), &[]).unwrap();
+    shard.reload();
+    let catalog = known(&shard);
+    for (host, stays) in [("a", false), ("ab", true)] {
+        assert_eq!(catalog.topic_named(&format!("vhost:{host}:log")).is_some(), stays);
+        assert_eq!(catalog.exchange(&format!("vhost:{host}:amq.topic")).is_some(), stays);
+        assert_eq!(catalog.access().permissions("ann").any(|row| row.key.host == host), stays);
+    }
+    shard.apply(Command::DeleteTopic { topic: TopicId(5) }, &[]).unwrap();
+    assert_eq!(known(&shard).parameters().of(Component::Stream, None).count(), 0);
+}
+
+#[test]
+fn a_chain_of_auto_delete_exchanges_goes_with_its_last_queue() {
+    let mut shard = catalog();
+    for name in ["a", "b", "never-bound"] {
+        let create = CreateExchange { auto_delete: true, ..exchange(name, ExchangeKind::Fanout) };
+        assert!(changed(&mut shard, Command::CreateExchange(create)));
+    }
+    for bind in [to_exchange("a", "b"), to_queue("b", 1, ""), to_queue("b", 3, "")] {
+        assert!(changed(&mut shard, bind));
+    }
+    for (queue, left) in [(1, [true; 3]), (3, [false, false, true])] {
+        shard.apply(Command::DeleteTopic { topic: TopicId(queue) }, &[]).unwrap();
+        shard.reload();
+        assert_eq!(["a", "b", "never-bound"].map(|it| known(&shard).exchange(it).is_some()), left);
+    }
+}
+
+/// A change here breaks what is stored.
+#[test]
+fn parameters_keep_their_bytes() {
+    let (mut shard, command) = (catalog(), parameter(Component::Policy, "/", "p"));
+    let row = b"\x82\x83\x02a/apb{}";
+    assert_eq!(crate::codec::encode(1, &command), [&b"\x01\x82\x18\x1f\x81"[..], row].concat());
+    shard.apply(command, &[]).unwrap();
+    shard.write();
+    let (key, value) = shard.rows.all().into_iter().find(|(key, _)| key[8] == 13).unwrap();
+    assert_eq!((&key[9..], &value[1..]), (&b"\x02/\0p"[..], &row[..]));
 }
 
 /// A line that changes here breaks logs that were written: add lines, don't edit them.

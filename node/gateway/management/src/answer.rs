@@ -1,0 +1,83 @@
+//! Answers and failures, in the form that RabbitMQ's tools expect.
+
+use std::fmt::Display;
+
+use http::StatusCode;
+use kontiki_amqp::topology::Refusal;
+use kontiki_broker::Error;
+use serde_json::{Value, json};
+
+pub(crate) type Result<T = Answer> = std::result::Result<T, Failure>;
+
+#[derive(Debug)]
+pub(crate) enum Answer {
+    Json(Value),
+    Created,
+    /// With the path of the new thing.
+    CreatedAt(String),
+    Done,
+}
+
+impl Answer {
+    /// The answer to a `PUT`.
+    pub(crate) fn put(existed: bool) -> Self {
+        if existed { Self::Done } else { Self::Created }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) status: StatusCode,
+    pub(crate) reason: String,
+}
+
+impl Failure {
+    pub(crate) fn new(status: StatusCode, reason: impl Display) -> Self {
+        Self { status, reason: reason.to_string() }
+    }
+
+    pub(crate) fn bad(reason: impl Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, reason)
+    }
+
+    pub(crate) fn unavailable(reason: impl Display) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+
+    pub(crate) fn not_found() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "Not Found")
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        let error = match self.status {
+            StatusCode::SERVICE_UNAVAILABLE => {
+                return json!({ "status": "failed", "reason": self.reason });
+            }
+            StatusCode::NOT_FOUND => "Object Not Found",
+            StatusCode::UNAUTHORIZED => "not_authorised",
+            StatusCode::INTERNAL_SERVER_ERROR => "internal_server_error",
+            _ => "bad_request",
+        };
+        json!({ "error": error, "reason": self.reason })
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        let status = match refusal.code {
+            Refusal::NOT_FOUND => StatusCode::NOT_FOUND,
+            Refusal::ACCESS_REFUSED => StatusCode::UNAUTHORIZED,
+            Refusal::CONNECTION_FORCED => StatusCode::SERVICE_UNAVAILABLE,
+            Refusal::RESOURCE_ERROR => StatusCode::TOO_MANY_REQUESTS,
+            Refusal::INTERNAL_ERROR => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        Self::new(status, refusal.reason())
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self { reason: error.detail.clone(), ..Refusal::from(error).into() }
+    }
+}

@@ -1,0 +1,133 @@
+//! Bindings. Lists include those of the default exchange, one for each queue.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kontiki_amqp::topology::{Arguments, Binding, Destination, VirtualHost};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ring::digest::{SHA256, digest};
+use serde_json::{Value, json};
+
+use crate::answer::{Answer, Failure, Result};
+use crate::call::Call;
+use crate::exchanges;
+use crate::fields::{self, merged};
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+
+/// An exchange and a destination, between which there may be several bindings.
+pub(crate) struct Ends {
+    source: String,
+    destination: Destination,
+}
+
+impl Ends {
+    pub(crate) fn new(source: &str, kind: &str, destination: &str) -> Result<Self> {
+        let destination = match kind {
+            "q" | "queue" => Destination::Queue(destination.to_owned()),
+            "e" | "exchange" => Destination::Exchange(exchanges::name(destination).to_owned()),
+            _ => return Err(Failure::bad("destination_type: expected queue or exchange")),
+        };
+        Ok(Self { source: exchanges::name(source).to_owned(), destination })
+    }
+
+    pub(crate) fn list(&self, host: &VirtualHost) -> Result<Vec<Value>> {
+        matching(host, |binding| self.has(binding))
+    }
+
+    pub(crate) fn get(&self, host: &VirtualHost, key: &str) -> Result<Value> {
+        Ok(shown(host, &self.find(host, key)?))
+    }
+
+    pub(crate) async fn bind(self, host: &VirtualHost, body: &Value) -> Result {
+        let Self { source, destination } = self;
+        let key = fields::text_or(body, "routing_key", "")?.to_owned();
+        let binding =
+            Binding { source, destination, key, arguments: fields::object(body, "arguments")? };
+        let (Destination::Queue(name) | Destination::Exchange(name)) = &binding.destination;
+        let path = format!("{}/{}", escaped(name), escaped(&properties_key(&binding)));
+        host.bind(binding).await?;
+        Ok(Answer::CreatedAt(path))
+    }
+
+    pub(crate) async fn unbind(&self, host: &VirtualHost, key: &str) -> Result<()> {
+        Ok(host.unbind(self.find(host, key)?).await?)
+    }
+
+    fn has(&self, binding: &Binding) -> bool {
+        binding.source == self.source && binding.destination == self.destination
+    }
+
+    /// Tools that know a binding without arguments name it by its plain routing key.
+    fn find(&self, host: &VirtualHost, key: &str) -> Result<Binding> {
+        let mut all = all(host)?;
+        all.retain(|binding| self.has(binding));
+        let plain = || all.iter().find(|one| one.key == key && one.arguments.is_empty());
+        all.iter()
+            .find(|one| properties_key(one) == key)
+            .or_else(plain)
+            .cloned()
+            .ok_or_else(Failure::not_found)
+    }
+}
+
+pub(crate) fn list(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
+    let mut all = Vec::new();
+    for host in call.all_viewed(host)? {
+        all.extend(matching(&host, |_| true)?);
+    }
+    Ok(all)
+}
+
+pub(crate) fn of_queue(host: &VirtualHost, name: &str) -> Result<Vec<Value>> {
+    let queue = Destination::Queue(host.inspect_queue(name)?.name);
+    matching(host, |binding| binding.destination == queue)
+}
+
+pub(crate) fn of_exchange(host: &VirtualHost, name: &str, as_source: bool) -> Result<Vec<Value>> {
+    let name = host.exchange(exchanges::name(name))?.name;
+    let exchange = Destination::Exchange(name.clone());
+    matching(host, |one| if as_source { one.source == name } else { one.destination == exchange })
+}
+
+pub(crate) fn definition(host: &VirtualHost, binding: &Binding) -> Value {
+    let (kind, destination) = match &binding.destination {
+        Destination::Queue(name) => ("queue", name),
+        Destination::Exchange(name) => ("exchange", name),
+    };
+    json!({
+        "vhost": host.name(), "source": binding.source, "destination": destination,
+        "destination_type": kind, "routing_key": binding.key, "arguments": binding.arguments,
+    })
+}
+
+fn all(host: &VirtualHost) -> Result<Vec<Binding>> {
+    let implicit = host.queues()?.into_iter().map(|queue| Binding {
+        source: String::new(),
+        destination: Destination::Queue(queue.name.clone()),
+        key: queue.name,
+        arguments: Arguments::new(),
+    });
+    Ok(implicit.chain(host.bindings()?).collect())
+}
+
+fn matching(host: &VirtualHost, wanted: impl Fn(&Binding) -> bool) -> Result<Vec<Value>> {
+    Ok(all(host)?.iter().filter(|one| wanted(one)).map(|one| shown(host, one)).collect())
+}
+
+fn shown(host: &VirtualHost, binding: &Binding) -> Value {
+    merged(definition(host, binding), json!({ "properties_key": properties_key(binding) }))
+}
+
+/// Tells a binding from the others between the same ends.
+fn properties_key(binding: &Binding) -> String {
+    let key = escaped(&binding.key);
+    if binding.arguments.is_empty() {
+        return if key.is_empty() { "~".to_owned() } else { key };
+    }
+    let hash = digest(&SHA256, json!(binding.arguments).to_string().as_bytes());
+    format!("{key}~{}", URL_SAFE_NO_PAD.encode(&hash.as_ref()[..9]))
+}
+
+fn escaped(text: &str) -> String {
+    utf8_percent_encode(text, ESCAPED).to_string()
+}

@@ -1,0 +1,149 @@
+//! Connections, channels and consumers. Each node knows its own, and is asked for them.
+
+use kontiki_amqp::Registry;
+use kontiki_amqp::registry::ConnectionInfo;
+use kontiki_amqp::topology::arguments;
+use kontiki_broker::Broker;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::call::{Call, Tag};
+use crate::cluster::node_name;
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Rows {
+    Connections,
+    Channels,
+    Consumers,
+    /// For each connection, the number of its channels and of its consumers.
+    Counts,
+}
+
+/// Sent between nodes: fields are only ever added.
+#[derive(Serialize, Deserialize)]
+struct Question {
+    rows: Rows,
+    /// Only connections of this user.
+    user: Option<String>,
+    /// Only rows that have these texts at these JSON pointers.
+    filter: Vec<(String, String)>,
+    /// Close the connections of these rows, for this reason.
+    close: Option<String>,
+}
+
+pub(crate) async fn list(call: &Call, rows: Rows, filter: &[(&str, &str)]) -> Vec<Value> {
+    ask(call, rows, filter, None).await
+}
+
+/// Closes connections, and returns them.
+pub(crate) async fn close(call: &Call, filter: (&str, &str)) -> Vec<Value> {
+    let reason = call.reason.as_deref().unwrap_or("Closed via management plugin");
+    ask(call, Rows::Connections, &[filter], Some(reason.to_owned())).await
+}
+
+async fn ask(
+    call: &Call,
+    rows: Rows,
+    filter: &[(&str, &str)],
+    close: Option<String>,
+) -> Vec<Value> {
+    let of_others = if close.is_some() { Tag::Administrator } else { Tag::Monitoring };
+    let user = call.needs(of_others).is_err().then(|| call.user().to_owned());
+    let filter = filter.iter().map(|(at, text)| ((*at).to_owned(), (*text).to_owned())).collect();
+    let question = json!(Question { rows, user, filter, close }).to_string();
+    let answers = Box::pin(call.broker.ask_gateways(question.into())).await;
+    let answers = answers.iter().filter_map(|one| serde_json::from_slice::<Vec<Value>>(one).ok());
+    let mut all: Vec<Value> = answers.flatten().collect();
+    all.sort_by(|one, other| one["name"].as_str().cmp(&other["name"].as_str()));
+    all
+}
+
+/// Makes this node answer such questions.
+pub(crate) fn answer_from(broker: &Broker, registry: Registry) {
+    let node = node_name(broker.overview().answered_by.0);
+    broker.answer_gateways(move |question| {
+        let question = serde_json::from_slice::<Question>(question);
+        let rows = question.map(|question| question.answer(&registry, &node)).unwrap_or_default();
+        format!("[{}]", rows.join(",")).into()
+    });
+}
+
+impl Question {
+    /// The rows, each as JSON.
+    fn answer(&self, registry: &Registry, node: &str) -> Vec<String> {
+        let mut all = Vec::new();
+        for info in registry.connections() {
+            if self.user.as_ref().is_some_and(|user| *user != info.user) {
+                continue;
+            }
+            let mut rows = match self.rows {
+                Rows::Connections => vec![connection(&info, node)],
+                Rows::Channels => channels(&info, node),
+                Rows::Consumers => consumers(&info, node),
+                Rows::Counts => {
+                    let consumers: usize =
+                        info.channels.values().map(|it| it.consumers.len()).sum();
+                    vec![json!([info.channels.len(), consumers])]
+                }
+            };
+            rows.retain(|row| {
+                self.filter.iter().all(|(at, text)| row.pointer(at).is_some_and(|it| it == text))
+            });
+            if let Some(reason) = self.close.as_ref().filter(|_| !rows.is_empty()) {
+                registry.close(&info.name, reason);
+            }
+            all.extend(rows.iter().map(Value::to_string));
+        }
+        all
+    }
+}
+
+fn connection(info: &ConnectionInfo, node: &str) -> Value {
+    let properties = arguments(&info.client_properties);
+    json!({
+        "name": info.name, "node": node, "vhost": info.vhost, "user": info.user,
+        "type": "network", "protocol": "AMQP 0-9-1", "auth_mechanism": info.mechanism,
+        "state": if info.blocked { "blocked" } else { "running" },
+        "peer_host": info.from.map(|it| it.ip()), "peer_port": info.from.map(|it| it.port()),
+        "connected_at": info.connected_ms, "timeout": info.heartbeat_s,
+        "frame_max": info.frame_max, "channel_max": info.channel_max,
+        "channels": info.channels.len(),
+        "user_provided_name": properties.get("connection_name"), "client_properties": properties,
+    })
+}
+
+fn channels(info: &ConnectionInfo, node: &str) -> Vec<Value> {
+    let (host, port) = info.from.map(|from| (from.ip(), from.port())).unzip();
+    let shown = info.channels.iter().map(|(number, channel)| {
+        json!({
+            "name": format!("{} ({number})", info.name), "number": number, "node": node,
+            "vhost": info.vhost, "user": info.user, "state": "running",
+            "connection_details": { "name": info.name, "peer_host": host, "peer_port": port },
+            "confirm": channel.confirm, "transactional": channel.transactional,
+            "prefetch_count": channel.prefetch, "global_prefetch_count": channel.global_prefetch,
+            "messages_unacknowledged": channel.unacknowledged,
+            "messages_unconfirmed": channel.unconfirmed, "consumer_count": channel.consumers.len(),
+        })
+    });
+    shown.collect()
+}
+
+fn consumers(info: &ConnectionInfo, node: &str) -> Vec<Value> {
+    let (host, port) = info.from.map(|from| (from.ip(), from.port())).unzip();
+    let mut all = Vec::new();
+    for (number, channel) in &info.channels {
+        let details = json!({
+            "name": format!("{} ({number})", info.name), "number": number, "node": node,
+            "connection_name": info.name, "user": info.user, "peer_host": host, "peer_port": port,
+        });
+        all.extend(channel.consumers.iter().map(|(tag, consumer)| {
+            json!({
+                "consumer_tag": tag, "queue": { "name": consumer.queue, "vhost": info.vhost },
+                "ack_required": consumer.ack_required, "exclusive": consumer.exclusive,
+                "prefetch_count": channel.prefetch, "arguments": arguments(&consumer.arguments),
+                "channel_details": details,
+            })
+        }));
+    }
+    all
+}

@@ -1,0 +1,61 @@
+//! The overview and the nodes.
+
+use kontiki_amqp::topology::DeclareExchange;
+use kontiki_broker::{Component, ParameterKey};
+use serde_json::{Value, json};
+
+use crate::answer::Result;
+use crate::call::{Call, Tag};
+use crate::clients::{self, Rows};
+use crate::{exchanges, health, parameters, queues};
+
+/// The release of RabbitMQ whose API this is: tools choose their requests by it.
+pub(crate) const RABBITMQ_VERSION: &str = "4.1.0";
+/// The global parameter with the cluster's name.
+pub(crate) const NAME: &str = "cluster_name";
+
+pub(crate) fn node_name(node: u32) -> String {
+    format!("kontiki@node-{node}")
+}
+
+pub(crate) fn name(call: &Call) -> Value {
+    let row = call.unrestricted().parameter(&ParameterKey::new(Component::Global, "/", NAME));
+    row.map_or_else(|| call.session.cluster_id().into(), |row| parameters::document(&row))
+}
+
+pub(crate) async fn overview(call: &Call) -> Result<Value> {
+    let queues = queues::list(call, None).await?;
+    let connections = clients::list(call, Rows::Counts, &[]).await;
+    let sum = |at: usize| connections.iter().filter_map(|counts| counts[at].as_u64()).sum::<u64>();
+    let kinds = DeclareExchange::kinds().map(|name| json!({ "name": name, "enabled": true }));
+    let node = node_name(call.session.node().0);
+    let ports = call
+        .ports
+        .iter()
+        .map(|it| json!({ "node": node, "protocol": it.protocol, "port": it.port }));
+    Ok(json!({
+        "product_name": "Kontiki", "product_version": env!("CARGO_PKG_VERSION"),
+        "rabbitmq_version": RABBITMQ_VERSION, "management_version": RABBITMQ_VERSION,
+        "cluster_name": name(call), "node": node, "listeners": ports.collect::<Value>(),
+        "exchange_types": kinds.collect::<Value>(),
+        "rates_mode": "none", "message_stats": {}, "queue_totals": queues::totals(&queues),
+        "object_totals": {
+            "connections": connections.len(), "channels": sum(0), "consumers": sum(1),
+            "queues": queues.len(), "exchanges": exchanges::list(call, None)?.len(),
+        },
+    }))
+}
+
+pub(crate) fn nodes(call: &Call) -> Result<Vec<Value>> {
+    call.needs(Tag::Monitoring)?;
+    let cluster = call.broker.overview();
+    let shown = cluster.nodes.iter().filter(|node| !node.is_removed()).map(|node| {
+        json!({
+            "name": node_name(node.node.0), "type": "disc", "running": node.reachable,
+            "being_drained": node.is_leaving(), "partitions": [], "mem_alarm": false,
+            "disk_free": node.disk.map(|disk| disk.free_bytes),
+            "disk_free_alarm": health::has_alarm(node),
+        })
+    });
+    Ok(shown.collect())
+}

@@ -1,0 +1,54 @@
+//! Exchanges.
+
+use kontiki_amqp::topology::{DeclareExchange, Policies, VirtualHost};
+use serde_json::{Value, json};
+
+use crate::answer::{Answer, Result};
+use crate::call::Call;
+use crate::fields::{self, merged};
+
+/// The exchange that a path names.
+pub(crate) fn name(in_path: &str) -> &str {
+    if in_path == "amq.default" { "" } else { in_path }
+}
+
+pub(crate) fn list(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
+    let mut all = Vec::new();
+    for host in call.all_viewed(host)? {
+        let policies = host.policies();
+        all.extend(host.exchanges()?.iter().map(|exchange| shown(&host, exchange, &policies)));
+    }
+    Ok(all)
+}
+
+pub(crate) fn get(host: &VirtualHost, exchange: &str) -> Result<Value> {
+    Ok(shown(host, &host.exchange(name(exchange))?, &host.policies()))
+}
+
+pub(crate) async fn put(host: &VirtualHost, exchange: &str, body: &Value) -> Result {
+    let declare = DeclareExchange {
+        name: name(exchange).to_owned(),
+        kind: fields::text_or(body, "type", "direct")?.to_owned(),
+        passive: false,
+        durable: fields::flag(body, "durable", true)?,
+        auto_delete: fields::flag(body, "auto_delete", false)?,
+        internal: fields::flag(body, "internal", false)?,
+        arguments: fields::object(body, "arguments")?,
+    };
+    let existed = host.exchange(&declare.name).is_ok();
+    host.declare_exchange(declare).await?;
+    Ok(Answer::put(existed))
+}
+
+pub(crate) fn definition(host: &VirtualHost, exchange: &DeclareExchange) -> Value {
+    let DeclareExchange { name, kind, durable, auto_delete, internal, arguments, .. } = exchange;
+    json!({
+        "vhost": host.name(), "name": name, "type": kind, "durable": durable,
+        "auto_delete": auto_delete, "internal": internal, "arguments": arguments,
+    })
+}
+
+fn shown(host: &VirtualHost, exchange: &DeclareExchange, policies: &Policies) -> Value {
+    let policy = policies.of_exchange(&exchange.name).policy.filter(|_| !exchange.name.is_empty());
+    merged(definition(host, exchange), policy.map(|name| json!({ "policy": name })).into())
+}

@@ -1,0 +1,84 @@
+//! Health checks: 200 with `{"status": "ok"}`, or 503 with the reason.
+
+use kontiki_amqp::topology::VirtualHost;
+use kontiki_broker::cluster::NodeDescription;
+use serde_json::{Value, json};
+
+use crate::answer::{Failure, Result};
+use crate::call::Call;
+use crate::{messages, queues};
+
+const ALIVENESS_QUEUE: &str = "aliveness-test";
+
+/// Memory has no alarm: publishers are slowed down instead.
+pub(crate) fn has_alarm(node: &NodeDescription) -> bool {
+    !node.is_removed() && node.disk.is_some_and(|disk| disk.low)
+}
+
+pub(crate) fn check(call: &Call, path: &[&str]) -> Result<Value> {
+    let (cluster, here) = (call.broker.overview(), call.session.node());
+    let mut alarms = cluster.nodes.iter().filter(|node| has_alarm(node));
+    let low = |node: &NodeDescription| format!("the disk of node {} is nearly full", node.node);
+    let problem = match *path {
+        ["alarms"] => alarms.next().map(low),
+        ["local-alarms"] => alarms.find(|node| node.node == here).map(low),
+        ["node" | "virtual-hosts" | "is-in-service" | "ready-to-serve-clients"]
+        | ["metadata-store", "initialized", ..] => call.broker.is_ready().err(),
+        ["node-is-quorum-critical" | "node-is-mirror-sync-critical"] => {
+            let mut own =
+                cluster.shards.iter().filter(|it| it.voters.len() > 1 && it.voters.contains(&here));
+            let critical = own.find(|shard| shard.at_risk || !shard.has_quorum);
+            critical.map(|it| format!("shard {} has no quorum without this node", it.shard))
+        }
+        ["port-listener", port] => {
+            let port: u16 = port.parse().map_err(|_| Failure::bad("the port is no number"))?;
+            let found = call.ports.iter().any(|listener| listener.port == port);
+            (!found).then(|| format!("no listener on port {port}"))
+        }
+        ["protocol-listener", protocols] => {
+            let missing = protocols.split(',').find(|name| !listens(call, name));
+            missing.map(|name| format!("no listener for {name}"))
+        }
+        ["certificate-expiration", count, unit] => expiring(call, count, unit)?,
+        _ => return Err(Failure::not_found()),
+    };
+    problem.map_or(Ok(json!({ "status": "ok" })), |reason| Err(Failure::unavailable(reason)))
+}
+
+fn listens(call: &Call, protocol: &str) -> bool {
+    let protocol = protocol.to_lowercase();
+    let protocol = match protocol.as_str() {
+        "amqp091" | "amqp0.9.1" | "amqp0-9-1" => "amqp",
+        "amqps" => "amqp/ssl",
+        "management" => "http",
+        other => other,
+    };
+    call.ports.iter().any(|listener| listener.protocol == protocol)
+}
+
+fn expiring(call: &Call, count: &str, unit: &str) -> Result<Option<String>> {
+    let count: u16 = count.parse().map_err(|_| Failure::bad("the time is no small number"))?;
+    let days = match unit {
+        "days" => 1,
+        "weeks" => 7,
+        "months" => 30,
+        "years" => 365,
+        _ => return Err(Failure::bad("the unit is none of days, weeks, months and years")),
+    };
+    let until_s = call.session.time_ms() / 1_000 + i64::from(count) * days * 86_400;
+    let found = call.ports.iter().find(|it| it.expires_s().is_some_and(|end| end < until_s));
+    Ok(found.map(|it| format!("the certificate of port {} expires within {count} {unit}", it.port)))
+}
+
+/// Declares a queue, publishes to it and consumes from it.
+pub(crate) async fn aliveness(host: &VirtualHost) -> Result<Value> {
+    queues::put(host, ALIVENESS_QUEUE, &json!({ "durable": false })).await?;
+    let message =
+        json!({ "routing_key": ALIVENESS_QUEUE, "payload": "test", "payload_encoding": "string" });
+    messages::publish(host, "", &message).await?;
+    let one = json!({ "count": 1, "ackmode": "ack_requeue_false", "encoding": "auto" });
+    if messages::get(host, ALIVENESS_QUEUE, &one).await?.is_empty() {
+        return Err(Failure::unavailable("the test message didn't come back"));
+    }
+    Ok(json!({ "status": "ok" }))
+}

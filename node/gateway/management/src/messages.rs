@@ -1,0 +1,107 @@
+//! Publishes one message, or gets a few: for people and scripts.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kontiki_amqp::message;
+use kontiki_amqp::topology::{Queue, QueueType, VirtualHost};
+use kontiki_broker::Principal;
+use kontiki_broker::exchanges::Publish;
+use kontiki_broker::queues::{Action, MESSAGES_MAX, Message, Receive, Settle};
+use serde_json::{Value, json};
+
+use crate::answer::{Failure, Result};
+use crate::{exchanges, fields, properties};
+
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
+/// With so many bytes of bodies, a `get` takes no further messages.
+const GET_BYTES_MAX: usize = 8 << 20;
+
+pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) -> Result<Value> {
+    let exchange = exchanges::name(exchange);
+    host.check_publish(exchange)?;
+    let payload = fields::text(body, "payload")?;
+    let payload = match fields::text(body, "payload_encoding")? {
+        "string" => payload.as_bytes().to_vec(),
+        "base64" => STANDARD.decode(payload).map_err(|_| Failure::bad("payload is not Base64"))?,
+        _ => return Err(Failure::bad("payload_encoding: expected string or base64")),
+    };
+    let properties = properties::read(body)?;
+    if let Principal::User(user) = host.session().client().principal()
+        && let Some(named) = properties.user_id().as_ref().filter(|it| it.as_str() != &**user)
+    {
+        return Err(Failure::bad(format!(
+            "user_id property set to '{named}' but authenticated user was '{user}'"
+        )));
+    }
+    let key = fields::text(body, "routing_key")?;
+    let messages = vec![message::publication(key, &properties, payload.into())?];
+    let publish = Publish { exchange: host.native(exchange), messages, timeout: PUBLISH_TIMEOUT };
+    let published = Box::pin(host.session().publish(publish)).await;
+    let mut published = published.map_err(|error| host.exchange_refusal(exchange, error))?;
+    let routed = published.pop().transpose()?.is_some_and(|one| !one.copies.is_empty());
+    Ok(json!({ "routed": routed }))
+}
+
+pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<Vec<Value>> {
+    let queue = host.queue(name)?;
+    if queue.kind == QueueType::Stream {
+        return Err(Failure::bad("a stream can only be consumed"));
+    }
+    let action = match fields::text(body, "ackmode")? {
+        "ack_requeue_true" | "reject_requeue_true" => {
+            Action::Release { delay_ms: None, failed: false }
+        }
+        "ack_requeue_false" => Action::Acknowledge,
+        "reject_requeue_false" => Action::Reject,
+        _ => return Err(Failure::bad("ackmode: expected {ack,reject}_requeue_{true,false}")),
+    };
+    let as_text = match fields::text(body, "encoding")? {
+        "auto" => true,
+        "base64" => false,
+        _ => return Err(Failure::bad("encoding: expected auto or base64")),
+    };
+    let truncate =
+        if body["truncate"].is_null() { usize::MAX } else { fields::number(body, "truncate")? };
+    let messages = take(host, &queue, fields::number(body, "count")?).await?;
+    if messages.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (left, _) = Box::pin(host.counts(&queue)).await?;
+    let settle = |one: &Message| Settle { receipt: one.receipt.clone(), action, said: None };
+    // A message that can't be settled comes back when its lease ends.
+    Box::pin(host.session().settle(&queue.native, messages.iter().map(settle).collect())).await?;
+    let shown = messages.iter().zip((0..messages.len()).rev()).map(|(message, behind)| {
+        let delivery = message::delivery(message);
+        let bytes = &delivery.body[..delivery.body.len().min(truncate)];
+        let (payload, encoding) = match std::str::from_utf8(bytes) {
+            Ok(text) if as_text => (text.to_owned(), "string"),
+            Ok(_) | Err(_) => (STANDARD.encode(bytes), "base64"),
+        };
+        json!({
+            "exchange": delivery.exchange,
+            "routing_key": delivery.routing_key.as_deref().unwrap_or(name),
+            "redelivered": delivery.redelivered, "message_count": left as usize + behind,
+            "properties": properties::show(&delivery.properties),
+            "payload": payload, "payload_encoding": encoding, "payload_bytes": delivery.body.len(),
+        })
+    });
+    Ok(shown.collect())
+}
+
+async fn take(host: &VirtualHost, queue: &Queue, count: usize) -> Result<Vec<Message>> {
+    let (count, mut all, mut bytes) = (count.min(MESSAGES_MAX), Vec::new(), 0);
+    while all.len() < count && bytes < GET_BYTES_MAX {
+        let max = u32::try_from(count - all.len()).expect("at most MESSAGES_MAX");
+        let receive = Receive { queue: queue.native.clone(), max, ..Receive::default() };
+        let some = Box::pin(host.session().receive(receive)).await;
+        let some = some.map_err(|error| host.queue_refusal(&queue.name, error))?;
+        if some.is_empty() {
+            break;
+        }
+        bytes += some.iter().map(|message| message.body.len()).sum::<usize>();
+        all.extend(some);
+    }
+    Ok(all)
+}

@@ -1,0 +1,170 @@
+//! Virtual hosts, permissions, policies, limits and global parameters: the catalog's documents.
+
+use std::collections::BTreeMap;
+
+use kontiki_amqp::topology::Policy;
+use kontiki_broker::{Component, Parameter, ParameterKey};
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use crate::answer::{Answer, Failure, Result};
+use crate::call::{Call, Tag};
+use crate::fields::{self, merged};
+use crate::hosts;
+
+const LIMITS: [&str; 2] = ["max-connections", "max-queues"];
+
+pub(crate) fn document(row: &Parameter) -> Value {
+    serde_json::from_str(&row.value).unwrap_or_default()
+}
+
+fn shown(row: &Parameter) -> Value {
+    let ParameterKey { component, host, name } = &row.key;
+    match component {
+        Component::Permission => merged(document(row), json!({ "vhost": host, "user": name })),
+        Component::Global => json!({ "name": name, "value": document(row) }),
+        Component::Host
+        | Component::Policy
+        | Component::OperatorPolicy
+        | Component::Limit
+        | Component::Stream => merged(document(row), json!({ "vhost": host, "name": name })),
+    }
+}
+
+fn may_read(call: &Call, component: Component, host: Option<&str>) -> Result<()> {
+    if matches!(component, Component::Permission | Component::Global) {
+        call.needs(Tag::Administrator)?;
+    }
+    host.map_or(Ok(()), |host| call.host(host).map(drop))
+}
+
+pub(crate) fn list(call: &Call, component: Component, host: Option<&str>) -> Result<Vec<Value>> {
+    may_read(call, component, host)?;
+    Ok(call.session.parameters(component, host).iter().map(|row| shown(row)).collect())
+}
+
+pub(crate) fn get(call: &Call, component: Component, host: &str, name: &str) -> Result<Value> {
+    may_read(call, component, Some(host))?;
+    let row = call.session.parameter(&ParameterKey::new(component, host, name));
+    row.map(|row| shown(&row)).ok_or_else(Failure::not_found)
+}
+
+/// The limits of each virtual host that has any.
+pub(crate) fn limits(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
+    may_read(call, Component::Limit, host)?;
+    let mut hosts: BTreeMap<String, Value> = BTreeMap::new();
+    for row in call.session.parameters(Component::Limit, host) {
+        hosts.entry(row.key.host.clone()).or_default()[&row.key.name] = document(&row);
+    }
+    Ok(hosts.into_iter().map(|(host, value)| json!({ "vhost": host, "value": value })).collect())
+}
+
+/// Limits and operator policies in the form of RabbitMQ's runtime parameters.
+pub(crate) fn runtime(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
+    call.needs(Tag::Policymaker)?;
+    let named = |one| merged(one, json!({ "component": "vhost-limits", "name": "limits" }));
+    let policies =
+        call.session.parameters(Component::OperatorPolicy, host).into_iter().map(|row| {
+            let (ParameterKey { host, name, .. }, value) = (&row.key, document(&row));
+            json!({ "component": "operator_policy", "vhost": host, "name": name, "value": value })
+        });
+    Ok(limits(call, host)?.into_iter().map(named).chain(policies).collect())
+}
+
+pub(crate) fn runtime_component(name: &str) -> Result<Component> {
+    match name {
+        "operator_policy" => Ok(Component::OperatorPolicy),
+        "vhost-limits" => Ok(Component::Limit),
+        _ => Err(Failure::bad(format!(
+            "component {name} is not offered, only operator_policy and vhost-limits"
+        ))),
+    }
+}
+
+pub(crate) async fn put_runtime(
+    call: &Call,
+    component: &str,
+    host: &str,
+    name: &str,
+    body: &Value,
+) -> Result {
+    let component = runtime_component(component)?;
+    let value = fields::object(body, "value")?;
+    if component == Component::OperatorPolicy {
+        return put(call, component, host, name, &value.into()).await;
+    }
+    for (name, limit) in &value {
+        put(call, component, host, name, &json!({ "value": limit })).await?;
+    }
+    for name in LIMITS {
+        if !value.contains_key(name) {
+            call.session.clear_parameter(ParameterKey::new(component, host, name)).await?;
+        }
+    }
+    Ok(Answer::Done)
+}
+
+pub(crate) async fn put(
+    call: &Call,
+    component: Component,
+    host: &str,
+    name: &str,
+    body: &Value,
+) -> Result {
+    let key = ParameterKey::new(component, host, name);
+    let before = call.session.parameter(&key);
+    let value = match component {
+        Component::Host => hosts::metadata(before.as_deref(), body)?,
+        Component::Policy | Component::OperatorPolicy => policy(component, body)?,
+        Component::Permission => json!({
+            "configure": fields::text(body, "configure")?,
+            "write": fields::text(body, "write")?,
+            "read": fields::text(body, "read")?,
+        }),
+        Component::Limit if LIMITS.contains(&name) => fields::number::<i64>(body, "value")?.into(),
+        Component::Limit => {
+            return Err(Failure::bad(format!("limit {name}: expected {}", LIMITS.join(" or "))));
+        }
+        Component::Global => body["value"].clone(),
+        Component::Stream => return Err(Failure::not_found()),
+    };
+    call.session.set_parameter(Parameter { key, value: value.to_string() }).await?;
+    apply(call, component, host).await?;
+    let is_default_host = component == Component::Host && host == "/";
+    Ok(Answer::put(before.is_some() || is_default_host || component == Component::Limit))
+}
+
+pub(crate) async fn delete(
+    call: &Call,
+    component: Component,
+    host: &str,
+    name: &str,
+) -> Result<()> {
+    if matches!(component, Component::Host | Component::Limit) {
+        call.host(host)?;
+    } else {
+        get(call, component, host, name)?;
+    }
+    call.session.clear_parameter(ParameterKey::new(component, host, name)).await?;
+    apply(call, component, host).await
+}
+
+/// A checked policy.
+pub(crate) fn policy(component: Component, body: &Value) -> Result<Value> {
+    let mut fields = body.as_object().cloned().unwrap_or_default();
+    fields.retain(|_, value| !value.is_null());
+    let policy = Policy::deserialize(Value::from(fields));
+    let policy = policy.map_err(|why| Failure::bad(format!("invalid policy: {why}")))?;
+    policy.check(component)?;
+    Ok(json!(policy))
+}
+
+/// A change of policies is in force when it is answered.
+async fn apply(call: &Call, component: Component, host: &str) -> Result<()> {
+    if matches!(component, Component::Policy | Component::OperatorPolicy) {
+        Box::pin(call.host(host)?.apply_policies()).await.map_err(|why| {
+            Failure::unavailable(format!("the change is stored, and is applied later: {why}"))
+        })?;
+    }
+    Ok(())
+}

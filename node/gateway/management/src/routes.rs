@@ -1,0 +1,206 @@
+//! The paths below `/api/`, by method. Those of health checks are in `health`.
+
+use kontiki_broker::Component::{Global, Host, Limit, OperatorPolicy, Permission, Policy};
+use kontiki_broker::access::rabbitmq_hash;
+use serde_json::{Value, json};
+
+use crate::answer::{Answer, Failure, Result};
+use crate::bindings::Ends;
+use crate::call::{Call, Tag};
+use crate::clients::Rows::{Channels, Connections, Consumers};
+use crate::{
+    bindings, clients, cluster, exchanges, export, fields, health, hosts, import, messages,
+    parameters, queues, users,
+};
+
+pub(crate) async fn get(call: &Call, path: &[&str]) -> Result<Value> {
+    let second = path.get(1).copied();
+    let list = match *path {
+        ["overview"] => return cluster::overview(call).await,
+        ["cluster-name"] => return Ok(json!({ "name": cluster::name(call) })),
+        ["whoami"] => return Ok(users::whoami(call)),
+        ["auth", "hash_password", text] => return Ok(json!({ "ok": rabbitmq_hash(text) })),
+        ["aliveness-test", host] => return health::aliveness(&call.host(host)?).await,
+        ["definitions"] | ["definitions", _] => return export::export(call, second),
+        ["nodes"] => cluster::nodes(call)?,
+        ["nodes", name] => return named(cluster::nodes(call)?, name),
+        ["vhosts"] => hosts::list(call, None).await?,
+        ["vhosts", host] => return named(hosts::list(call, second).await?, host),
+        ["queues"] | ["queues", "detailed"] => queues::list(call, None).await?,
+        ["queues", _] => queues::list(call, second).await?,
+        ["queues", host, name] => return queues::get(call, host, name).await,
+        ["queues", host, name, "bindings"] => bindings::of_queue(&call.viewed(host)?, name)?,
+        ["exchanges"] | ["exchanges", _] => exchanges::list(call, second)?,
+        ["exchanges", host, name] => return exchanges::get(&call.viewed(host)?, name),
+        ["exchanges", host, name, "bindings", end @ ("source" | "destination")] => {
+            bindings::of_exchange(&call.viewed(host)?, name, end == "source")?
+        }
+        ["bindings"] | ["bindings", _] => bindings::list(call, second)?,
+        ["bindings", host, "e", from, kind, to] => {
+            Ends::new(from, kind, to)?.list(&call.viewed(host)?)?
+        }
+        ["bindings", host, "e", from, kind, to, key] => {
+            return Ends::new(from, kind, to)?.get(&call.viewed(host)?, key);
+        }
+        ["connections"] => clients::list(call, Connections, &[]).await,
+        ["connections", "username", user] => {
+            clients::list(call, Connections, &[("/user", user)]).await
+        }
+        ["connections", name] => {
+            return named(clients::list(call, Connections, &[("/name", name)]).await, name);
+        }
+        ["connections", name, "channels"] => {
+            clients::list(call, Channels, &[("/connection_details/name", name)]).await
+        }
+        ["vhosts", host, "connections"] => {
+            clients::list(call, Connections, &[("/vhost", host)]).await
+        }
+        ["vhosts", host, "channels"] => clients::list(call, Channels, &[("/vhost", host)]).await,
+        ["channels"] => clients::list(call, Channels, &[]).await,
+        ["channels", name] => {
+            return named(clients::list(call, Channels, &[("/name", name)]).await, name);
+        }
+        ["consumers"] => clients::list(call, Consumers, &[]).await,
+        ["consumers", host] => clients::list(call, Consumers, &[("/queue/vhost", host)]).await,
+        _ => return get_setting(call, path),
+    };
+    Ok(list.into())
+}
+
+fn get_setting(call: &Call, path: &[&str]) -> Result<Value> {
+    let second = path.get(1).copied();
+    let list = match *path {
+        ["users"] => users::list(call)?,
+        ["users", name] => return users::get(call, name),
+        ["users", name, "permissions"] => {
+            users::get(call, name)?;
+            having(parameters::list(call, Permission, None)?, "user", name)
+        }
+        ["permissions"] | ["vhosts", _, "permissions"] => {
+            parameters::list(call, Permission, second)?
+        }
+        ["permissions", host, user] => return parameters::get(call, Permission, host, user),
+        ["policies"] | ["policies", _] => parameters::list(call, Policy, second)?,
+        ["policies", host, name] => return parameters::get(call, Policy, host, name),
+        ["operator-policies"] | ["operator-policies", _] => {
+            parameters::list(call, OperatorPolicy, second)?
+        }
+        ["operator-policies", host, name] => {
+            return parameters::get(call, OperatorPolicy, host, name);
+        }
+        ["global-parameters"] => parameters::list(call, Global, None)?,
+        ["global-parameters", name] => return parameters::get(call, Global, "/", name),
+        ["vhost-limits"] | ["vhost-limits", _] => parameters::limits(call, second)?,
+        ["parameters"] => parameters::runtime(call, None)?,
+        ["parameters", component] | ["parameters", component, _] => {
+            having(parameters::runtime(call, path.get(2).copied())?, "component", component)
+        }
+        ["parameters", component, host, name] => {
+            let all = parameters::runtime(call, Some(host))?;
+            return named(having(all, "component", component), name);
+        }
+        // There are none, and tools ask for them.
+        ["topic-permissions" | "feature-flags" | "extensions"] => Vec::new(),
+        _ => return Err(Failure::not_found()),
+    };
+    Ok(list.into())
+}
+
+pub(crate) async fn put(call: &Call, path: &[&str], body: &Value) -> Result {
+    let (component, host, name) = match *path {
+        ["queues", host, name] => return queues::put(&call.host(host)?, name, body).await,
+        ["exchanges", host, name] => return exchanges::put(&call.host(host)?, name, body).await,
+        ["users", name] => return users::put(call, name, body).await,
+        ["parameters", component, host, name] => {
+            return parameters::put_runtime(call, component, host, name, body).await;
+        }
+        ["cluster-name"] => {
+            let body = json!({ "value": fields::text(body, "name")? });
+            return parameters::put(call, Global, "/", cluster::NAME, &body)
+                .await
+                .map(|_| Answer::Done);
+        }
+        _ => parameter_at(path)?,
+    };
+    parameters::put(call, component, host, name, body).await
+}
+
+pub(crate) async fn post(call: &Call, path: &[&str], body: &Value) -> Result {
+    match *path {
+        ["definitions"] | ["definitions", _] => {
+            import::import(call, path.get(1).copied(), body).await
+        }
+        ["bindings", host, "e", from, kind, to] => {
+            Ends::new(from, kind, to)?.bind(&call.host(host)?, body).await
+        }
+        ["exchanges", host, name, "publish"] => {
+            messages::publish(&call.host(host)?, name, body).await.map(Answer::Json)
+        }
+        ["queues", host, name, "get"] => {
+            messages::get(&call.host(host)?, name, body).await.map(|all| Answer::Json(all.into()))
+        }
+        _ => Err(Failure::not_found()),
+    }
+}
+
+pub(crate) async fn delete(call: &Call, path: &[&str]) -> Result<()> {
+    match *path {
+        ["queues", host, name] => {
+            let host = call.host(host)?;
+            host.inspect_queue(name)?;
+            host.delete_queue(name, call.asks("if-unused"), call.asks("if-empty")).await?;
+        }
+        ["queues", host, name, "contents"] => {
+            call.host(host)?.purge_queue(name).await?;
+        }
+        ["exchanges", host, name] => {
+            let (host, name) = (call.host(host)?, exchanges::name(name));
+            host.exchange(name)?;
+            host.delete_exchange(name, call.asks("if-unused")).await?;
+        }
+        ["bindings", host, "e", from, kind, to, key] => {
+            Ends::new(from, kind, to)?.unbind(&call.host(host)?, key).await?
+        }
+        ["connections", "username", user] => {
+            clients::close(call, ("/user", user)).await;
+        }
+        ["connections", name] => {
+            named(clients::close(call, ("/name", name)).await, name)?;
+        }
+        ["users", name] => {
+            call.needs(Tag::Administrator)?;
+            call.session.delete_user(name.to_owned()).await?;
+        }
+        ["parameters", "vhost-limits", host, name] => {
+            parameters::put_runtime(call, "vhost-limits", host, name, &Value::Null).await?;
+        }
+        _ => {
+            let (component, host, name) = parameter_at(path)?;
+            parameters::delete(call, component, host, name).await?;
+        }
+    }
+    Ok(())
+}
+
+fn parameter_at<'a>(path: &[&'a str]) -> Result<(kontiki_broker::Component, &'a str, &'a str)> {
+    match *path {
+        ["vhosts", host] => Ok((Host, host, "")),
+        ["permissions", host, user] => Ok((Permission, host, user)),
+        ["policies", host, name] => Ok((Policy, host, name)),
+        ["operator-policies", host, name] | ["parameters", "operator_policy", host, name] => {
+            Ok((OperatorPolicy, host, name))
+        }
+        ["vhost-limits", host, name] => Ok((Limit, host, name)),
+        ["global-parameters", name] => Ok((Global, "/", name)),
+        _ => Err(Failure::not_found()),
+    }
+}
+
+fn having(mut all: Vec<Value>, field: &str, value: &str) -> Vec<Value> {
+    all.retain(|one| one[field] == value);
+    all
+}
+
+fn named(all: Vec<Value>, name: &str) -> Result<Value> {
+    having(all, "name", name).pop().ok_or_else(Failure::not_found)
+}

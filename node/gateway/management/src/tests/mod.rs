@@ -1,0 +1,51 @@
+//! One node in memory that asks who calls. `rabbitmq.json` is an export of RabbitMQ 3.10.8.
+
+mod definitions;
+mod node;
+mod rights;
+mod topology;
+
+use serde_json::{Value, json};
+
+use self::node::{ROOT, TestNode, eventually, node};
+
+const EXPORT: &str = include_str!("rabbitmq.json");
+
+async fn imported() -> TestNode {
+    let node = node().await;
+    assert_eq!(node.ask(ROOT, "POST definitions", EXPORT).await, (204, Value::Null));
+    node
+}
+
+fn message(key: &str) -> Value {
+    json!({ "routing_key": key, "payload": "text", "payload_encoding": "string" })
+}
+
+#[tokio::test]
+async fn bad_requests_are_answered() {
+    let node = node().await;
+    let (deep, large) = (format!("{{\"a\":{}", "[".repeat(9_000)), " ".repeat((64 << 10) + 1));
+    let long = format!("PUT queues/%2F/{}", "q".repeat(256));
+    for (request, body, status) in [
+        ("PUT queues/%2F/q", "[1]", 400),
+        ("PUT queues/%2F/q", &deep, 400),
+        ("PUT queues/%2F/q", &large, 413),
+        ("PUT queues/%2F/q", r#"{"durable":7}"#, 400),
+        ("PUT queues/%2F/%FF", "", 400),
+        ("PUT queues/%2F/%00", "", 400),
+        (&long, "", 400),
+        ("PUT vhosts/a%00b", "", 400),
+        ("PUT permissions/%2F/u", r#"{"configure":"(","write":"","read":""}"#, 400),
+        ("PUT users/u", r#"{"password_hash":"none"}"#, 400),
+        ("GET users/u", "", 404),
+        ("POST definitions", r#"{"users":[1]}"#, 400),
+        ("DELETE vhosts/%2F", "", 400),
+        ("PATCH queues", "", 405),
+        ("GET nothing", "", 404),
+    ] {
+        let (found, answer) = node.ask(ROOT, request, body).await;
+        assert!(found == status && answer["reason"].is_string(), "{request}: {found} {answer}");
+    }
+    assert_eq!(node.send("Origin: null", "POST definitions", "").await.0, 403);
+    assert_eq!(node.ask(ROOT, "GET queues", "").await, (200, json!([])));
+}

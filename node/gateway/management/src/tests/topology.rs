@@ -1,0 +1,77 @@
+//! What declarations become natively, and what the upkeep finishes.
+
+use kontiki_amqp::topology::{DeclareQueue, Hosts};
+use kontiki_broker::exchanges::{Publication, Publish};
+use kontiki_broker::{Component, Parameter, ParameterKey, queues};
+
+use super::*;
+
+#[tokio::test]
+async fn every_argument_becomes_its_setting() {
+    let node = node().await;
+    let all = [
+        ("x-consumer-disconnected-timeout", json!(5_000), "lease_ms", "5000"),
+        ("x-dead-letter-exchange", json!(""), "dead_letter_exchange", "vhost:/:"),
+        ("x-dead-letter-routing-key", json!("k"), "dead_letter_routing_key", "k"),
+        ("x-delayed-retry-max", json!(900), "backoff_max_ms", "900"),
+        ("x-delayed-retry-min", json!(100), "backoff_base_ms", "100"),
+        ("x-delayed-retry-type", json!("failed"), "backoff_factor", "2"),
+        ("x-expires", json!(3_600_000), "expires_ms", "3600000"),
+        ("x-max-length", json!(0), "length_max", "0"),
+        ("x-max-length-bytes", json!(4_096), "bytes_max", "4096"),
+        ("x-max-priority", json!(255), "priority_max", "255"),
+        ("x-message-ttl", json!(0), "time_to_live_ms", "0"),
+        ("x-overflow", json!("reject-publish-dlx"), "overflow", "reject-dead-letter"),
+        ("x-priority-mode", json!("weighted"), "priority_order", "weighted"),
+        ("x-queue-type", json!("quorum"), "attempts_max", "21"),
+        ("x-single-active-consumer", json!(true), "single_active_consumer", "true"),
+    ];
+    let arguments: Value = all.iter().map(|(name, value, ..)| (*name, value.clone())).collect();
+    let answer = node.ask(ROOT, "PUT queues/%2F/q", json!({ "arguments": arguments })).await;
+    assert_eq!(answer, (201, Value::Null));
+    for (_, _, setting, value) in all {
+        assert_eq!(node.setting("q", setting).await, value, "{setting}");
+    }
+}
+
+#[tokio::test]
+async fn a_native_queue_can_be_declared_and_has_no_policy() {
+    let node = node().await;
+    let (queue, settings) = ("q".to_owned(), [("length_max".to_owned(), "2".to_owned())].into());
+    let create = queues::Create { queue, settings, validate_only: false, if_not_exists: false };
+    node.session.create_queue(create).await.unwrap();
+    for (arguments, status) in
+        [(json!({}), 204), (json!({ "x-max-length": 2 }), 204), (json!({ "x-max-length": 3 }), 400)]
+    {
+        let body = json!({ "durable": false, "arguments": arguments });
+        assert_eq!(node.ask(ROOT, "PUT queues/%2F/q", body).await.0, status);
+    }
+    let policy = json!({ "pattern": "", "definition": { "max-length": 1 } });
+    assert_eq!(node.ask(ROOT, "PUT policies/%2F/all", policy).await.0, 201);
+    let messages = vec![Publication { routing_key: "q".to_owned(), ..Publication::default() }; 3];
+    let publish =
+        Publish { exchange: String::new(), messages, timeout: std::time::Duration::from_secs(60) };
+    let published = node.session.publish(publish).await.unwrap();
+    assert_eq!(published.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false]);
+}
+
+#[tokio::test]
+async fn the_upkeep_deletes_orphans_and_applies_a_policy_that_was_only_stored() {
+    let (node, hosts) = (node().await, Hosts::default());
+    let mut owners = Vec::new();
+    for name in ["kept", "orphan"] {
+        let host = hosts.connect(&node.broker, node.session.clone(), "/").unwrap();
+        let declare =
+            DeclareQueue { name: name.to_owned(), exclusive: true, ..DeclareQueue::default() };
+        host.declare_queue(declare).await.unwrap();
+        owners.push(host);
+    }
+    owners.pop();
+    let key = ParameterKey::new(Component::Policy, "/", "all");
+    let value = json!({ "pattern": "", "definition": { "max-length": 7 } }).to_string();
+    node.session.set_parameter(Parameter { key, value }).await.unwrap();
+    let broker = node.broker.clone();
+    tokio::spawn(async move { hosts.run(&broker).await });
+    eventually("it is deleted", async || node.session.queue_info("orphan").is_err()).await;
+    eventually("it is applied", async || node.setting("kept", "length_max").await == "7").await;
+}
