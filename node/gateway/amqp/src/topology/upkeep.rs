@@ -14,7 +14,7 @@ use super::{Hosts, Queue, Refusal, VirtualHost};
 
 /// The shortest pause between two rounds.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The pause grows with the time that reading took, so that many queues cost 2% of a core at most.
+/// The pause grows with the time that reading took, so that many queues cost little of a core.
 const PAUSE_FACTOR: u32 = 50;
 /// The connections of a node count as lost when it has been unreachable for so long.
 const NODE_LOST_MS: i64 = 10_000;
