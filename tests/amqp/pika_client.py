@@ -100,7 +100,7 @@ def killed_consumer() -> None:
     for number in range(100):
         method, properties, body = take(channel, "pika.jobs")
         assert method.redelivered and int(body) == number
-        assert properties.headers == {"x-delivery-count": 1}
+        assert properties.headers["x-delivery-count"] == 1
     channel.queue_delete("pika.jobs")
 
 

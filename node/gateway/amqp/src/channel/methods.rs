@@ -15,14 +15,15 @@ pub(super) type Answer = Result<Option<AMQPClass>, Refusal>;
 
 /// What `basic.ack`, `nack` or `reject` asks for.
 pub(super) fn verdict(method: &AMQPClass) -> Option<Verdict> {
-    let refusal = |again| if again { requeue(true) } else { Action::Reject };
+    // As in RabbitMQ 4.3, a reject counts towards the delivery limit and a nack doesn't.
+    let refusal = |again, failed| if again { requeue(failed) } else { Action::Reject };
     let AMQPClass::Basic(method) = method else { return None };
     let (tag, multiple, action) = if let Basic::Ack(Ack { delivery_tag, multiple }) = *method {
         (delivery_tag, multiple, Action::Acknowledge)
     } else if let Basic::Nack(Nack { delivery_tag, multiple, requeue }) = *method {
-        (delivery_tag, multiple, refusal(requeue))
+        (delivery_tag, multiple, refusal(requeue, false))
     } else if let Basic::Reject(Reject { delivery_tag, requeue }) = *method {
-        (delivery_tag, false, refusal(requeue))
+        (delivery_tag, false, refusal(requeue, true))
     } else {
         return None;
     };

@@ -60,6 +60,8 @@ pub(crate) struct Channel {
     /// The queue that an empty name stands for.
     last_queue: Option<String>,
     next_tick: Instant,
+    /// It ends for a slow consumer, which is no failure of the messages.
+    has_timed_out: bool,
     _memory: Share,
 }
 
@@ -84,6 +86,7 @@ impl Channel {
             transaction: None,
             last_queue: None,
             next_tick: Instant::now(),
+            has_timed_out: false,
             _memory: memory,
         })
     }
@@ -182,8 +185,11 @@ impl Channel {
         self.publishing.start();
         let congested = self.consumers.deliver(&mut self.unacked);
         self.unacked.settling.start();
+        // New deliveries without acknowledgement could keep a method waiting for ever.
+        let has_waiter = !self.waiting.is_empty() || self.is_committing();
+        let drains = has_waiter && self.publishing.len() == 0 && !self.is_idle();
         // A requeued message has to be back in its place before the next one is taken.
-        if !congested && self.unacked.settling.permits_receiving() {
+        if !congested && !drains && self.unacked.settling.permits_receiving() {
             self.consumers.ask();
         }
         let counts = (self.unacked.len(), self.publishing.len());
@@ -195,6 +201,7 @@ impl Channel {
         self.next_tick = Instant::now() + TICK;
         self.consumers.return_stalled(&mut self.unacked);
         self.unacked.renew().map_err(|timeout| {
+            self.has_timed_out = true;
             let (number, ms) = (self.number, timeout.as_millis());
             let text = format!(
                 "delivery acknowledgement on channel {number} timed out. Timeout value used: {ms} \
@@ -207,12 +214,13 @@ impl Channel {
     /// Gives back what the client holds, and stores what it has published.
     async fn wind_down(&mut self) -> Result<(), Fault> {
         self.transaction = None;
-        let Self { link, consumers, unacked, publishing, .. } = self;
+        let failed = !self.has_timed_out && self.link.ended.get() != Some(&EndedBy::Node);
+        let Self { consumers, unacked, publishing, .. } = self;
         let give_back = async {
             // Rejected messages are dead-lettered before an auto-delete queue goes.
             unacked.settling.finish().await;
             consumers.cancel_all(unacked).await;
-            unacked.requeue_all(link.ended.get() != Some(&EndedBy::Node));
+            unacked.requeue_all(failed);
             unacked.settling.finish().await;
         };
         tokio::join!(give_back, publishing.finish()).1.map_err(Fault::of(PUBLISH))

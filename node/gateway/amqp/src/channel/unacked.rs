@@ -29,7 +29,7 @@ pub(super) struct Origin {
     pub(super) native: Arc<str>,
     /// How long the client has to acknowledge; `None`: it doesn't.
     pub(super) timeout: Option<Duration>,
-    /// Redeliveries have the header `x-delivery-count`.
+    /// Redeliveries have the headers `x-delivery-count` and `x-acquired-count`.
     pub(super) counts_deliveries: bool,
 }
 

@@ -227,7 +227,13 @@ async fn control(payload: &[u8], rights: &Rights<'_>) -> Result<(), End> {
 async fn farewell(end: End, input: &mut Input, writer: &mut Writer) -> std::io::Result<()> {
     let close_ok = method!(Connection, connection::CloseOk {});
     match end {
-        End::Closed => handshake::send(writer, &close_ok).await?,
+        End::Closed => {
+            handshake::send(writer, &close_ok).await?;
+            // The client hangs up: some still write what their channels had buffered.
+            while input.fill().await.is_ok() {
+                input.discard();
+            }
+        }
         End::Refused(Fault { refusal, method: (class_id, method_id) }) => {
             let (reply_code, reply_text) = (refusal.code, short(&refusal.text));
             let close = method!(

@@ -27,15 +27,15 @@ pub(crate) struct Stored {
     pub(crate) redelivered: bool,
     /// Names its lease, if it has one.
     pub(crate) receipt: Option<String>,
-    /// A header of this delivery: the count of deliveries, or the offset in a stream.
-    pub(crate) counter: Option<(&'static str, i64)>,
+    /// Headers of this delivery: counts of earlier deliveries, or the offset in a stream.
+    pub(crate) counters: [Option<(&'static str, i64)>; 2],
 }
 
 impl From<Message> for Stored {
     fn from(message: Message) -> Self {
         let Message { key, headers, body, receipt, acquired, .. } = message;
         let (redelivered, receipt) = (acquired > 1, Some(receipt));
-        Self { key, headers, body, redelivered, receipt, counter: None }
+        Self { key, headers, body, redelivered, receipt, counters: [None; 2] }
     }
 }
 
@@ -111,12 +111,12 @@ impl View<'_> {
 
     /// Entries that the broker adds. They replace those of the same name.
     fn added(&self) -> Vec<(&'static str, AMQPValue)> {
-        let Stored { key, headers, counter, .. } = self.stored;
+        let Stored { key, headers, counters, .. } = self.stored;
         let mut added = Vec::new();
         if self.is_dead_letter {
             added = deaths::entries(headers, self.texts[EXPIRATION]);
         }
-        added.extend(counter.map(|(name, count)| (name, AMQPValue::LongLongInt(count))));
+        added.extend(counters.iter().flatten().map(|&(name, count)| (name, count.into())));
         added.extend(key.as_deref().map(|key| (KEY, AMQPValue::LongString(key.into()))));
         added
     }

@@ -89,6 +89,7 @@ async fn a_lost_connection_stores_its_messages_and_leaves_nothing_else() {
     other.refused(404, "no queue 'mine'").await;
     say!(other, Connection, connection::Close);
     hear!(other, Connection, connection::CloseOk);
+    other.publish("q", &["buffered before the close"]).await;
     assert_eq!(other.frame().await, None);
     assert_eq!(node.0.broker.memory().used(), before);
 }

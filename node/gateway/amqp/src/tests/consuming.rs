@@ -159,3 +159,52 @@ async fn a_stream_is_read_from_where_its_consumer_says() {
     let headers = client.delivery().await.1.headers().clone().unwrap();
     assert_eq!(headers.inner()["x-stream-offset"], 2_i64.into());
 }
+
+#[tokio::test(start_paused = true)]
+async fn nothing_new_is_delivered_while_a_close_waits_for_acknowledgements() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.publish("q", &["a", "b"]).await;
+    for body in ["a", "b"] {
+        client.qos(1, false).await;
+        client.consume("q", &[]).await;
+        client.expect(&[body]).await;
+        say!(client, Basic, basic::Ack, delivery_tag = 1);
+        say!(client, Channel, channel::Close);
+        hear!(client, Channel, channel::CloseOk);
+        client.open(1).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejects_count_towards_the_delivery_limit_and_nacks_do_not() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.declare("r", &[("x-queue-type", text("quorum")), ("x-delivery-limit", 1.into())]).await;
+    client.publish("r", &["a"]).await;
+    client.consume("r", &[]).await;
+    client.expect(&["a"]).await;
+    say!(client, Basic, basic::Nack, delivery_tag = 1, requeue = true);
+    client.expect(&["a*"]).await;
+    say!(client, Basic, basic::Reject, delivery_tag = 2, requeue = true);
+    let counts = table(&[("x-delivery-count", 1_i64.into()), ("x-acquired-count", 2_i64.into())]);
+    assert_eq!(*client.delivery().await.1.headers(), Some(counts));
+    say!(client, Basic, basic::Reject, delivery_tag = 3, requeue = true);
+    client.silence().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_whose_newest_message_was_settled_first_can_be_deleted() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.consume("q", &[]).await;
+    for body in ["a", "b"] {
+        client.publish("q", &[body]).await;
+        client.expect(&[body]).await;
+    }
+    say!(client, Basic, basic::Ack, delivery_tag = 2);
+    say!(client, Queue, queue::Delete);
+    hear!(client, Queue, queue::DeleteOk);
+    hear!(client, Basic, basic::Cancel);
+    assert_eq!(client.declare("q", &[]).await, 0);
+}

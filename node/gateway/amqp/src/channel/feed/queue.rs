@@ -31,10 +31,11 @@ pub(in crate::channel) struct Attached {
 }
 
 pub(in crate::channel) fn stored(origin: &Origin, message: Message) -> Stored {
-    let earlier = i64::from(message.acquired) - 1;
-    let counter =
-        (origin.counts_deliveries && earlier > 0).then_some(("x-delivery-count", earlier));
-    Stored { counter, ..message.into() }
+    let earlier = message.acquired.saturating_sub(1);
+    let is_told = origin.counts_deliveries && earlier > 0;
+    let counts = [("x-delivery-count", message.failed), ("x-acquired-count", earlier)];
+    let counters = counts.map(|(name, count)| is_told.then_some((name, count.into())));
+    Stored { counters, ..message.into() }
 }
 
 impl Attached {

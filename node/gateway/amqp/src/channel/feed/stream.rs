@@ -98,7 +98,7 @@ impl Reader {
             key,
             headers: headers.iter().collect(),
             body: value.unwrap_or_default(),
-            counter: Some((OFFSET, offset)),
+            counters: [Some((OFFSET, offset)), None],
             ..Stored::default()
         })
     }
