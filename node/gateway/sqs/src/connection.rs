@@ -17,6 +17,8 @@ use crate::request::{self, Peer};
 
 /// The largest request line with its headers.
 const HEAD_BYTES_MAX: usize = 64 << 10;
+/// What the buffers of HTTP and a waiting request take, beyond what the acceptor has counted.
+const HTTP_BYTES: usize = 16 << 10;
 /// How long a request may go on after the listener has stopped.
 const GRACE: Duration = Duration::from_secs(2);
 
@@ -25,6 +27,7 @@ pub(crate) async fn serve(
     connection: Connection,
     mut stop: watch::Receiver<bool>,
 ) {
+    let _share = gateway.memory.hold(HTTP_BYTES);
     let (line, is_encrypted) = (connection.line().clone(), connection.is_encrypted());
     let peer = &Peer { line, is_encrypted, close: Arc::default() };
     let (gateway, active) = (&*gateway, &AtomicBool::new(false));

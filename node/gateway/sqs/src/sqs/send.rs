@@ -90,8 +90,9 @@ fn read(queue: &Queue<'_>, input: Input<'_>) -> Result<Checked, Fault> {
     for (name, attribute) in &system.0 {
         let is_trace = *name == trace::ATTRIBUTE && attribute.data_type == "String";
         if !is_trace || attribute.value.len() > SYSTEM_BYTES_MAX {
-            let reason =
-                format!("Only AWSTraceHeader can be set, to a String of {SYSTEM_BYTES_MAX} bytes");
+            let reason = format!(
+                "Only the String AWSTraceHeader can be set, to at most {SYSTEM_BYTES_MAX} bytes"
+            );
             return Err(Fault::value("MessageSystemAttributes", name, reason));
         }
         trace::store(&attribute.text(), &mut headers);
