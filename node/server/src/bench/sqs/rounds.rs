@@ -97,7 +97,10 @@ async fn one_over_sqs(sqs: &mut Sqs, body: &str) -> anyhow::Result<()> {
 }
 
 async fn many_over_sqs(sqs: &mut Sqs, body: &str, batch: u32) -> anyhow::Result<()> {
-    let entries = |entry: &dyn Fn(usize) -> Value| json!({"QueueUrl": QUEUE, "Entries": (0..batch as usize).map(entry).collect::<Value>()});
+    let entries = |entry: &dyn Fn(usize) -> Value| {
+        let all: Value = (0..batch as usize).map(entry).collect();
+        json!({"QueueUrl": QUEUE, "Entries": all})
+    };
     let sends = entries(&|at| json!({"Id": at.to_string(), "MessageBody": body}));
     sqs.call("SendMessageBatch", sends).await?;
     let receive = json!({"QueueUrl": QUEUE, "MaxNumberOfMessages": batch});
