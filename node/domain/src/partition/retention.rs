@@ -102,6 +102,10 @@ fn remove(
     state.batches -= 1;
     state.first_base_offset = oldest.next_offset();
     assert!(state.first_base_offset <= state.log_end_offset, "a batch beyond the log's end");
+    // The newest batches of a queue may have been settled, and have left, before this one.
+    if state.batches == 0 && state.queue.is_some() {
+        state.first_base_offset = state.log_end_offset;
+    }
     removed.batches += 1;
     removed.bytes += bytes;
 }
