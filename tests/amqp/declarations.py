@@ -105,7 +105,7 @@ def exchange_refusals(host: str) -> None:
     refused(
         other, 406, "x-match", "queue_bind", "q", "amq.match", "", {"x-match": "no"}
     )
-    refused(other, 503, "exchange type 'odd'", "exchange_declare", "n", "odd")
+    refused(other, 406, "exchange type 'odd'", "exchange_declare", "n", "odd")
     channel.queue_unbind("n", "n", "k")
     channel.exchange_delete("n")
 

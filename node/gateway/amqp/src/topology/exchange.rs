@@ -85,7 +85,7 @@ impl DeclareExchange {
             self.word(DELAYED_TYPE).and_then(named).ok_or_else(|| Refusal::precondition(reason))?
         } else {
             let reason = format!("unknown exchange type '{}'", self.kind);
-            named(&self.kind).ok_or_else(|| Refusal::new(Refusal::COMMAND_INVALID, reason))?
+            named(&self.kind).ok_or_else(|| Refusal::precondition(reason))?
         };
         for name in [ALTERNATE, HASH_HEADER] {
             let checked = self.arguments.get(name).map_or(Ok(()), |value| Form::Name.check(value));
@@ -140,7 +140,7 @@ impl VirtualHost {
     /// Creates an exchange, or checks the one that exists.
     ///
     /// # Errors
-    /// As RabbitMQ: 403, 404, 406, or 503 for an unknown type.
+    /// As RabbitMQ: 403, 404 or 406.
     pub async fn declare_exchange(&self, mut asked: DeclareExchange) -> Result<(), Refusal> {
         asked.name.retain(|letter| letter != '\n' && letter != '\r');
         let (name, thing) = (&asked.name, self.thing(Thing::Exchange, &asked.name));
