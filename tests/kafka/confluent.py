@@ -2,6 +2,8 @@
 
 import sys
 import time
+from concurrent.futures import Future
+from typing import Any
 
 from confluent_kafka import (
     ConsumerGroupTopicPartitions,
@@ -11,7 +13,7 @@ from confluent_kafka import (
     TopicCollection,
 )
 from confluent_kafka import TopicPartition as At
-from confluent_kafka.admin import (
+from confluent_kafka.admin import (  # type: ignore[attr-defined]
     AdminClient,
     AlterConfigOpType,
     ConfigEntry,
@@ -21,15 +23,15 @@ from confluent_kafka.admin import (
     OffsetSpec,
 )
 
-servers = {"bootstrap.servers": sys.argv[1]}
+servers: dict[str, Any] = {"bootstrap.servers": sys.argv[1]}
 admin = AdminClient(servers)
 
 
-def done(futures):
+def done(futures: dict[Any, Future[Any]]) -> dict[Any, Any]:
     return {thing: future.result(30) for thing, future in futures.items()}
 
 
-def refused(code, futures):
+def refused(code: int, futures: dict[Any, Future[Any]]) -> Any:
     for future in futures.values():
         try:
             future.result(30)
@@ -39,12 +41,14 @@ def refused(code, futures):
     raise AssertionError(f"it is not refused with {code}")
 
 
-def settings(kind, name):
+def settings(kind: str, name: str) -> dict[str, str]:
     (found,) = done(admin.describe_configs([ConfigResource(kind, name)])).values()
     return {name: setting.value for name, setting in found.items()}
 
 
-def alter(name, value, operation=AlterConfigOpType.SET):
+def alter(
+    name: str, value: str | None, operation: AlterConfigOpType = AlterConfigOpType.SET
+) -> dict[ConfigResource, Future[Any]]:
     entry = ConfigEntry(name, value, incremental_operation=operation)
     resource = ConfigResource("topic", "parcels", incremental_configs=[entry])
     return admin.incremental_alter_configs([resource])
@@ -80,14 +84,16 @@ assert producer.flush(30) == 0
 parcels = At("parcels", 2)
 
 
-def offset(spec):
-    return done(admin.list_offsets({parcels: spec}))[parcels].offset
+def offset(spec: str) -> object:
+    return done(admin.list_offsets({parcels: getattr(OffsetSpec, spec)()}))[
+        parcels
+    ].offset
 
 
-assert (offset(OffsetSpec.earliest()), offset(OffsetSpec.latest())) == (0, 10)
+assert (offset("earliest"), offset("latest")) == (0, 10)
 (deleted,) = done(admin.delete_records([At("parcels", 2, 4)])).values()
 assert deleted.low_watermark == 4, deleted
-assert offset(OffsetSpec.earliest()) == 4
+assert offset("earliest") == 4
 
 # Groups.
 at = ConsumerGroupTopicPartitions("porters", [At("parcels", 2, 7)])

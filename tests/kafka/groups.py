@@ -8,7 +8,9 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 SERVERS = sys.argv[1]
 PARTITIONS = 6
@@ -21,7 +23,7 @@ OPTIONS = {
 CLASSIC = {**OPTIONS, "session_timeout_ms": 6000, "heartbeat_interval_ms": 500}
 
 
-def kafka_python(name):
+def kafka_python(name: str) -> None:
     from kafka import KafkaConsumer
 
     consumer = KafkaConsumer(name, group_id=name, **CLASSIC)
@@ -30,7 +32,7 @@ def kafka_python(name):
         say(consumer, [record.value for batch in batches for record in batch])
 
 
-async def aiokafka(name):
+async def aiokafka(name: str) -> None:
     from aiokafka import AIOKafkaConsumer
 
     async with AIOKafkaConsumer(name, group_id=name, **CLASSIC) as consumer:
@@ -39,7 +41,7 @@ async def aiokafka(name):
             say(consumer, [record.value for batch in batches for record in batch])
 
 
-def confluent(name, **options):
+def confluent(name: str, **options: Any) -> None:
     from confluent_kafka import Consumer
 
     properties = {key.replace("_", "."): value for key, value in options.items()}
@@ -50,13 +52,13 @@ def confluent(name, **options):
         say(consumer, [record.value()] if record and not record.error() else [])
 
 
-def say(consumer, values):
+def say(consumer: Any, values: list[Any]) -> None:
     for value in values:
         print("read", value.decode())
     print("has", len(consumer.assignment()), flush=True)
 
 
-CLIENTS = {
+CLIENTS: dict[str, Callable[[str], None]] = {
     "kafka-python": kafka_python,
     "aiokafka": lambda name: asyncio.run(aiokafka(name)),
     "confluent": lambda name: confluent(name, **CLASSIC),
@@ -65,12 +67,13 @@ CLIENTS = {
 
 
 class Member:
-    def __init__(self, command, read):
+    def __init__(self, command: list[str], read: list[int]) -> None:
         self.partitions = 0
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         threading.Thread(target=self.listen, args=[read], daemon=True).start()
 
-    def listen(self, read):
+    def listen(self, read: list[int]) -> None:
+        assert self.process.stdout
         for word, number in map(str.split, self.process.stdout):
             if word == "has":
                 self.partitions = int(number)
@@ -78,27 +81,28 @@ class Member:
                 read.append(int(number))
 
 
-def until(what, is_so):
+def until(what: str, is_so: Callable[[], bool]) -> None:
     deadline = time.monotonic() + 90
     while not is_so():
         assert time.monotonic() < deadline, f"never: {what}"
         time.sleep(0.2)
 
 
-def check(name, command):
+def check(name: str, command: list[str]) -> None:
     from confluent_kafka import ConsumerGroupTopicPartitions, Producer
-    from confluent_kafka.admin import AdminClient, NewTopic
+    from confluent_kafka.admin import AdminClient
+    from confluent_kafka.cimpl import NewTopic
 
     admin = AdminClient({"bootstrap.servers": SERVERS})
     admin.create_topics([NewTopic(name, PARTITIONS)])[name].result(30)
     producer = Producer({"bootstrap.servers": SERVERS, "enable.idempotence": True})
-    read = []
+    read: list[int] = []
 
-    def committed():
+    def committed() -> int:
         asked = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(name)])
         return sum(one.offset for one in asked[name].result(30).topic_partitions)
 
-    def pass_through(first, end):
+    def pass_through(first: int, end: int) -> None:
         for number in range(first, end):
             producer.produce(name, b"%d" % number, partition=number % PARTITIONS)
         assert producer.flush(30) == 0
@@ -118,7 +122,7 @@ def check(name, command):
     print(f"{name}: {len(read)} records, each once")
 
 
-def check_client(name):
+def check_client(name: str) -> None:
     check(name, [sys.executable, __file__, SERVERS, name])
 
 

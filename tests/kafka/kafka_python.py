@@ -2,6 +2,7 @@
 
 import sys
 import time
+from typing import Any
 
 import kafka.errors as errors
 from kafka import KafkaAdminClient, KafkaProducer, TopicPartition
@@ -12,7 +13,7 @@ from kafka.structs import OffsetAndMetadata
 admin = KafkaAdminClient(bootstrap_servers=sys.argv[1])
 
 
-def refused(error, call, *arguments, **named):
+def refused(error: type[Exception], call: Any, *arguments: Any, **named: Any) -> str:
     try:
         call(*arguments, **named)
     except error as why:
@@ -20,7 +21,7 @@ def refused(error, call, *arguments, **named):
     raise AssertionError(f"{call.__name__} is not refused with {error.__name__}")
 
 
-def settings(topic):
+def settings(topic: str) -> dict[str, str]:
     found = admin.describe_configs(
         [ConfigResource("TOPIC", topic)], config_filter="all"
     )
@@ -69,13 +70,13 @@ assert admin.list_transactions() == {} or not any(admin.list_transactions().valu
 
 # Records.
 producer = KafkaProducer(bootstrap_servers=sys.argv[1])
-for number in range(10):
-    producer.send("letters", b"letter %d" % number, partition=0)
+for count in range(10):
+    producer.send("letters", b"letter %d" % count, partition=0)
 producer.flush()
 letters = TopicPartition("letters", 0)
 
 
-def offset(spec):
+def offset(spec: OffsetSpec) -> object:
     return admin.list_partition_offsets({letters: spec})[letters].offset
 
 

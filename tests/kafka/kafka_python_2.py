@@ -9,7 +9,7 @@ from kafka.errors import TopicAlreadyExistsError
 admin = KafkaAdminClient(bootstrap_servers=sys.argv[1])
 
 
-def retention():
+def retention() -> object:
     resource = ConfigResource(ConfigResourceType.TOPIC, "bills")
     answers = admin.describe_configs([resource], include_synonyms=True)
     (found,) = [resource for answer in answers for resource in answer.resources]

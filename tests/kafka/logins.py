@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
 import aiokafka
 import confluent_kafka
@@ -18,30 +19,31 @@ PASSWORD = "correct horse"
 MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
 
 
-def start(stack):
+def start(stack: ExitStack) -> int:
     """Returns the port for gRPC; that for Kafka is 3 more."""
     (folder / "password").write_text(PASSWORD)
     (folder / "admin").write_text(f"admin:{PASSWORD}")
     for _ in range(5):
         with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
+            port: int = free.getsockname()[1]
         command = [KONTIKI, "dev", "--nodes=1", "--tls", f"--base-port={port}"]
         command += [f"--data-dir={folder}/{port}", "--set=access.enabled=true"]
         command += [f"--set=access.administrator_file={folder}/admin"]
         node = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
         stack.callback(node.terminate)
+        assert node.stdout
         if any(line.startswith(b"ready") for line in node.stdout):
             return port
     raise AssertionError("the node doesn't start")
 
 
-def administer(words):
+def administer(words: str) -> None:
     command = [KONTIKI, f"--bootstrap=127.0.0.1:{port}", f"--tls-ca={authority}"]
     command += ["--user=admin", f"--password-file={folder}/password", *words.split()]
     subprocess.run(command, check=True, timeout=60)
 
 
-def options(mechanism):
+def options(mechanism: str) -> dict[str, Any]:
     return {
         "bootstrap_servers": f"127.0.0.1:{port + 3}",
         "security_protocol": "SASL_SSL",
@@ -52,7 +54,7 @@ def options(mechanism):
     }
 
 
-def properties(mechanism, password=PASSWORD):
+def properties(mechanism: str, password: str = PASSWORD) -> dict[str, Any]:
     return {
         "bootstrap.servers": f"127.0.0.1:{port + 3}",
         "security.protocol": "SASL_SSL",
@@ -63,14 +65,16 @@ def properties(mechanism, password=PASSWORD):
     }
 
 
-async def send_with_aiokafka(mechanism):
+async def send_with_aiokafka(mechanism: str) -> None:
     async with aiokafka.AIOKafkaProducer(**options(mechanism)) as producer:
         await producer.send_and_wait("hers", b"aiokafka")
 
 
-def send_with_confluent(mechanism, topic, password=PASSWORD):
+def send_with_confluent(
+    mechanism: str, topic: str, password: str = PASSWORD
+) -> str | None:
     """Returns the name of the first error, or None."""
-    told = []
+    told: list[confluent_kafka.KafkaError | None] = []
     producer = confluent_kafka.Producer(
         properties(mechanism, password), error_cb=told.append
     )
@@ -79,16 +83,16 @@ def send_with_confluent(mechanism, topic, password=PASSWORD):
     )
     while not told:
         producer.poll(0.1)
-    return told[0] and told[0].name()
+    return told[0].name() if told[0] else None
 
 
-def read(mechanism, group, count):
+def read(mechanism: str, group: str, count: int) -> list[str | bytes | None]:
     own = {"group.id": group, "auto.offset.reset": "earliest"}
     consumer = confluent_kafka.Consumer({**properties(mechanism), **own})
     consumer.subscribe(["hers"])
     records = consumer.consume(count, 60)
     consumer.close()
-    return [one.error().name() if one.error() else one.value() for one in records]
+    return [error.name() if (error := one.error()) else one.value() for one in records]
 
 
 with ExitStack() as stack:

@@ -10,7 +10,7 @@ from kafka import KafkaConsumer, KafkaProducer
 SERVERS = sys.argv[1]
 
 
-def run(*command, text=""):
+def run(*command: str, text: str = "") -> str:
     done = subprocess.run(
         command, input=text, capture_output=True, text=True, timeout=60
     )
@@ -18,11 +18,11 @@ def run(*command, text=""):
     return done.stdout
 
 
-def kontiki(*arguments, text=""):
+def kontiki(*arguments: str, text: str = "") -> str:
     return run(os.environ["KONTIKI_BIN"], *arguments, text=text)
 
 
-def kcat(*arguments, text=""):
+def kcat(*arguments: str, text: str = "") -> str:
     return run("kcat", "-b", SERVERS, *arguments, text=text)
 
 

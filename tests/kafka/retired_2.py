@@ -13,7 +13,7 @@ from kafka.protocol.produce import ProduceRequest
 UNSUPPORTED_VERSION = 35
 
 
-def topics(*fields):
+def topics(*fields: object) -> list[tuple[str, object]]:
     return [(name, [(3, *fields), (4, *fields)]) for name in ("one", "two")]
 
 
