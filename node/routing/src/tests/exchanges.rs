@@ -1,7 +1,7 @@
 //! Direct and fanout exchanges, exchanges behind exchanges, and alternate ones.
 
 use super::{bind, route, table};
-use crate::{Binding, Candidate, Declaration, Error, Kind, QueueId, Routed, Table};
+use crate::{Binding, Candidate, Declaration, Kind, QueueId, Routed, Table};
 
 fn exchanges(all: &[(&str, Kind)]) -> Table {
     let mut table = Table::new(1);
@@ -142,9 +142,9 @@ fn a_message_passes_each_exchange_of_a_loop_once() {
     }
     bind(&mut table, "a", 1, "");
     bind(&mut table, "b", 2, "");
-    assert_eq!(route(&table, "b", ""), [1, 2]);
+    assert_eq!(route(&table, "b", "", &()), [1, 2]);
     assert!(table.delete_exchange("a").unwrap());
-    assert_eq!((route(&table, "b", ""), table.bindings_len()), (vec![2], 1));
+    assert_eq!((route(&table, "b", "", &()), table.bindings_len()), (vec![2], 1));
 }
 
 #[test]

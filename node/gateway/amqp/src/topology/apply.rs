@@ -8,10 +8,12 @@ use kontiki_broker::{Error, Kind};
 
 use super::exchange::DeclareExchange;
 use super::queue::{DECLARED, Declaration};
-use super::{Arguments, Queue, QueueType, Refusal, VirtualHost};
+use super::{Queue, QueueType, Refusal, VirtualHost};
 
 /// Queues that are changed at a time.
 const AT_ONCE: usize = 16;
+/// How often a change is tried while others change the same queue.
+const ATTEMPTS: usize = 8;
 
 impl VirtualHost {
     /// Applies the policies as they are now, whatever the client may do itself.
@@ -25,10 +27,10 @@ impl VirtualHost {
         for queue in host.queues()?.into_iter().filter(Queue::is_declared) {
             let policy = policies.of_queue(&queue.name, queue.kind).definition;
             if policy != queue.declaration.policy {
-                changes.push((queue, policy));
+                changes.push(queue.name);
             }
         }
-        let changes = stream::iter(changes).map(|(queue, policy)| host.apply_to(queue, policy));
+        let changes = stream::iter(changes).map(|name| host.apply_to(name));
         let mut done: Vec<_> = changes.buffer_unordered(AT_ONCE).collect().await;
         for exchange in host.native_exchanges()? {
             let declared = DeclareExchange::of(&exchange);
@@ -45,11 +47,20 @@ impl VirtualHost {
         failures.rfind(|error| error.kind != Kind::NotFound).map_or(Ok(()), |it| Err(it.into()))
     }
 
-    async fn apply_to(&self, queue: Queue, policy: Arguments) -> Result<(), Error> {
-        // While others were changed, its name may have become that of another queue.
-        if self.find(&queue.name)?.is_none_or(|now| now.id != queue.id) {
-            return Ok(());
+    async fn apply_to(&self, name: String) -> Result<(), Error> {
+        for _ in 1..ATTEMPTS {
+            match self.apply_once(&name).await {
+                Err(error) if error.kind == Kind::Conflict => self.system.catalog_barrier().await?,
+                done => return done,
+            }
         }
+        self.apply_once(&name).await
+    }
+
+    /// Reads queue and policies again: either may have changed while it waited for its turn.
+    async fn apply_once(&self, name: &str) -> Result<(), Error> {
+        let Some(queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
+        let policy = self.policies().of_queue(name, queue.kind).definition;
         let before = queue.declaration.settings(self.name());
         let declaration = Declaration { policy, ..queue.declaration };
         let mut set = declaration.settings(self.name());

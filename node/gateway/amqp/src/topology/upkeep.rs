@@ -2,10 +2,11 @@
 //! applies policies. Queues are read again only after the catalog has changed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::cluster::ClusterDescription;
-use kontiki_broker::{Broker, Component, Session, host};
+use kontiki_broker::{Broker, Component, Parameter, Session, host};
 use tokio::time::Instant;
 
 use super::host::system_session;
@@ -16,6 +17,8 @@ use super::{Hosts, Queue, Refusal, VirtualHost};
 const PAUSE: Duration = Duration::from_secs(1);
 /// The pause grows with the time that reading took, so that many queues cost little of a core.
 const PAUSE_FACTOR: u32 = 50;
+/// Rounds for which a change of policies is left to the request that made it.
+const GRACE_ROUNDS: u8 = 3;
 /// The connections of a node count as lost when it has been unreachable for so long.
 const NODE_LOST_MS: i64 = 10_000;
 
@@ -28,6 +31,9 @@ struct Seen {
     /// Each virtual host with its exclusive queues.
     hosts: Vec<(VirtualHost, Vec<Queue>)>,
     reading_took: Duration,
+    policies: [Vec<Arc<Parameter>>; 2],
+    /// Rounds until they are applied here.
+    grace: u8,
 }
 
 impl Hosts {
@@ -55,6 +61,11 @@ impl Hosts {
             let begun = Instant::now();
             seen.hosts = self.read(broker, session)?;
             (seen.version, seen.reading_took) = (version, begun.elapsed());
+            let policies = [Component::Policy, Component::OperatorPolicy]
+                .map(|it| session.parameters(it, None));
+            if policies != seen.policies {
+                (seen.policies, seen.grace) = (policies, GRACE_ROUNDS);
+            }
         }
         let cluster = broker.overview();
         for (host, queues) in &seen.hosts {
@@ -64,7 +75,9 @@ impl Hosts {
                 }
             }
         }
-        if leads_catalog(&cluster) && seen.applied != version {
+        if seen.grace > 0 {
+            seen.grace -= 1;
+        } else if leads_catalog(&cluster) && seen.applied != version {
             // A former leader must not bring back policies that have been replaced.
             session.catalog_barrier().await?;
             let mut applied = Ok(());

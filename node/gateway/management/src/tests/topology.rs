@@ -75,3 +75,15 @@ async fn the_upkeep_deletes_orphans_and_applies_a_policy_that_was_only_stored() 
     eventually("it is deleted", async || node.session.queue_info("orphan").is_err()).await;
     eventually("it is applied", async || node.setting("kept", "length_max").await == "7").await;
 }
+
+#[tokio::test]
+async fn two_who_apply_a_policy_at_once_both_succeed() {
+    let node = node().await;
+    node.ask(ROOT, "PUT queues/%2F/q", "").await;
+    let key = ParameterKey::new(Component::Policy, "/", "all");
+    let value = json!({ "pattern": "", "definition": { "max-length": 7 } }).to_string();
+    node.session.set_parameter(Parameter { key, value }).await.unwrap();
+    let host = Hosts::default().connect(&node.broker, node.session.clone(), "/").unwrap();
+    assert_eq!(tokio::join!(host.apply_policies(), host.apply_policies()), (Ok(()), Ok(())));
+    assert_eq!(node.setting("q", "length_max").await, "7");
+}
