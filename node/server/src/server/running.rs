@@ -111,14 +111,9 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     let registry = Registry::default();
     let ports: Arc<[Port]> = listeners.clients.iter().map(port).collect();
     for listener in listeners.clients {
-        let clients = for_clients(
-            Arc::clone(&config),
-            broker.clone(),
-            registry.clone(),
-            Arc::clone(&ports),
-            listener,
-            stopped.clone(),
-        );
+        let (config, registry, ports) = (Arc::clone(&config), registry.clone(), Arc::clone(&ports));
+        let clients =
+            for_clients(config, broker.clone(), registry, ports, listener, stopped.clone());
         tasks.spawn(async move { ("a listener for clients", clients.await) });
     }
     let membership = broker.clone();

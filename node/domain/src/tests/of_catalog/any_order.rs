@@ -93,15 +93,15 @@ fn routing() -> impl Strategy<Value = Command> {
     });
     prop_oneof![
         2 => (name(), any::<bool>()).prop_map(|(name, internal)| {
-            let (kind, alternate) = (ExchangeKind::Topic, None);
-            Command::CreateExchange(CreateExchange { name, kind, alternate, internal, auto_delete: false, delayed: false, labels: Default::default()})
+            let plain = CreateExchange::new(name, ExchangeKind::Topic);
+            Command::CreateExchange(CreateExchange { internal, ..plain })
         }),
         1 => (name(), any::<bool>())
             .prop_map(|(name, if_unused)| Command::DeleteExchange { name, if_unused }),
         4 => (route.clone(), any::<bool>()).prop_map(|(route, some)| {
             let text = "true".to_owned();
             let filter = some.then_some(FilterText { language: Language::Cel, text });
-            Command::Bind(Bind { route, filter, labels: Default::default()})
+            Command::Bind(Bind { route, filter, labels: Default::default() })
         }),
         1 => route.prop_map(|route| Command::Unbind { route }),
         2 => "[qr]".prop_map(|name| {

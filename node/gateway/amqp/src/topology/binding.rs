@@ -110,11 +110,10 @@ impl VirtualHost {
     }
 
     fn binding(&self, bound: Bound) -> Option<Binding> {
-        let Bound { source, to, key, syntax: PatternSyntax::Amqp, arguments, filter: None, labels } =
-            bound
-        else {
+        let Bound { source, to, key, syntax, arguments, filter, labels } = bound;
+        if syntax != PatternSyntax::Amqp || filter.is_some() {
             return None;
-        };
+        }
         let own = |native: &str| self.has(native).then(|| local(native).to_owned());
         let source = own(&source)?;
         let destination = match &to {
