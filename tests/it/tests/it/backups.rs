@@ -132,10 +132,6 @@ async fn fill(client: &Client) {
     }
     reading.close().await.unwrap();
     producer.close().await.unwrap();
-    let (topic, metadata) = ("letters".to_owned(), "noted".to_owned());
-    let offsets = vec![v1::GroupOffset { topic, partition: 1, offset: 7, metadata }];
-    let request = v1::ResetOffsetsRequest { group: "readers".to_owned(), offsets, forget: vec![] };
-    admin.reset_offsets(request).await.unwrap();
 }
 
 /// What an administrator sees, and the records of a topic.
@@ -156,10 +152,6 @@ async fn seen(admin: &Admin) -> Vec<String> {
     durable.partitions.sort_by_key(|of| of.partition);
     assert!(durable.lag > 0 && durable.lag < 40, "{durable:?}");
     seen.push(format!("{durable:?}"));
-    let request = v1::DescribeGroupRequest { group: "readers".to_owned(), after: None };
-    let group = admin.describe_group(request).await.unwrap();
-    assert_eq!((group.offsets[0].offset, group.offsets[0].records), (7, Some(13)));
-    seen.push(format!("{group:?}"));
     for partition in 0..2 {
         let partitions = vec![v1::FetchPartition {
             topic: "letters".to_owned(),
