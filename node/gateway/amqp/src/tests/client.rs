@@ -10,10 +10,10 @@ use tokio::time::timeout;
 
 /// Sends a method; fields that aren't named have their defaults.
 macro_rules! say {
-    ($client:expr, $class:ident, $module:ident :: $name:ident $(, $field:ident = $value:expr)*) => {{
+    ($client:expr, $class:ident, $module:ident :: $name:ident $(, $field:ident = $with:expr)*) => {{
         #[allow(clippy::needless_update, reason = "some calls name every field")]
         let method = $crate::wire::encode::method!(
-            $class, $module::$name { $($field: $value,)* ..Default::default() }
+            $class, $module::$name { $($field: $with,)* ..Default::default() }
         );
         $client.send(method).await
     }};
