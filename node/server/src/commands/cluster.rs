@@ -83,7 +83,7 @@ pub(super) async fn run(command: ClusterCommand, globals: &Globals) -> Result<()
             admin.add_node(request).await?;
             say(json, &format!("node {node} is a member"), || json!({ "node_id": node }))
         }
-        ClusterCommand::RemoveNode(args) => members::remove(&admin, args, json).await,
+        ClusterCommand::RemoveNode(args) => members::remove(&admin, args, globals).await,
         ClusterCommand::MoveShard { shard, to } => {
             admin.move_shard(v1::MoveShardRequest { shard, nodes: to.clone() }).await?;
             let text = format!("shard {shard} moves to the nodes {}", list(&to));

@@ -90,7 +90,10 @@ async fn a_node_that_was_removed_comes_back() {
         assert!(has_shards, "before {what}: {described:?}");
         match what {
             "its old disk" => {
-                run(&scene, &remove);
+                // A load balancer may lead the command to the node that leaves.
+                let leaving = format!("--bootstrap={}", scene.cluster.node(node).spec.client);
+                let mut command = std::process::Command::new(kontiki_it::process::binary());
+                succeeded(&command.args(remove).arg(leaving).output().expect("it starts"));
                 scene.cluster.node(node).terminate().await;
             }
             "an empty disk" => {

@@ -1,13 +1,16 @@
 //! `kontiki cluster remove-node`: nodes leave when their data has moved away.
 
+use std::time::Duration;
+
 use clap::Args;
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::waiting::{self, Found};
-use crate::commands::CommandError;
 use crate::commands::globals::ms;
 use crate::commands::output::{self, line};
+use crate::commands::{CommandError, Globals};
 
 /// Nodes to be removed.
 #[derive(Debug, Args)]
@@ -36,8 +39,9 @@ pub struct RemoveArgs {
 pub(super) async fn remove(
     admin: &Admin,
     args: RemoveArgs,
-    json: bool,
+    globals: &Globals,
 ) -> Result<(), CommandError> {
+    let json = globals.is_json();
     let mut nodes = args.nodes;
     if let Some(above) = args.above {
         let seen = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
@@ -66,7 +70,7 @@ pub(super) async fn remove(
         })?;
     }
     if let Some(wait_ms) = args.wait {
-        waiting::until(admin, wait_ms, json, |seen| left(seen, &nodes)).await?;
+        wait(admin.clone(), globals, &nodes, wait_ms).await?;
         if !json {
             line("they have left: stop them")?;
         }
@@ -79,6 +83,36 @@ pub(super) async fn remove(
         Ok([one]) if args.above.is_none() => output::json(&one),
         Ok(one) => output::json(&Value::from(one.to_vec())),
         Err(several) => output::json(&Value::from(several)),
+    }
+}
+
+/// Waits until the nodes have left. None of them is asked for long: once a node is out of the
+/// catalog's group, it says for ever what it heard last.
+async fn wait(
+    mut admin: Admin,
+    globals: &Globals,
+    nodes: &[u32],
+    wait_ms: u64,
+) -> Result<(), CommandError> {
+    let end = Instant::now() + Duration::from_millis(wait_ms);
+    loop {
+        let rest = end.saturating_duration_since(Instant::now());
+        let rest_ms = u64::try_from(rest.as_millis()).unwrap_or(wait_ms);
+        let look = |seen: &v1::DescribeClusterResponse| {
+            let asks_another = rest_ms > 0 && nodes.contains(&seen.answered_by);
+            if asks_another { Found::Done } else { left(seen, nodes) }
+        };
+        let seen = waiting::until(&admin, rest_ms, globals.is_json(), look).await?;
+        if matches!(left(&seen, nodes), Found::Done) {
+            return Ok(());
+        }
+        let staying = seen
+            .nodes
+            .into_iter()
+            .filter(|node| node.state() == v1::NodeState::Active && !nodes.contains(&node.node_id));
+        let bootstrap = staying.map(|node| node.client_address).collect();
+        admin = Globals { bootstrap, ..globals.clone() }.client()?.admin();
+        tokio::time::sleep(waiting::LOOK).await;
     }
 }
 

@@ -9,7 +9,7 @@ use crate::commands::CommandError;
 use crate::commands::output::line;
 
 /// How often the cluster is looked at.
-const LOOK: Duration = Duration::from_secs(1);
+pub(super) const LOOK: Duration = Duration::from_secs(1);
 /// A look that takes longer is begun again, with another node.
 const LOOK_MAX: Duration = Duration::from_secs(10);
 
