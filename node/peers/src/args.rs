@@ -38,6 +38,9 @@ pub struct PeersArgs {
     /// Peers beside ours.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "rabbitmq,nats-sync,nats")]
     pub peers: Vec<Who>,
+    /// Ours is measured over AMQP, with the client that RabbitMQ is measured with.
+    #[arg(long)]
+    pub amqp: bool,
     /// What is measured.
     #[arg(long, value_enum, value_delimiter = ',')]
     #[arg(default_value = "memory,produce,queue,drain,e2e,failover")]

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 
 use crate::args::{Ground, PeersArgs, Who};
 use crate::figures::Figures;
-use crate::system::{Nats, Ours, RabbitMq, System};
+use crate::system::{Amqp, Nats, Ours, RabbitMq, System};
 use crate::table::{Found, Row, rows};
 use crate::workload::Task;
 
@@ -68,8 +68,8 @@ async fn all(ground: &Ground, args: &PeersArgs, tell: &dyn Fn(&str)) -> anyhow::
 
 /// Ours, and the peers that are installed, with nothing found yet.
 async fn sides(args: &PeersArgs, tell: &dyn Fn(&str)) -> Vec<(Side, Found)> {
-    let ours =
-        Found { peer: "kontiki".to_owned(), durability: "quorum, fsync", ..Found::default() };
+    let peer = if args.amqp { "kontiki, AMQP" } else { "kontiki" };
+    let ours = Found { peer: peer.to_owned(), durability: "quorum, fsync", ..Found::default() };
     let mut sides = vec![(Side::Ours, ours)];
     for who in &args.peers {
         match peer(args, *who).await {
@@ -109,12 +109,16 @@ impl Side {
     ) -> anyhow::Result<()> {
         told("starts");
         match self {
+            Self::Ours if args.amqp => {
+                let mut system = Amqp::over(Ours::start(ground).await?).await?;
+                work(&mut system, ground, args, tasks, told, note).await
+            }
             Self::Ours => {
                 let mut system = Ours::start(ground).await?;
                 work(&mut system, ground, args, tasks, told, note).await
             }
             Self::RabbitMq(server) => {
-                let mut system = RabbitMq::start(ground, server).await?;
+                let mut system = Amqp::over(RabbitMq::start(ground, server).await?).await?;
                 work(&mut system, ground, args, tasks, told, note).await
             }
             Self::Nats { server, sync_always } => {

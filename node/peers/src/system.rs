@@ -1,5 +1,6 @@
 //! A cluster that is measured, seen from its clients: what ours and each peer's have in common.
 
+mod amqp;
 mod nats;
 mod ours;
 mod rabbitmq;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 
+pub use self::amqp::Amqp;
 pub use self::nats::Nats;
 pub use self::ours::Ours;
 pub use self::rabbitmq::RabbitMq;

@@ -10,6 +10,7 @@ use kontiki_client::{
     SenderOptions, v1,
 };
 
+use super::amqp::Nodes;
 use super::stamp;
 use tokio::time::Instant;
 
@@ -21,18 +22,19 @@ use crate::children::{Children, free_ports};
 pub struct Ours {
     children: Children,
     client: Client,
+    amqp_ports: Vec<u16>,
 }
 
 impl Ours {
     /// Starts nodes and waits until a topic can be made.
     pub async fn start(ground: &Ground) -> anyhow::Result<Self> {
         let mut children = Children::in_folder(&ground.dir, "kontiki")?;
-        let ports = free_ports(3 * ground.nodes as usize)?;
+        let ports = free_ports(4 * ground.nodes as usize)?;
         let members: Vec<String> = (1..)
-            .zip(ports.chunks(3))
+            .zip(ports.chunks(4))
             .map(|(id, own)| format!("{id}=127.0.0.1:{}", own[1]))
             .collect();
-        for (id, own) in (1..).zip(ports.chunks(3)) {
+        for (id, own) in (1..).zip(ports.chunks(4)) {
             let data = children.folder().join(format!("node-{id}"));
             children.start(&node(id), &ground.kontiki, |command| {
                 command
@@ -43,6 +45,7 @@ impl Ours {
                     .args(["--client-listen", &format!("127.0.0.1:{}", own[0])])
                     .args(["--peer-listen", &format!("127.0.0.1:{}", own[1])])
                     .args(["--http-listen", &format!("127.0.0.1:{}", own[2])])
+                    .args(["--amqp-listen", &format!("127.0.0.1:{}", own[3])])
                     .args(["--initial-members", &members.join(",")])
                     .args(["--parent-pid", &std::process::id().to_string()]);
                 if let Some(config) = &ground.config {
@@ -50,9 +53,10 @@ impl Ours {
                 }
             })?;
         }
-        let bootstrap = ports.chunks(3).map(|own| format!("127.0.0.1:{}", own[0])).collect();
+        let bootstrap = ports.chunks(4).map(|own| format!("127.0.0.1:{}", own[0])).collect();
         let client = Client::new(Options { bootstrap, ..Default::default() })?;
-        let mut ours = Self { children, client };
+        let amqp_ports = ports.chunks(4).map(|own| own[3]).collect();
+        let mut ours = Self { children, client, amqp_ports };
         let begun = Instant::now();
         while let Err(error) = ours.create("ready", Kind::Log).await {
             ours.children.check()?;
@@ -143,10 +147,29 @@ impl System for Ours {
     }
 
     async fn kill_leader(&mut self, name: &str) -> anyhow::Result<()> {
+        let leader = self.leader(name).await?;
+        self.kill(leader)
+    }
+}
+
+impl Nodes for Ours {
+    fn processes(&self) -> &Children {
+        &self.children
+    }
+
+    fn amqp_ports(&self) -> &[u16] {
+        &self.amqp_ports
+    }
+
+    async fn leader(&self, name: &str) -> anyhow::Result<usize> {
         let metadata = self.client.metadata(&[name]).await?;
         let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
         let leader = partition.context("the topic has no partition")?.leader;
-        self.children.kill(&node(leader))
+        (leader as usize).checked_sub(1).context("the topic has no leader")
+    }
+
+    fn kill(&mut self, index: usize) -> anyhow::Result<()> {
+        self.children.kill(&node(u32::try_from(index + 1)?))
     }
 }
 

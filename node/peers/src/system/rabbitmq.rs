@@ -1,4 +1,4 @@
-//! RabbitMQ: quorum queues, publisher confirms.
+//! RabbitMQ's nodes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,36 +7,21 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use bytes::Bytes;
-use lapin::options::{
-    BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions,
-    ConfirmSelectOptions, QueueDeclareOptions, QueueDeleteOptions,
-};
-use lapin::types::{AMQPValue, FieldTable, ShortString};
-use lapin::{BasicProperties, Channel, Connection, ConnectionProperties, PublisherConfirm};
 use tokio::time::Instant;
 
-use super::{Kind, PATIENCE, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker};
-use super::{gather, stamp};
+use super::PATIENCE;
+use super::amqp::Nodes;
 use crate::args::{Ground, in_path};
 use crate::children::{Children, free_ports};
 use crate::config::{self, Ports};
 
-/// Records that a reader is sent before it has asked for more, at most.
-const READ_AHEAD: u16 = 2_000;
-/// A message that survives a restart.
-const PERSISTENT: u8 = 2;
 /// The node that queues are declared at, and that so leads them.
 const LEADER: usize = 0;
-/// Another one.
-const FOLLOWER: usize = 1;
 
 /// A cluster of RabbitMQ.
 pub struct RabbitMq {
     children: Children,
-    ports: Vec<Ports>,
-    /// It keeps its connection, as channels do.
-    admin: Channel,
+    ports: Vec<u16>,
 }
 
 impl RabbitMq {
@@ -84,24 +69,7 @@ impl RabbitMq {
             .context("starting rabbitmqctl")?;
         let said = String::from_utf8_lossy(&output.stderr);
         anyhow::ensure!(output.status.success(), "its nodes don't form a cluster: {said}");
-        let admin = connect(ports[LEADER]).await?.create_channel().await?;
-        Ok(Self { children, ports, admin })
-    }
-
-    async fn consume(
-        &self,
-        connection: &Connection,
-        name: &str,
-        ahead: u16,
-        no_ack: bool,
-    ) -> anyhow::Result<Deliveries> {
-        let channel = connection.create_channel().await?;
-        channel.basic_qos(ahead, BasicQosOptions::default()).await?;
-        let options = BasicConsumeOptions { no_ack, ..Default::default() };
-        let consumer = channel
-            .basic_consume(name.into(), ShortString::default(), options, FieldTable::default())
-            .await?;
-        Ok(Deliveries { channel, consumer, batch: ahead.into(), last: None })
+        Ok(Self { children, ports: ports.iter().map(|own| own.client).collect() })
     }
 }
 
@@ -121,136 +89,20 @@ async fn listens(children: &mut Children, name: &str, port: u16) -> anyhow::Resu
     Ok(())
 }
 
-async fn connect(ports: Ports) -> anyhow::Result<Connection> {
-    let address = format!("amqp://127.0.0.1:{}/%2f", ports.client);
-    Ok(Connection::connect(&address, ConnectionProperties::default()).await?)
-}
-
-async fn publisher(connection: &Connection, name: &str) -> anyhow::Result<Publisher> {
-    let channel = connection.create_channel().await?;
-    channel.confirm_select(ConfirmSelectOptions::default()).await?;
-    Ok(Publisher { channel, queue: name.into() })
-}
-
-impl System for RabbitMq {
-    type Producer = Publisher;
-    type Sender = Publisher;
-    type Worker = Deliveries;
-    type Reader = Deliveries;
-
-    fn children(&self) -> &Children {
+impl Nodes for RabbitMq {
+    fn processes(&self) -> &Children {
         &self.children
     }
 
-    async fn create(&mut self, name: &str, _: Kind) -> anyhow::Result<()> {
-        let mut arguments = FieldTable::default();
-        arguments.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
-        let replicas = AMQPValue::LongInt(i32::try_from(self.ports.len())?);
-        arguments.insert("x-quorum-initial-group-size".into(), replicas);
-        self.admin.queue_declare(name.into(), QueueDeclareOptions::durable(), arguments).await?;
-        Ok(())
+    fn amqp_ports(&self) -> &[u16] {
+        &self.ports
     }
 
-    async fn delete(&mut self, name: &str, _: Kind) -> anyhow::Result<()> {
-        self.admin.queue_delete(name.into(), QueueDeleteOptions::default()).await?;
-        Ok(())
+    async fn leader(&self, _: &str) -> anyhow::Result<usize> {
+        Ok(LEADER)
     }
 
-    async fn producer(&self, name: &str, purpose: Purpose) -> anyhow::Result<Publisher> {
-        let node = match purpose {
-            Purpose::Throughput | Purpose::Latency => LEADER,
-            Purpose::Failover => FOLLOWER,
-        };
-        publisher(&connect(self.ports[node]).await?, name).await
-    }
-
-    async fn senders(&self, name: &str, count: usize) -> anyhow::Result<Vec<Publisher>> {
-        let connection = connect(self.ports[LEADER]).await?;
-        let mut senders = Vec::with_capacity(count);
-        for _ in 0..count {
-            senders.push(publisher(&connection, name).await?);
-        }
-        Ok(senders)
-    }
-
-    async fn workers(
-        &self,
-        name: &str,
-        count: usize,
-        batch: u16,
-    ) -> anyhow::Result<Vec<Deliveries>> {
-        let connection = connect(self.ports[LEADER]).await?;
-        let mut workers = Vec::with_capacity(count);
-        for _ in 0..count {
-            workers.push(self.consume(&connection, name, batch, false).await?);
-        }
-        Ok(workers)
-    }
-
-    async fn reader(&self, name: &str) -> anyhow::Result<Deliveries> {
-        let connection = connect(self.ports[LEADER]).await?;
-        self.consume(&connection, name, READ_AHEAD, true).await
-    }
-
-    async fn kill_leader(&mut self, _: &str) -> anyhow::Result<()> {
-        self.children.kill(&name(LEADER))
-    }
-}
-
-/// Publishes to a queue, on a channel that confirms.
-pub struct Publisher {
-    channel: Channel,
-    queue: ShortString,
-}
-
-impl Producer for Publisher {
-    type Confirm = PublisherConfirm;
-    // A queue's client in the node repeats what the new leader doesn't know.
-    const ATTEMPT: Duration = Duration::from_secs(5);
-
-    async fn send(&self, body: Bytes) -> anyhow::Result<PublisherConfirm> {
-        let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
-        let properties = properties.with_delivery_mode(PERSISTENT);
-        let exchange = ShortString::default();
-        let queue = self.queue.clone();
-        Ok(self.channel.basic_publish(exchange, queue, options, &body, properties).await?)
-    }
-
-    async fn confirmed(confirm: PublisherConfirm) -> anyhow::Result<()> {
-        anyhow::ensure!(confirm.await?.is_ack(), "a message was refused");
-        Ok(())
-    }
-}
-
-/// Consumes from a queue.
-pub struct Deliveries {
-    channel: Channel,
-    consumer: lapin::Consumer,
-    batch: usize,
-    /// The last delivery that was received: acknowledging it acknowledges all before it.
-    last: Option<u64>,
-}
-
-impl Worker for Deliveries {
-    async fn receive(&mut self) -> anyhow::Result<Vec<Duration>> {
-        let mut stamps = Vec::new();
-        for delivery in gather(&mut self.consumer, self.batch, RECEIVE_WAIT).await? {
-            let delivery = delivery?;
-            stamps.push(stamp(&delivery.data));
-            self.last = Some(delivery.delivery_tag);
-        }
-        Ok(stamps)
-    }
-
-    async fn acknowledge(&mut self) -> anyhow::Result<()> {
-        let Some(last) = self.last.take() else { return Ok(()) };
-        self.channel.basic_ack(last, BasicAckOptions { multiple: true }).await?;
-        Ok(())
-    }
-}
-
-impl Reader for Deliveries {
-    async fn read(&mut self) -> anyhow::Result<Vec<Duration>> {
-        self.receive().await
+    fn kill(&mut self, index: usize) -> anyhow::Result<()> {
+        self.children.kill(&name(index))
     }
 }

@@ -1,0 +1,203 @@
+//! Clients of AMQP, the same for RabbitMQ and for ours: quorum queues, publisher confirms.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use lapin::options::{
+    BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions,
+    ConfirmSelectOptions, QueueDeclareOptions, QueueDeleteOptions,
+};
+use lapin::types::{AMQPValue, FieldTable, ShortString};
+use lapin::{BasicProperties, Channel, Connection, ConnectionProperties, PublisherConfirm};
+
+use super::{Kind, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker, gather, stamp};
+use crate::children::Children;
+
+/// Records that a reader is sent before it has asked for more, at most.
+const READ_AHEAD: u16 = 2_000;
+/// A message that survives a restart.
+const PERSISTENT: u8 = 2;
+
+/// Nodes that speak AMQP, by their places from 0.
+pub trait Nodes {
+    /// Their processes.
+    fn processes(&self) -> &Children;
+    /// Where each one listens.
+    fn amqp_ports(&self) -> &[u16];
+    /// Which one leads a queue that was declared at the first.
+    async fn leader(&self, queue: &str) -> anyhow::Result<usize>;
+    /// SIGKILL to one.
+    fn kill(&mut self, index: usize) -> anyhow::Result<()>;
+}
+
+/// A cluster, seen from these clients.
+pub struct Amqp<N> {
+    nodes: N,
+    /// It keeps its connection, as channels do.
+    admin: Channel,
+}
+
+impl<N: Nodes> Amqp<N> {
+    /// Connects to nodes that are ready.
+    pub async fn over(nodes: N) -> anyhow::Result<Self> {
+        let admin = connect(nodes.amqp_ports()[0]).await?.create_channel().await?;
+        Ok(Self { nodes, admin })
+    }
+
+    /// A connection to the leader of a queue, or to the node so many places behind it.
+    async fn connection(&self, queue: &str, behind: usize) -> anyhow::Result<Connection> {
+        let ports = self.nodes.amqp_ports();
+        connect(ports[(self.nodes.leader(queue).await? + behind) % ports.len()]).await
+    }
+
+    async fn consume(
+        &self,
+        connection: &Connection,
+        name: &str,
+        ahead: u16,
+        no_ack: bool,
+    ) -> anyhow::Result<Deliveries> {
+        let channel = connection.create_channel().await?;
+        channel.basic_qos(ahead, BasicQosOptions::default()).await?;
+        let options = BasicConsumeOptions { no_ack, ..Default::default() };
+        let consumer = channel
+            .basic_consume(name.into(), ShortString::default(), options, FieldTable::default())
+            .await?;
+        Ok(Deliveries { channel, consumer, batch: ahead.into(), last: None })
+    }
+}
+
+async fn connect(port: u16) -> anyhow::Result<Connection> {
+    let address = format!("amqp://127.0.0.1:{port}/%2f");
+    Ok(Connection::connect(&address, ConnectionProperties::default()).await?)
+}
+
+async fn publisher(connection: &Connection, name: &str) -> anyhow::Result<Publisher> {
+    let channel = connection.create_channel().await?;
+    channel.confirm_select(ConfirmSelectOptions::default()).await?;
+    Ok(Publisher { channel, queue: name.into() })
+}
+
+impl<N: Nodes> System for Amqp<N> {
+    type Producer = Publisher;
+    type Sender = Publisher;
+    type Worker = Deliveries;
+    type Reader = Deliveries;
+
+    fn children(&self) -> &Children {
+        self.nodes.processes()
+    }
+
+    async fn create(&mut self, name: &str, _: Kind) -> anyhow::Result<()> {
+        let mut arguments = FieldTable::default();
+        arguments.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
+        let replicas = AMQPValue::LongInt(i32::try_from(self.nodes.amqp_ports().len())?);
+        arguments.insert("x-quorum-initial-group-size".into(), replicas);
+        self.admin.queue_declare(name.into(), QueueDeclareOptions::durable(), arguments).await?;
+        Ok(())
+    }
+
+    async fn delete(&mut self, name: &str, _: Kind) -> anyhow::Result<()> {
+        self.admin.queue_delete(name.into(), QueueDeleteOptions::default()).await?;
+        Ok(())
+    }
+
+    async fn producer(&self, name: &str, purpose: Purpose) -> anyhow::Result<Publisher> {
+        let behind = match purpose {
+            Purpose::Throughput | Purpose::Latency => 0,
+            Purpose::Failover => 1,
+        };
+        publisher(&self.connection(name, behind).await?, name).await
+    }
+
+    async fn senders(&self, name: &str, count: usize) -> anyhow::Result<Vec<Publisher>> {
+        let connection = self.connection(name, 0).await?;
+        let mut senders = Vec::with_capacity(count);
+        for _ in 0..count {
+            senders.push(publisher(&connection, name).await?);
+        }
+        Ok(senders)
+    }
+
+    async fn workers(
+        &self,
+        name: &str,
+        count: usize,
+        batch: u16,
+    ) -> anyhow::Result<Vec<Deliveries>> {
+        let connection = self.connection(name, 0).await?;
+        let mut workers = Vec::with_capacity(count);
+        for _ in 0..count {
+            workers.push(self.consume(&connection, name, batch, false).await?);
+        }
+        Ok(workers)
+    }
+
+    async fn reader(&self, name: &str) -> anyhow::Result<Deliveries> {
+        let connection = self.connection(name, 0).await?;
+        self.consume(&connection, name, READ_AHEAD, true).await
+    }
+
+    async fn kill_leader(&mut self, name: &str) -> anyhow::Result<()> {
+        let leader = self.nodes.leader(name).await?;
+        self.nodes.kill(leader)
+    }
+}
+
+/// Publishes to a queue, on a channel that confirms.
+pub struct Publisher {
+    channel: Channel,
+    queue: ShortString,
+}
+
+impl Producer for Publisher {
+    type Confirm = PublisherConfirm;
+    // A queue's client in the node repeats what the new leader doesn't know.
+    const ATTEMPT: Duration = Duration::from_secs(5);
+
+    async fn send(&self, body: Bytes) -> anyhow::Result<PublisherConfirm> {
+        let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
+        let properties = properties.with_delivery_mode(PERSISTENT);
+        let exchange = ShortString::default();
+        let queue = self.queue.clone();
+        Ok(self.channel.basic_publish(exchange, queue, options, &body, properties).await?)
+    }
+
+    async fn confirmed(confirm: PublisherConfirm) -> anyhow::Result<()> {
+        anyhow::ensure!(confirm.await?.is_ack(), "a message was refused");
+        Ok(())
+    }
+}
+
+/// Consumes from a queue.
+pub struct Deliveries {
+    channel: Channel,
+    consumer: lapin::Consumer,
+    batch: usize,
+    /// The last delivery that was received: acknowledging it acknowledges all before it.
+    last: Option<u64>,
+}
+
+impl Worker for Deliveries {
+    async fn receive(&mut self) -> anyhow::Result<Vec<Duration>> {
+        let mut stamps = Vec::new();
+        for delivery in gather(&mut self.consumer, self.batch, RECEIVE_WAIT).await? {
+            let delivery = delivery?;
+            stamps.push(stamp(&delivery.data));
+            self.last = Some(delivery.delivery_tag);
+        }
+        Ok(stamps)
+    }
+
+    async fn acknowledge(&mut self) -> anyhow::Result<()> {
+        let Some(last) = self.last.take() else { return Ok(()) };
+        self.channel.basic_ack(last, BasicAckOptions { multiple: true }).await?;
+        Ok(())
+    }
+}
+
+impl Reader for Deliveries {
+    async fn read(&mut self) -> anyhow::Result<Vec<Duration>> {
+        self.receive().await
+    }
+}
