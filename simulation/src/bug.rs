@@ -39,6 +39,7 @@ impl Bug {
             Self::Raft(OfRaft::AckBeforeSync) => Profile::Disk,
             Self::Raft(bug) if of_leases.contains(&bug) => Profile::Leases,
             Self::Queues(bug) if bug.name().starts_with("group-") => Profile::Groups,
+            Self::Queues(bug) if bug.name().starts_with("amqp-") => Profile::Amqp,
             Self::Raft(_) | Self::Queues(_) => Profile::Nemesis,
         }
     }

@@ -32,6 +32,8 @@ pub enum Profile {
     Leases,
     /// Consumer groups and nothing else, and faults that their coordinators and members notice.
     Groups,
+    /// Clients of AMQP and nothing else, and every kind of fault.
+    Amqp,
 }
 
 impl Profile {
@@ -47,6 +49,7 @@ impl Profile {
             Self::Swarm => "swarm",
             Self::Leases => "leases",
             Self::Groups => "groups",
+            Self::Amqp => "amqp",
         }
     }
 
@@ -62,11 +65,12 @@ impl Profile {
             Self::Swarm => "kinds of faults and rates chosen by the seed",
             Self::Leases => "others want to lead while the lease of a leader lasts",
             Self::Groups => "consumer groups only, while nodes fail and are cut off",
+            Self::Amqp => "clients of AMQP only, under every kind of fault",
         }
     }
 
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -75,6 +79,7 @@ impl Profile {
         Self::Swarm,
         Self::Leases,
         Self::Groups,
+        Self::Amqp,
     ];
 }
 
@@ -124,7 +129,7 @@ impl Shape {
             Profile::Calm | Profile::Default => 4_000,
             Profile::Nemesis => 1_000,
             Profile::Disk | Profile::Membership | Profile::Leases => 3_000,
-            Profile::Groups => 2_000,
+            Profile::Groups | Profile::Amqp => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
@@ -156,6 +161,7 @@ impl Shape {
         };
         match profile {
             Profile::Leases => shape.with_long_leases(asked),
+            Profile::Amqp => Self { clients: Side::Amqp.clients().to_vec(), ..shape },
             Profile::Groups => Self { clients: Side::Groups.clients().to_vec(), ..shape },
             Profile::Calm
             | Profile::Default
@@ -198,7 +204,8 @@ impl Shape {
             | Profile::Disk
             | Profile::Membership
             | Profile::Swarm
-            | Profile::Groups => 1,
+            | Profile::Groups
+            | Profile::Amqp => 1,
         }
     }
 }
@@ -207,7 +214,7 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
     let all = KINDS.iter().map(|kind| kind.name);
     match profile {
         Profile::Calm => Vec::new(),
-        Profile::Default => all.collect(),
+        Profile::Default | Profile::Amqp => all.collect(),
         Profile::Nemesis | Profile::Groups => {
             KINDS.iter().filter(|kind| !kind.damages).map(|k| k.name).collect()
         }

@@ -22,8 +22,8 @@ use kontiki_storage::memory::Keep;
 use turmoil::Sim;
 
 pub use self::logs::capture as capture_logs;
-pub use self::net::Connector;
-pub use self::node::{CLIENT_PORT, Node, PEER_PORT, Probes, host};
+pub use self::net::{Connector, Traced};
+pub use self::node::{AMQP_PORT, CLIENT_PORT, Node, PEER_PORT, Probes, host};
 pub use self::operator::{Operator, Order};
 use crate::check::Incident;
 use crate::entropy::{EPOCH_S, fork};

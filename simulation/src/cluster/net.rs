@@ -106,11 +106,19 @@ impl Connector {
                 let Some(to) = uri.authority() else {
                     return Err(io::Error::other("an address without a host"));
                 };
-                let stream = TcpStream::connect(to.as_str()).await?;
-                let (from, to) = (Arc::from(to.as_str()), this.own);
-                Ok(TokioIo::new(Traced { stream, from, to, trace: this.trace }))
+                this.stream(to.as_str()).await.map(TokioIo::new)
             })
         })
+    }
+
+    /// A bare connection to `host:port`.
+    ///
+    /// # Errors
+    /// Nobody answers.
+    pub async fn stream(&self, address: &str) -> io::Result<Traced> {
+        let stream = TcpStream::connect(address).await?;
+        let (from, to) = (Arc::from(address), Arc::clone(&self.own));
+        Ok(Traced { stream, from, to, trace: self.trace.clone() })
     }
 
     /// A channel that connects when it is used.

@@ -5,8 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::{Stream, StreamExt as _};
+use kontiki_amqp::{Gateway, Registry, serve_connection};
 use kontiki_broker::{Broker, Start};
 use kontiki_domain::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_gateway::line::Line;
 use kontiki_raft::Dialer;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads};
@@ -14,7 +17,7 @@ use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Server};
 
 use super::clock::NodeClock;
-use super::net::{Connector, listen};
+use super::net::{Connector, Traced, listen};
 use crate::check::{Deed, Probe};
 use crate::entropy::fork;
 use crate::profile::Shape;
@@ -22,6 +25,8 @@ use crate::trace::{Event, Trace};
 
 /// Where clients are served.
 pub const CLIENT_PORT: u16 = 9640;
+/// Where clients of AMQP are served.
+pub const AMQP_PORT: u16 = 5672;
 /// Where other nodes are served.
 pub const PEER_PORT: u16 = 9641;
 
@@ -148,6 +153,7 @@ impl Node {
         let incoming = |port| listen(&name, port, self.trace.clone());
         let peers_in = incoming(PEER_PORT).await.map_err(|error| error.to_string())?;
         let clients_in = incoming(CLIENT_PORT).await.map_err(|error| error.to_string())?;
+        let amqp_in = incoming(AMQP_PORT).await.map_err(|error| error.to_string())?;
         *lock(&self.broker) = Some(broker.clone());
         let text = |error: tonic::transport::Error| error.to_string();
         tokio::select! {
@@ -162,6 +168,7 @@ impl Node {
             ended = for_clients.add_routes(clients).serve_with_incoming(clients_in) => {
                 ended.map_err(text)
             }
+            () = serve_amqp(broker.clone(), amqp_in) => Err("AMQP is not served".to_owned()),
         }
     }
 
@@ -206,6 +213,18 @@ impl Node {
             rack: None,
             labels: BTreeMap::new(),
             features: FeatureRange::THIS_RELEASE,
+        }
+    }
+}
+
+async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result<Traced>>) {
+    // The shortest leases, so that they are renewed, and end, many times in a run.
+    let options = kontiki_amqp::Options { lease_ms: 3_000, ..kontiki_amqp::Options::default() };
+    let gateway = Gateway::new(broker, &options, None, Registry::default());
+    let mut incoming = std::pin::pin!(incoming);
+    while let Some(accepted) = incoming.next().await {
+        if let Ok(stream) = accepted {
+            tokio::spawn(serve_connection(Arc::clone(&gateway), stream, Line::default()));
         }
     }
 }

@@ -115,6 +115,7 @@ pub fn call(call: &Call) -> String {
             let all: Vec<String> = acknowledged.iter().map(one).collect();
             format!("unsubscribe, acknowledged: {}", all.join(", "))
         }
+        Call::Amqp(call) => format!("{call:?} over AMQP"),
         Call::Count { queue } => format!("count {queue}"),
         Call::Group { group, call } => format!("{}, {group}{}", call.name(), of_group(call)),
     }

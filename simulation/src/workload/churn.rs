@@ -78,6 +78,7 @@ pub(super) async fn ask(client: &Client, call: Call) -> Result<Answer, Error> {
         | Call::Follow
         | Call::Unsubscribe { .. }
         | Call::Count { .. }
+        | Call::Amqp(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => unreachable!("these are not about topics"),
     }

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
 
-use crate::cluster::{CLIENT_PORT, Connector, host};
+use crate::cluster::{CLIENT_PORT, Connector, Traced, host};
 
 /// How long a node may take.
 pub(super) const PATIENCE: Duration = Duration::from_secs(4);
@@ -66,6 +66,11 @@ impl Direct {
         };
         self.channels().insert(node, channel.clone());
         Ok(channel)
+    }
+
+    /// A bare connection to a port of a node.
+    pub(super) async fn stream(&self, node: u32, port: u16) -> std::io::Result<Traced> {
+        timeout(CONNECT, self.connector.stream(&format!("{}:{port}", host(node)))).await?
     }
 
     /// One call to a node.

@@ -1,6 +1,7 @@
 //! What clients do, through the client that is shipped, one file for each kind of operation. Every
 //! operation is taken down, with its beginning, its end and its outcome.
 
+mod amqp;
 mod bindings;
 mod churn;
 mod delete_records;
@@ -91,6 +92,10 @@ pub enum Kind {
     GroupMember,
     /// The same, as an application does.
     GroupReader,
+    /// Publishes over AMQP, with confirms.
+    AmqpPublisher,
+    /// Consumes over AMQP.
+    AmqpConsumer,
     /// Appends to one partition through every node at once.
     WriterEverywhere,
     /// Asks every node at once where that partition ends.
@@ -246,6 +251,8 @@ pub async fn run(kind: Kind, context: Context) -> Result<(), String> {
         Kind::GroupFeeder => groups::feed(context).await,
         Kind::GroupMember => groups::run(context).await,
         Kind::GroupReader => groups::read(context).await,
+        Kind::AmqpPublisher => amqp::publish(context).await,
+        Kind::AmqpConsumer => amqp::consume(context).await,
         Kind::WriterEverywhere => everywhere::write(context).await,
         Kind::ReaderEverywhere => everywhere::read(context).await,
     }

@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom as _;
 
 use kontiki_checks::names::LEASE_MS;
 
-use super::{AGAIN, AGAIN_DEAD, Context, Queue, SINGLE, Side, record};
+use super::{AGAIN, AGAIN_DEAD, Context, Queue, SINGLE, Side, amqp, record};
 use crate::history::{Action, Answer, Call, Counts, DeadLetter, Delivery};
 
 /// How long the end of all messages may take, and how often it is looked.
@@ -225,7 +225,10 @@ async fn count(context: &Context, queue: &str) -> Option<(Counts, u64)> {
 ///
 /// # Errors
 /// Queues don't become empty.
-pub async fn drain(context: Context) -> Result<(), String> {
+pub async fn drain(mut context: Context) -> Result<(), String> {
+    if context.topics.sides.contains(&Side::Amqp) {
+        amqp::drain(&mut context).await?;
+    }
     let mut queues: Vec<Queue> = context.topics.queues.clone();
     queues.extend(context.topics.sides.iter().flat_map(|side| side.queues()));
     let names: Vec<String> = queues.into_iter().map(|queue| queue.name).collect();

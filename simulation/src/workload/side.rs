@@ -20,6 +20,8 @@ pub enum Side {
     Streams,
     /// Consumer groups, and topics that they read.
     Groups,
+    /// A queue that clients of AMQP declare and use.
+    Amqp,
 }
 
 /// How long ids are remembered: longer than a run, whatever clocks do in it.
@@ -27,13 +29,14 @@ const WINDOW: (&str, &str) = ("deduplication_window_ms", "86400000");
 
 impl Side {
     /// All of them.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Exchanges,
         Self::Redrives,
         Self::Consumers,
         Self::Subscription,
         Self::Streams,
         Self::Groups,
+        Self::Amqp,
     ];
 
     /// Its clients.
@@ -60,6 +63,13 @@ impl Side {
             Self::Streams => {
                 &[Kind::BulkSender, Kind::StreamWorker, Kind::StreamWorker, Kind::StreamWorker]
             }
+            Self::Amqp => &[
+                Kind::AmqpPublisher,
+                Kind::AmqpPublisher,
+                Kind::AmqpConsumer,
+                Kind::AmqpConsumer,
+                Kind::AmqpConsumer,
+            ],
             Self::Groups => &[
                 Kind::GroupFeeder,
                 Kind::GroupMember,
@@ -97,7 +107,7 @@ impl Side {
                 let single = [("single_active_consumer", "true"), ("consumer_timeout_ms", "1000")];
                 vec![queue(SINGLE, &single, true), queue(FAIR, &[("fair_groups", "true")], true)]
             }
-            Self::Subscription | Self::Groups => Vec::new(),
+            Self::Subscription | Self::Groups | Self::Amqp => Vec::new(),
             Self::Streams => {
                 let attempts = BULKY_ATTEMPTS_MAX.to_string();
                 let settings = [("attempts_max", attempts.as_str()), ("dead_letter", BULKY_DEAD)];
@@ -115,6 +125,8 @@ impl Kind {
         match self {
             Self::Publisher
             | Self::PublisherThrough
+            | Self::AmqpPublisher
+            | Self::AmqpConsumer
             | Self::BulkSender
             | Self::SideSender(_)
             | Self::SideWorker(_) => (100, 100 + 2 * most),

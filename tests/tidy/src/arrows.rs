@@ -169,10 +169,12 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kontiki-simulation",
         &[
+            "kontiki-amqp",
             "kontiki-broker",
             "kontiki-checks",
             "kontiki-client",
             "kontiki-domain",
+            "kontiki-gateway",
             "kontiki-grpc",
             "kontiki-proto",
             "kontiki-raft",

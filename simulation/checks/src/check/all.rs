@@ -4,6 +4,7 @@
 use super::acknowledged_not_lost::ACKNOWLEDGED_NOT_LOST;
 use super::attempts_exact::{ATTEMPTS_EXACT, NO_MORE_THAN_ASKED};
 use super::catalog_linearizable::CATALOG_LINEARIZABLE;
+use super::channels::{CONFIRMED_UNTIL_ACKED, REDELIVERED_SAYS_SO};
 use super::dead_lettered_everywhere::DEAD_LETTERED_EVERYWHERE;
 use super::deleted_stay_deleted::DELETED_STAY_DELETED;
 use super::full_disks::FULL_DISKS;
@@ -77,6 +78,8 @@ pub const ALL: &[&Check] = &[
     &ONE_ACTIVE_CONSUMER,
     &LENGTH_RESPECTED,
     &COUNTS_EXACT,
+    &CONFIRMED_UNTIL_ACKED,
+    &REDELIVERED_SAYS_SO,
     &SUBSCRIPTION_IN_ORDER,
     &SUBSCRIPTION_COMPLETE,
     &GROUP_ONE_OWNER,

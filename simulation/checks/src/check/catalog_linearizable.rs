@@ -82,6 +82,7 @@ fn subject(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
         | Call::Follow
         | Call::Unsubscribe { .. }
         | Call::Count { .. }
+        | Call::Amqp(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => None,
     }

@@ -7,6 +7,7 @@ mod acknowledged_not_lost;
 mod all;
 mod attempts_exact;
 mod catalog_linearizable;
+mod channels;
 mod dead_lettered_everywhere;
 mod deleted_stay_deleted;
 mod follows;

@@ -3,6 +3,7 @@
 //! Knows neither the cluster nor the simulation, so that histories of real clusters can be checked
 //! as well.
 
+mod amqp;
 mod group;
 pub mod linearizable;
 mod recorder;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::amqp::AmqpCall;
 pub use self::group::{Assignment, GroupAnswer, GroupCall};
 pub use self::recorder::Recorder;
 
@@ -203,6 +205,8 @@ pub enum Call {
         /// The queue.
         queue: String,
     },
+    /// Something on a channel of AMQP.
+    Amqp(AmqpCall),
     /// Something that a member of a consumer group does.
     Group {
         /// The group.
@@ -304,6 +308,7 @@ impl Call {
             Self::Follow => "follow",
             Self::Unsubscribe { .. } => "unsubscribe",
             Self::Count { .. } => "count",
+            Self::Amqp(call) => call.name(),
             Self::Group { call, .. } => call.name(),
         }
     }

@@ -102,6 +102,7 @@ impl<'a> Did<'a> {
             | Call::Follow
             | Call::Unsubscribe { .. }
             | Call::Count { .. }
+            | Call::Amqp(_)
             | Call::Group { .. }
             | Call::DeleteRecords { .. } => None,
         }

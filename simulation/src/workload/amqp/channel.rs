@@ -1,0 +1,146 @@
+//! A connection of AMQP with one channel. Client libraries bring sockets and threads of their own,
+//! so only their codec is used.
+
+use std::io;
+use std::time::Duration;
+
+use amq_protocol::frame::{AMQPContentHeader, AMQPFrame, ProtocolVersion, gen_frame, parse_frame};
+use amq_protocol::protocol::{AMQPClass, basic, channel, connection, queue};
+use bytes::{Bytes, BytesMut};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::cluster::{AMQP_PORT, Traced};
+use crate::workload::Context;
+use crate::workload::direct::PATIENCE;
+
+/// The queue, and the key of its binding.
+pub(super) const QUEUE: &str = "over amqp";
+/// The exchange that it is bound to.
+pub(super) const EXCHANGE: &str = "amq.direct";
+/// The smallest limit that there is, so that many bodies take several frames.
+const FRAME_BYTES_MAX: u32 = 4_096;
+/// What a frame has besides its payload.
+const FRAMING_BYTES: usize = 8;
+const HEARTBEAT_S: u16 = 3;
+
+/// See the module. After an error it is of no use any more.
+pub(super) struct Channel {
+    stream: Traced,
+    input: BytesMut,
+}
+
+impl Channel {
+    /// Connects to any node, and declares what it needs, as applications do.
+    pub(super) async fn open(context: &mut Context) -> io::Result<Self> {
+        use connection::AMQPMethod::{Open, StartOk, TuneOk};
+        let node = context.direct.any(&mut context.rng);
+        let stream = context.direct.stream(node, AMQP_PORT).await?;
+        let mut this = Self { stream, input: BytesMut::new() };
+        this.write(&[AMQPFrame::ProtocolHeader(ProtocolVersion::amqp_0_9_1())]).await?;
+        this.method(PATIENCE).await?;
+        let (mechanism, response) = ("PLAIN".into(), "\0guest\0guest".into());
+        let login = connection::StartOk {
+            mechanism,
+            response,
+            locale: "en_US".into(),
+            ..Default::default()
+        };
+        this.call(AMQPClass::Connection(StartOk(login))).await?;
+        let tune = connection::TuneOk {
+            channel_max: 1,
+            frame_max: FRAME_BYTES_MAX,
+            heartbeat: HEARTBEAT_S,
+        };
+        this.send(AMQPClass::Connection(TuneOk(tune))).await?;
+        this.call(AMQPClass::Connection(Open(connection::Open { virtual_host: "/".into() })))
+            .await?;
+        this.call(AMQPClass::Channel(channel::AMQPMethod::Open(channel::Open {}))).await?;
+        let declare = queue::Declare { queue: QUEUE.into(), durable: true, ..Default::default() };
+        this.call(AMQPClass::Queue(queue::AMQPMethod::Declare(declare))).await?;
+        let (queue, exchange, routing_key) = (QUEUE.into(), EXCHANGE.into(), QUEUE.into());
+        let bind = queue::Bind { queue, exchange, routing_key, ..Default::default() };
+        this.call(AMQPClass::Queue(queue::AMQPMethod::Bind(bind))).await?;
+        Ok(this)
+    }
+
+    async fn write(&mut self, frames: &[AMQPFrame]) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        for frame in frames {
+            let written = gen_frame(frame)(Vec::new().into()).expect("a vector takes everything");
+            bytes.extend::<Vec<u8>>(written.write);
+        }
+        timeout(PATIENCE, self.stream.write_all(&bytes)).await?
+    }
+
+    pub(super) async fn send(&mut self, method: AMQPClass) -> io::Result<()> {
+        let channel = u16::from(!matches!(method, AMQPClass::Connection(_)));
+        self.write(&[AMQPFrame::Method(channel, method)]).await
+    }
+
+    /// Sends a method that is answered before anything else comes.
+    pub(super) async fn call(&mut self, method: AMQPClass) -> io::Result<()> {
+        self.send(method).await?;
+        self.method(PATIENCE).await.map(drop)
+    }
+
+    pub(super) async fn publish(&mut self, exchange: &str, body: &[u8]) -> io::Result<()> {
+        let (exchange, routing_key) = (exchange.into(), QUEUE.into());
+        let publish = basic::Publish { exchange, routing_key, ..Default::default() };
+        let header = AMQPContentHeader {
+            class_id: publish.get_amqp_class_id(),
+            body_size: body.len() as u64,
+            properties: basic::AMQPProperties::default(),
+        };
+        let method = AMQPClass::Basic(basic::AMQPMethod::Publish(publish));
+        let mut frames = vec![AMQPFrame::Method(1, method), AMQPFrame::Header(1, header)];
+        let parts = body.chunks(FRAME_BYTES_MAX as usize - FRAMING_BYTES);
+        frames.extend(parts.map(|part| AMQPFrame::Body(1, part.to_vec())));
+        self.write(&frames).await
+    }
+
+    /// The next frame that is no heartbeat.
+    async fn frame(&mut self) -> io::Result<AMQPFrame> {
+        loop {
+            let size = self.input.get(3..).and_then(<[u8]>::first_chunk).copied();
+            let whole = size.map(|size| u32::from_be_bytes(size) as usize + FRAMING_BYTES);
+            if let Some(whole) = whole.filter(|whole| *whole <= self.input.len()) {
+                assert!(whole <= FRAME_BYTES_MAX as usize, "a frame of {whole} bytes");
+                let bytes = self.input.split_to(whole);
+                let (_, frame) = parse_frame(&bytes[..]).expect("a node sends sound frames");
+                if frame != AMQPFrame::Heartbeat {
+                    return Ok(frame);
+                }
+                self.write(&[frame]).await?;
+            } else if self.stream.read_buf(&mut self.input).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+
+    /// The next method, unless it closes the channel or the connection.
+    pub(super) async fn method(&mut self, patience: Duration) -> io::Result<AMQPClass> {
+        let frame = timeout(patience, self.frame()).await??;
+        let AMQPFrame::Method(_, method) = frame else { panic!("{frame} in place of a method") };
+        if let AMQPClass::Connection(connection::AMQPMethod::Close(_))
+        | AMQPClass::Channel(channel::AMQPMethod::Close(_)) = method
+        {
+            return Err(io::Error::other(format!("{method:?}")));
+        }
+        Ok(method)
+    }
+
+    /// The body that follows a delivery.
+    pub(super) async fn content(&mut self) -> io::Result<Bytes> {
+        let frame = timeout(PATIENCE, self.frame()).await??;
+        let AMQPFrame::Header(_, header) = frame else { panic!("{frame} in place of a header") };
+        let mut body = Vec::new();
+        while (body.len() as u64) < header.body_size {
+            let frame = timeout(PATIENCE, self.frame()).await??;
+            let AMQPFrame::Body(_, part) = frame else { panic!("{frame} in place of a body") };
+            body.extend(part);
+        }
+        assert_eq!(body.len() as u64, header.body_size, "a body is as long as announced");
+        Ok(body.into())
+    }
+}

@@ -1,0 +1,136 @@
+//! Consumes with a prefetch count: acknowledges, requeues, and goes with messages in hand.
+
+use std::io;
+use std::time::Duration;
+
+use amq_protocol::protocol::basic::{self, AMQPMethod as Basic};
+use amq_protocol::protocol::{AMQPClass, channel};
+use kontiki_client::v1;
+use rand::Rng as _;
+
+use super::channel::{Channel, QUEUE};
+use crate::history::{AmqpCall, Answer, Call, Outcome, RecordName};
+use crate::workload::{Context, record};
+
+/// A consumer that gets nothing for so long connects anew.
+const QUIET: Duration = Duration::from_millis(1_500);
+/// Longer than a node waits for heartbeats.
+const SILENCE: Duration = Duration::from_secs(8);
+/// Connections that emptying the queue may take.
+const DRAINS_MAX: u32 = 100;
+
+pub(in crate::workload) async fn consume(mut context: Context) {
+    while !context.stopped() {
+        // However a connection ends, the next one goes on.
+        let _ = erratic(&mut context).await;
+        context.pause().await;
+    }
+}
+
+/// Acknowledges all that is left.
+pub(in crate::workload) async fn drain(context: &mut Context) -> Result<(), String> {
+    let mut left = String::new();
+    for _ in 0..DRAINS_MAX {
+        let ended = diligent(context).await;
+        let request = v1::DescribeQueueRequest { queue: QUEUE.to_owned() };
+        let described = context.client.admin().describe_queue(request).await;
+        match described.map(|is| [is.available, is.leased, is.scheduled]) {
+            Ok([0, 0, 0]) => return Ok(()),
+            counts => left = format!("{counts:?} after {ended:?}"),
+        }
+    }
+    Err(format!("messages are left in {QUEUE}: {left}"))
+}
+
+async fn diligent(context: &mut Context) -> io::Result<()> {
+    let mut consumer = Consumer::open(context, 50).await?;
+    loop {
+        consumer.take(context).await?;
+        consumer.ack(context, true).await?;
+    }
+}
+
+async fn erratic(context: &mut Context) -> io::Result<()> {
+    let prefetch = context.rng.random_range(1..8);
+    let mut consumer = Consumer::open(context, prefetch).await?;
+    while !context.stopped() {
+        consumer.take(context).await?;
+        match context.rng.random_range(0..200) {
+            0..4 => break,
+            4..8 => {
+                let close = channel::AMQPMethod::Close(channel::Close::default());
+                consumer.channel.send(AMQPClass::Channel(close)).await?;
+                context.pause().await;
+                break;
+            }
+            8 => tokio::time::sleep(SILENCE).await,
+            9..25 => consumer.requeue(false).await?,
+            25..40 => consumer.requeue(true).await?,
+            40..80 if consumer.held.len() < prefetch.into() => {}
+            roll => consumer.ack(context, roll % 2 == 0).await?,
+        }
+    }
+    Ok(())
+}
+
+struct Consumer {
+    channel: Channel,
+    prefetch: u16,
+    /// Of the last delivery.
+    tag: u64,
+    /// Deliveries that aren't settled, in their order.
+    held: Vec<Option<RecordName>>,
+}
+
+fn note(context: &Context, call: AmqpCall) {
+    context.complete(context.invoke(Call::Amqp(call)), Outcome::Ok(Answer::Done));
+}
+
+impl Consumer {
+    async fn open(context: &mut Context, prefetch: u16) -> io::Result<Self> {
+        let mut channel = Channel::open(context).await?;
+        let qos = basic::Qos { prefetch_count: prefetch, global: context.rng.random() };
+        channel.call(AMQPClass::Basic(Basic::Qos(qos))).await?;
+        let consume = basic::Consume { queue: QUEUE.into(), ..Default::default() };
+        channel.call(AMQPClass::Basic(Basic::Consume(consume))).await?;
+        Ok(Self { channel, prefetch, tag: 0, held: Vec::new() })
+    }
+
+    async fn take(&mut self, context: &Context) -> io::Result<()> {
+        let method = self.channel.method(QUIET).await?;
+        let AMQPClass::Basic(Basic::Deliver(deliver)) = method else {
+            panic!("{method:?} in place of a delivery");
+        };
+        let message = record::name(Some(&self.channel.content().await?));
+        note(context, AmqpCall::Deliver { message, redelivered: deliver.redelivered });
+        self.tag += 1;
+        self.held.push(message);
+        assert_eq!(deliver.delivery_tag, self.tag, "tags count the deliveries of a channel");
+        assert!(self.held.len() <= self.prefetch.into(), "more deliveries than the prefetch count");
+        Ok(())
+    }
+
+    /// Lets go of the last delivery, or of all.
+    fn settled(&mut self, multiple: bool) -> Vec<Option<RecordName>> {
+        self.held.split_off(if multiple { 0 } else { self.held.len() - 1 })
+    }
+
+    async fn ack(&mut self, context: &Context, multiple: bool) -> io::Result<()> {
+        for message in self.settled(multiple).into_iter().flatten() {
+            note(context, AmqpCall::Ack(message));
+        }
+        let ack = basic::Ack { delivery_tag: self.tag, multiple };
+        self.channel.send(AMQPClass::Basic(Basic::Ack(ack))).await
+    }
+
+    async fn requeue(&mut self, multiple: bool) -> io::Result<()> {
+        self.settled(multiple);
+        let (delivery_tag, requeue) = (self.tag, true);
+        let method = if multiple {
+            Basic::Nack(basic::Nack { delivery_tag, multiple, requeue })
+        } else {
+            Basic::Reject(basic::Reject { delivery_tag, requeue })
+        };
+        self.channel.send(AMQPClass::Basic(method)).await
+    }
+}

@@ -1,0 +1,70 @@
+//! Publishes each message once, several at a time, and takes down which are confirmed.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use amq_protocol::protocol::{AMQPClass, basic, confirm};
+use rand::Rng as _;
+
+use super::channel::{Channel, EXCHANGE};
+use crate::history::{AmqpCall, Answer, Call, OpId, Outcome, RecordName};
+use crate::workload::direct::PATIENCE;
+use crate::workload::{Context, record};
+
+/// Operations by their numbers on a channel.
+type Unconfirmed = BTreeMap<u64, OpId>;
+
+pub(in crate::workload) async fn publish(mut context: Context) {
+    let mut number = 0;
+    while !context.stopped() {
+        let mut unconfirmed = Unconfirmed::new();
+        if let Err(error) = connection(&mut context, &mut number, &mut unconfirmed).await {
+            for op in unconfirmed.into_values() {
+                context.complete(op, Outcome::Unknown(error.to_string()));
+            }
+        }
+        context.pause().await;
+    }
+}
+
+async fn connection(
+    context: &mut Context,
+    number: &mut u64,
+    unconfirmed: &mut Unconfirmed,
+) -> io::Result<()> {
+    let mut channel = Channel::open(context).await?;
+    let select = confirm::AMQPMethod::Select(confirm::Select { nowait: false });
+    channel.call(AMQPClass::Confirm(select)).await?;
+    let before = *number;
+    while !context.stopped() && context.rng.random_bool(0.95) {
+        for _ in 0..context.rng.random_range(1..6) {
+            *number += 1;
+            let message = RecordName { client: context.id.0, number: *number };
+            let body = record::value(message, &mut context.rng);
+            let exchange = if context.rng.random_bool(0.5) { EXCHANGE } else { "" };
+            let op = context.invoke(Call::Amqp(AmqpCall::Publish(message)));
+            unconfirmed.insert(*number - before, op);
+            channel.publish(exchange, &body).await?;
+        }
+        while !unconfirmed.is_empty() {
+            confirmed(context, &channel.method(PATIENCE).await?, unconfirmed);
+        }
+        context.pause().await;
+    }
+    Ok(())
+}
+
+fn confirmed(context: &Context, method: &AMQPClass, unconfirmed: &mut Unconfirmed) {
+    let (tag, multiple, outcome) = if let AMQPClass::Basic(basic::AMQPMethod::Ack(ack)) = method {
+        (ack.delivery_tag, ack.multiple, Outcome::Ok(Answer::Done))
+    } else if let AMQPClass::Basic(basic::AMQPMethod::Nack(nack)) = method {
+        (nack.delivery_tag, nack.multiple, Outcome::Unknown("nack".to_owned()))
+    } else {
+        panic!("{method:?} in place of a confirm");
+    };
+    assert!(unconfirmed.contains_key(&tag), "message {tag} is confirmed twice, or is none");
+    let first = if multiple { 0 } else { tag };
+    for (_, op) in unconfirmed.extract_if(first..=tag, |_, _| true) {
+        context.complete(op, outcome.clone());
+    }
+}
