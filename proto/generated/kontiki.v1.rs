@@ -3316,7 +3316,7 @@ pub mod pub_sub_server {
 /// dead-letter queue, or dropped where there is none, whether anybody receives
 /// or not; -1: never (the default). A delay is part of the age and must be
 /// shorter: messages that say otherwise are refused. A message may have a
-/// shorter time of its own.
+/// shorter time of its own. 0: only consumers that wait for messages get it.
 /// retention_ms        a message that was stored longer ago is dropped and never dead-lettered,
 /// wherever it waits, scheduled or not; what a consumer has then is dropped when
 /// it comes back. Delays must be shorter. Up to 10 years; -1: never (the
@@ -3328,6 +3328,7 @@ pub mod pub_sub_server {
 /// settled, so where messages are dropped for others it is whole batches: of the
 /// 256 oldest of which nothing is leased, those of the lowest priority.
 /// overflow            at length_max or bytes_max: reject (the default): what is sent is refused |
+/// reject-dead-letter: it is refused, and becomes a dead letter |
 /// drop-head: it is stored, and another one is dropped for it: of those that
 /// wait, the oldest of the lowest priority; where none waits, the one that is
 /// scheduled for the earliest time | dead-letter-head: the same one is moved to
@@ -3352,6 +3353,7 @@ pub mod pub_sub_server {
 /// deduplication       explicit (the default): messages that say a deduplication id that was sent
 /// within the window are not stored again | content: a message that says none
 /// has its body as its id.
+/// deduplication_scope queue (the default) | group: an id counts within its group.
 /// deduplication_window_ms
 /// 1 to a day. Default 300,000.
 /// attempts_max        attempts before a message is moved to the dead-letter queue, or dropped where
@@ -3382,12 +3384,18 @@ pub mod pub_sub_server {
 /// the name of an exchange that takes what can't be delivered, in place of a
 /// queue: it goes to every queue that the exchange leads it to, once each, and is
 /// dropped where there is none. While there is no such exchange, it is kept. A
-/// queue's dead letters don't come back into it.
+/// queue's dead letters don't come back into it, unless dead_letter_to_self is true.
 /// dead_letter_routing_key
 /// with which routing key, in place of all that the message has: its header
 /// kontiki.cc becomes kontiki.dlq.original-cc. Default: the one that the message
 /// was published with and its CC keys, or the queue's name where it was sent to
 /// the queue.
+/// length_counted      all (the default) | waiting: leased messages don't count for length_max.
+/// send_rate_max       messages that each node takes in a second; 0: any number (the default).
+/// send_rate_scope     queue (the default) | group: that limit holds for each group.
+/// purge_interval_ms   the least time between two purges, up to 7 days. Default 0.
+/// purge_scope         waiting (the default) | all: leased messages and deduplication ids too.
+/// label.KEY           any text that is kept with the queue; 256 labels and 64 KiB at most.
 /// in_flight_max       messages that may be leased at a time, 1..=1,000,000. Default 100,000.
 /// consumer_timeout_ms a consumer without a stream that has no leased message is gone when it has not
 /// asked for so long; 100 to 7 days. Default 30,000.
@@ -3402,7 +3410,7 @@ pub mod pub_sub_server {
 /// auto_delete         true: deleted with its messages when its last consumer has gone. Default
 /// false.
 /// expires_ms          deleted with its messages when no consumer was there, and nobody created it
-/// again with `if_not_exists`, for so long; 1,000 to 10 years; -1: never (the
+/// again with `if_not_exists`, for so long; 1 to 10 years; -1: never (the
 /// default). Sending is no use.
 /// breaker_failure_rate, breaker_window_ms, breaker_min_attempts, breaker_open_ms,
 /// breaker_half_open_probes
@@ -3419,7 +3427,7 @@ pub mod pub_sub_server {
 /// as those of topics.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateQueueRequest {
-    /// 1-249 characters of a-z A-Z 0-9 . _ -; not "." or "..". Topics and queues share their names.
+    /// 1 to 1,024 bytes without control characters. Topics and queues share their names.
     /// Empty: the node makes a name that nobody else has, `kontiki.gen-` and 32 characters.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
@@ -3754,6 +3762,14 @@ pub struct ReceiveRequest {
     /// One that was just served has 10 ms to ask again before those of lower priorities get something.
     #[prost(int32, tag = "6")]
     pub priority: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReceiveAttemptRequest {
+    #[prost(message, optional, tag = "1")]
+    pub receive: ::core::option::Option<ReceiveRequest>,
+    /// At most 128 bytes, new for each receive that isn't a repetition. Empty: as `Receive`.
+    #[prost(string, tag = "2")]
+    pub attempt_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveResponse {
@@ -4663,6 +4679,32 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Receive"));
             self.inner.unary(req, path, codec).await
         }
+        /// The same under an id. Asked again with that id within five minutes, it answers with the same
+        /// messages and receipts, as far as they are neither settled nor extended; their leases begin anew.
+        pub async fn receive_attempt(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReceiveAttemptRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReceiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Queue/ReceiveAttempt",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Queue", "ReceiveAttempt"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Receives continuously. The client allows a number of messages (credit) and settles them on the
         /// same stream; what it hasn't settled when the stream ends is released at once: as failed if the
         /// client has ended it, gone or asked for what can't be, as not failed if the node stops or can't
@@ -4930,6 +4972,12 @@ pub mod queue_server {
         async fn receive(
             &self,
             request: tonic::Request<super::ReceiveRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
+        /// The same under an id. Asked again with that id within five minutes, it answers with the same
+        /// messages and receipts, as far as they are neither settled nor extended; their leases begin anew.
+        async fn receive_attempt(
+            &self,
+            request: tonic::Request<super::ReceiveAttemptRequest>,
         ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
         /// Server streaming response type for the StreamingReceive method.
         type StreamingReceiveStream: tonic::codegen::tokio_stream::Stream<
@@ -5661,6 +5709,51 @@ pub mod queue_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReceiveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Queue/ReceiveAttempt" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReceiveAttemptSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::ReceiveAttemptRequest>
+                    for ReceiveAttemptSvc<T> {
+                        type Response = super::ReceiveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReceiveAttemptRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::receive_attempt(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReceiveAttemptSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

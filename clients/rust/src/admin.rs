@@ -204,6 +204,8 @@ queue_calls! {
     IfNotDone send(SendRequest) -> SendResponse;
     /// Receives messages once. Where an answer is lost, its messages come again after their lease.
     Always receive(ReceiveRequest) -> ReceiveResponse;
+    /// The same under an id: where an answer is lost, asking again brings its messages.
+    Always receive_attempt(ReceiveAttemptRequest) -> ReceiveResponse;
     /// Acknowledges messages. They fail one by one: look at every result.
     IfNotDone acknowledge(AcknowledgeRequest) -> SettleResponse;
     /// Gives messages back. They fail one by one: look at every result.

@@ -213,6 +213,7 @@ not_scripted! {
     send(v1::SendRequest) -> v1::SendResponse;
     send_stream(Streaming<v1::SendRequest>) -> Self::SendStreamStream;
     streaming_receive(Streaming<v1::StreamingReceiveRequest>) -> Self::StreamingReceiveStream;
+    receive_attempt(v1::ReceiveAttemptRequest) -> v1::ReceiveResponse;
     reject(v1::RejectRequest) -> v1::SettleResponse;
     peek(v1::PeekRequest) -> v1::PeekResponse;
 }

@@ -223,6 +223,9 @@ pub struct ReceiveArgs {
     /// Consumers of a higher priority are served first
     #[arg(long, default_value_t = 0, allow_negative_numbers = true, value_name = "NUMBER")]
     priority: i32,
+    /// The same id again within five minutes brings the same messages
+    #[arg(long, value_name = "ID")]
+    attempt_id: Option<String>,
     /// Acknowledge them at once
     #[arg(long)]
     ack: bool,
@@ -461,7 +464,7 @@ async fn send(admin: &Admin, args: SendArgs, json: bool) -> Result<(), CommandEr
 }
 
 async fn receive(admin: &Admin, args: ReceiveArgs, json: bool) -> Result<(), CommandError> {
-    let ReceiveArgs { queue, max, wait_ms, lease_ms, consumer, priority, ack } = args;
+    let ReceiveArgs { queue, max, wait_ms, lease_ms, consumer, priority, attempt_id, ack } = args;
     let request = v1::ReceiveRequest {
         queue: queue.clone(),
         max_messages: max,
@@ -470,7 +473,13 @@ async fn receive(admin: &Admin, args: ReceiveArgs, json: bool) -> Result<(), Com
         consumer,
         priority,
     };
-    let messages = admin.receive(request).await?.messages;
+    let messages = match attempt_id {
+        None => admin.receive(request).await?.messages,
+        Some(attempt_id) => {
+            let request = v1::ReceiveAttemptRequest { receive: Some(request), attempt_id };
+            admin.receive_attempt(request).await?.messages
+        }
+    };
     if json {
         output::json(&messages.iter().map(message_json).collect())?;
     } else {

@@ -187,7 +187,7 @@ fn what_a_task_may_be_told_has_limits() {
     let many: Vec<String> = (0..=redrive_limits::HEADERS_MAX).map(name).collect();
     let value = vec![b'x'; redrive_limits::HEADER_BYTES_MAX];
     let wrong = [
-        (RedriveSpec { target: Some("a/b".to_owned()), ..RedriveSpec::default() }, 222),
+        (RedriveSpec { target: Some("a\nb".to_owned()), ..RedriveSpec::default() }, 3),
         (RedriveSpec { remove_headers: many, ..RedriveSpec::default() }, 3),
         (
             RedriveSpec {

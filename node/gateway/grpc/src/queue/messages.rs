@@ -47,6 +47,7 @@ impl Service {
     pub(super) async fn receive_messages(
         &self,
         request: v1::ReceiveRequest,
+        attempt_id: String,
         deadline: Deadline,
     ) -> Result<v1::ReceiveResponse, Error> {
         let v1::ReceiveRequest { queue, max_messages, lease_ms, wait_ms, consumer, priority } =
@@ -57,8 +58,16 @@ impl Service {
         let wait = deadline.bounds(Duration::from_millis(wait_ms.into()));
         let wait_ms = if wait_ms == 0 { 0 } else { u32::try_from(wait.as_millis()).unwrap_or(0) };
         let max = max_messages.max(1);
-        let receive =
-            Receive { queue, max, lease_ms, wait_ms, consumer, priority, ..Receive::default() };
+        let receive = Receive {
+            queue,
+            max,
+            lease_ms,
+            wait_ms,
+            consumer,
+            priority,
+            attempt_id,
+            ..Receive::default()
+        };
         let received = deadline.within("Receive", self.session.receive(receive)).await?;
         Ok(v1::ReceiveResponse { messages: received.into_iter().map(incoming).collect() })
     }

@@ -154,7 +154,18 @@ impl Queue for Service {
 
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Answer<v1::ReceiveResponse> {
         let deadline = Deadline::of(request.metadata());
-        let received = self.receive_messages(request.into_inner(), deadline).await;
+        let received = self.receive_messages(request.into_inner(), String::new(), deadline).await;
+        received.map(Response::new).map_err(|error| self.status(error))
+    }
+
+    async fn receive_attempt(
+        &self,
+        request: Request<v1::ReceiveAttemptRequest>,
+    ) -> Answer<v1::ReceiveResponse> {
+        let deadline = Deadline::of(request.metadata());
+        let v1::ReceiveAttemptRequest { receive, attempt_id } = request.into_inner();
+        let received =
+            self.receive_messages(receive.unwrap_or_default(), attempt_id, deadline).await;
         received.map(Response::new).map_err(|error| self.status(error))
     }
 
