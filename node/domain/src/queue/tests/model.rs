@@ -11,8 +11,9 @@ use super::{Bench, QUEUE};
 use crate::Rejection;
 use crate::queue::read::{self, Standing};
 use crate::queue::{
-    Action, Attributes, Backoff, Command, Counts, Grant, Overflow, Park, ParkedFor, PriorityOrder,
-    QueueSettings, RedriveMove, RedriveProgress, RedriveSpec, RedriveStep, Reply, Retry, Settled,
+    Action, Attributes, Backoff, Command, Counts, Grant, LengthCounted, Overflow, Park, ParkedFor,
+    PriorityOrder, PurgeScope, QueueSettings, RedriveMove, RedriveProgress, RedriveSpec,
+    RedriveStep, Reply, Retry, Settled,
 };
 use crate::settings::UNLIMITED;
 
@@ -28,6 +29,7 @@ enum Step {
     Begin(u64),
     GoOn(u64),
     Cancel,
+    Spill(u32),
     Park { count: u64, both: bool },
 }
 
@@ -69,6 +71,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..4_u64).prop_map(Step::Begin),
         2 => (1..5_u64).prop_map(Step::GoOn),
         1 => Just(Step::Cancel),
+        1 => (1..3_u32).prop_map(Step::Spill),
         1 => (1..4_u64, any::<bool>()).prop_map(|(count, both)| Step::Park { count, both }),
     ]
 }
@@ -78,7 +81,7 @@ fn settings() -> impl Strategy<Value = QueueSettings> {
         (prop_oneof![Just(-1), 3..8_i64], prop_oneof![4 => Just(-1), 1 => Just(350)], 0..3_u8);
     let spans =
         (prop_oneof![Just(-1), 200..600_i64], prop_oneof![2 => Just(-1), 1 => 200..600_i64]);
-    let shares = any::<(bool, bool)>();
+    let shares = any::<(bool, bool, bool, bool)>();
     (any::<bool>(), 0..4_u8, limits, spans, 0..3_u32, 0..2_i64, shares).prop_map(
         |(
             fifo,
@@ -95,6 +98,8 @@ fn settings() -> impl Strategy<Value = QueueSettings> {
                 [("slow", Retry::Backoff(slow)), ("poison", Retry::Reject), ("last", Retry::Never)];
             QueueSettings {
                 retention_ms,
+                purge_scope: if shares.2 { PurgeScope::All } else { PurgeScope::Waiting },
+                length_counted: if shares.3 { LengthCounted::Waiting } else { LengthCounted::All },
                 fair_groups: shares.0 && !fifo,
                 priority_order: order(shares.1),
                 backoff_classes: classes.map(|(name, retry)| (name.to_owned(), retry)).into(),
@@ -199,7 +204,10 @@ fn run(settings: &QueueSettings, steps: &[Step], reload: bool) -> (Vec<Grant>, u
         let fits = settings.bytes_max == UNLIMITED || bytes <= settings.bytes_max;
         assert!(fits || state.moving() > 0, "there are {bytes} bytes");
         let length = i64::try_from(state.unsettled - state.moving()).unwrap();
-        let fits = settings.length_max == UNLIMITED || length <= settings.length_max;
+        // Leased messages that don't count may come back, and wait beyond the limit.
+        let counts_all = settings.length_counted == LengthCounted::All;
+        let beyond = if counts_all { 0 } else { i64::from(settings.in_flight_max) };
+        let fits = settings.length_max == UNLIMITED || length <= settings.length_max + beyond;
         assert!(fits, "there are more than there may be: {state:?}");
     }
     drain(&mut bench, &mut model);
@@ -218,6 +226,8 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
                     number,
                     priority,
                     deliver_at_ms: delayed.then_some(now + delay * 60),
+                    time_to_live_ms: (expiry == 1 && delay == 0 && settings.delay_ms == 0)
+                        .then_some(0),
                     expires_at_ms: (expiry > 1).then_some(now + expiry * 150),
                     group: Some(group),
                     deduplication: (id < 2).then_some([id; 16]),
@@ -310,7 +320,13 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
         }
         Step::Purge(limit) => {
             let purge = Command::Purge { queue: QUEUE, before: Offset(20), limit: *limit };
-            bench.apply(purge, &[]).unwrap();
+            let mut reply = bench.apply(purge.clone(), &[]).unwrap();
+            if settings.purge_scope == PurgeScope::All {
+                while matches!(reply, Reply::Purged { more: true, .. }) {
+                    reply = bench.apply(purge.clone(), &[]).unwrap();
+                }
+                model.leases.retain(|offset, _| *offset >= Offset(20));
+            }
         }
         Step::Divert(offsets) => {
             let offsets = offsets.iter().copied().map(Offset).collect();
@@ -341,6 +357,16 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
             assert_eq!(bench.apply(command, &[]), Ok(reply), "a step counted twice");
             assert_eq!(bench.state().moving(), after, "a step was done twice");
             model.redrive = Some((redrive, to));
+        }
+        Step::Spill(count) => {
+            let end = bench.shard.machine.partitions().unwrap().get(QUEUE).unwrap().log_end_offset;
+            let (header, attributes) = (super::header(*count, bench.now()), Vec::new());
+            let spill =
+                super::Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None };
+            let payload = super::PayloadRef::Inline(vec![b'x'; 100].into());
+            bench.apply(Command::Spill(spill), &[payload]).unwrap();
+            let never = |number| (Offset(end.0 + u64::from(number)), (i64::MAX, None));
+            model.sent.extend((0..*count).map(never));
         }
         Step::Cancel => {
             let Some((redrive, _)) = model.redrive else { return };
@@ -485,5 +511,24 @@ proptest! {
         let late = run(&settings, &steps, false);
         let reload = run(&settings, &steps, true);
         prop_assert_eq!(late, reload, "another outcome when loaded after each command");
+    }
+
+    #[test]
+    fn a_queue_can_be_deleted_whatever_is_left_in_it(
+        settings in settings(),
+        steps in prop::collection::vec(step(), 1..30),
+        limit in 1..4_u32,
+    ) {
+        let mut bench = Bench::new(settings.clone());
+        let mut model = Model { settings, ..Model::default() };
+        for step in &steps {
+            one(&mut bench, &mut model, step);
+        }
+        for _ in 0..=bench.batches() {
+            let delete = crate::partition::Command::DeletePartition { partition: QUEUE, limit };
+            bench.shard.apply(delete, &[]).unwrap();
+            bench.shard.reload();
+        }
+        prop_assert_eq!(bench.batches(), 0);
     }
 }
