@@ -204,8 +204,6 @@ queue_calls! {
     IfNotDone send(SendRequest) -> SendResponse;
     /// Receives messages once. Where an answer is lost, its messages come again after their lease.
     Always receive(ReceiveRequest) -> ReceiveResponse;
-    /// The same under an id: where an answer is lost, asking again brings its messages.
-    Always receive_attempt(ReceiveAttemptRequest) -> ReceiveResponse;
     /// Acknowledges messages. They fail one by one: look at every result.
     IfNotDone acknowledge(AcknowledgeRequest) -> SettleResponse;
     /// Gives messages back. They fail one by one: look at every result.
@@ -216,6 +214,26 @@ queue_calls! {
     Always extend(ExtendRequest) -> SettleResponse;
     /// One page of a queue's messages, without leasing them.
     Always peek(PeekRequest) -> PeekResponse;
+}
+
+impl Admin {
+    /// Receives messages under an id: where an answer is lost, asking again brings its messages.
+    ///
+    /// # Errors
+    /// As [`receive`](Self::receive).
+    pub async fn receive_attempt(
+        &self,
+        request: v1::ReceiveAttemptRequest,
+    ) -> Result<v1::ReceiveResponse, Error> {
+        let bytes_max = self.client.options().message_bytes_max;
+        let queue = request.receive.as_ref().map_or_else(String::new, |of| of.queue.clone());
+        self.client
+            .call_near(&queue, Repeat::Always, request, |channel, request| async move {
+                let mut queues = QueueClient::new(channel).max_decoding_message_size(bytes_max);
+                queues.receive_attempt(request).await
+            })
+            .await
+    }
 }
 
 impl Admin {
