@@ -68,8 +68,8 @@ async fn all(ground: &Ground, args: &PeersArgs, tell: &dyn Fn(&str)) -> anyhow::
 
 /// Ours, and the peers that are installed, with nothing found yet.
 async fn sides(args: &PeersArgs, tell: &dyn Fn(&str)) -> Vec<(Side, Found)> {
-    let peer = if args.amqp { "kontiki, AMQP" } else { "kontiki" };
-    let ours = Found { peer: peer.to_owned(), durability: "quorum, fsync", ..Found::default() };
+    let name = if args.amqp { "kontiki, AMQP" } else { "kontiki" };
+    let ours = Found { peer: name.to_owned(), durability: "quorum, fsync", ..Found::default() };
     let mut sides = vec![(Side::Ours, ours)];
     for who in &args.peers {
         match peer(args, *who).await {
