@@ -20,8 +20,8 @@
 //! whether a queue exists is not known. The default exchange `""` is not in a table; see [`Table`].
 //!
 //! Semantics: AMQP 0-9-1 with RabbitMQ's extensions (exchange-to-exchange bindings, alternate
-//! exchanges, `x-match` with `-with-x`, consistent-hash exchanges). Bindings may form loops: a message
-//! passes each exchange once.
+//! exchanges, `x-match` with `-with-x`, consistent-hash exchanges). Bindings may form loops:
+//! a message passes each exchange once.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

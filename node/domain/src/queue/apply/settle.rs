@@ -131,18 +131,10 @@ fn settle(
             let next = parts.let_go(offset);
             acknowledge(parts, &next)?;
         }
-        Action::Release { .. } if mutant::is(Mutant::RequeueDrops) && offset.0 % 5 == 2 => {
-            let next = parts.let_go(offset);
-            parts.discard(next)?;
-        }
         Action::Release { delay_ms, failed } => {
-            let mut next = parts.let_go(offset);
-            if mutant::is(Mutant::RequeueLooksNew) {
-                next.message.acquired = 0;
-            }
             let failure = Failure { how: How::Released, said };
             let ended = if failed { Ended::Failed(failure) } else { Ended::Released };
-            parts.return_or_dispose(next, ended, delay_ms)?;
+            release(parts, offset, ended, delay_ms)?;
         }
         Action::Return => {
             let mut next = parts.let_go(offset);
@@ -171,6 +163,22 @@ fn settle(
         }
     }
     Ok(Settled::Done)
+}
+
+fn release(
+    parts: &mut Parts<'_>,
+    offset: Offset,
+    ended: Ended<'_>,
+    delay_ms: Option<i64>,
+) -> Result<(), Error> {
+    let mut next = parts.let_go(offset);
+    if mutant::is(Mutant::RequeueDrops) && offset.0 % 5 == 2 {
+        return parts.discard(next);
+    }
+    if mutant::is(Mutant::RequeueLooksNew) {
+        next.message.acquired = 0;
+    }
+    parts.return_or_dispose(next, ended, delay_ms)
 }
 
 /// The message has left its place already.
