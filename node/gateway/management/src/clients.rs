@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::call::{Call, Tag};
-use crate::cluster::node_name;
+
+pub(crate) fn node_name(node: u32) -> String {
+    format!("kontiki@node-{node}")
+}
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Rows {

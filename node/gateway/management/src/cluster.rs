@@ -6,17 +6,13 @@ use serde_json::{Value, json};
 
 use crate::answer::Result;
 use crate::call::{Call, Tag};
-use crate::clients::{self, Rows};
+use crate::clients::{self, Rows, node_name};
 use crate::{exchanges, health, parameters, queues};
 
 /// The release of RabbitMQ whose API this is: tools choose their requests by it.
 pub(crate) const RABBITMQ_VERSION: &str = "4.1.0";
 /// The global parameter with the cluster's name.
 pub(crate) const NAME: &str = "cluster_name";
-
-pub(crate) fn node_name(node: u32) -> String {
-    format!("kontiki@node-{node}")
-}
 
 pub(crate) fn name(call: &Call) -> Value {
     let row = call.unrestricted().parameter(&ParameterKey::new(Component::Global, "/", NAME));

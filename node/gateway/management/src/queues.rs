@@ -8,8 +8,7 @@ use serde_json::{Value, json};
 
 use crate::answer::{Answer, Failure, Result};
 use crate::call::Call;
-use crate::clients::{self, Rows};
-use crate::cluster::node_name;
+use crate::clients::{self, Rows, node_name};
 use crate::fields::{self, merged};
 
 pub(crate) async fn list(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
