@@ -26,6 +26,8 @@ use crate::offsets::Position;
 
 /// Between two looks at all groups, at least.
 const EVERY: Duration = Duration::from_secs(10);
+/// ... and so long for each group, where that is more: many idle groups cost no more than a few.
+const FOR_EACH: Duration = Duration::from_millis(30);
 /// ... and after each question, so many times as long as it took.
 const REST: u32 = 50;
 /// Groups that are read in one step.
@@ -57,8 +59,9 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
                 tracing::debug!(shard = %shard.id(), %error, "groups of a shard aren't shown");
             }
         }
+        let pause = every.max(FOR_EACH * u32::try_from(found.len()).unwrap_or(u32::MAX));
         *groups.lags.0.lock().unwrap_or_else(PoisonError::into_inner) = found;
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(pause).await;
     }
 }
 
