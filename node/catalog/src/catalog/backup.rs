@@ -20,7 +20,7 @@ pub fn is_about_access(stripped: &[u8]) -> bool {
         key::access::rules(space),
         key::parameter::all(space),
     ];
-    ranges.iter().any(|range| range.contains(&full)) || key::parameter::all(space).contains(&full)
+    ranges.iter().any(|range| range.contains(&full))
 }
 
 /// Removes the password and the access keys from a row of the catalog, if it is that of a user.
