@@ -3384,7 +3384,7 @@ pub mod pub_sub_server {
 /// the name of an exchange that takes what can't be delivered, in place of a
 /// queue: it goes to every queue that the exchange leads it to, once each, and is
 /// dropped where there is none. While there is no such exchange, it is kept. A
-/// queue's dead letters don't come back into it, unless dead_letter_to_self is true.
+/// queue's dead letters don't come back into it, unless rejected_may_return is true.
 /// dead_letter_routing_key
 /// with which routing key, in place of all that the message has: its header
 /// kontiki.cc becomes kontiki.dlq.original-cc. Default: the one that the message

@@ -323,7 +323,7 @@ impl Queues {
 
 fn check(name: &str, queue: &QueueSettings) -> Result<(), Error> {
     queue.validate()?;
-    if queue.dead_letter.as_deref() == Some(name) && !queue.dead_letter_to_self {
+    if queue.dead_letter.as_deref() == Some(name) && !queue.rejected_may_return {
         let expected = "the name of another queue: what can't be delivered would come back";
         return Err(Error::invalid("setting dead_letter", name, expected));
     }

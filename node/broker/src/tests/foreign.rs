@@ -74,7 +74,7 @@ async fn a_full_queue_counts_what_waits_and_makes_dead_letters_of_what_it_refuse
 #[tokio::test]
 async fn a_rejected_message_may_come_back_to_its_own_queue() {
     let node = node().await;
-    create(&node.broker, "q", &[("dead_letter", "q"), ("dead_letter_to_self", "true")]).await;
+    create(&node.broker, "q", &[("dead_letter", "q"), ("rejected_may_return", "true")]).await;
     send(&node.broker, text("again")).await.unwrap();
     for count in [None, Some(1), Some(2)] {
         let Message { receipt, headers, .. } = receive(&node.broker, "q").await;

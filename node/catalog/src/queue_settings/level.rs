@@ -29,7 +29,7 @@ impl QueueSettings {
             ("expires_ms", self.expires_ms.is_some_and(|expires_ms| expires_ms < 1_000)),
             ("dead_letter", queue.is_some_and(|name| validate_name(name).is_err())),
             ("dead_letter_exchange", exchange.is_some_and(|name| name.len() > 255)),
-            ("dead_letter_to_self", self.dead_letter_to_self),
+            ("rejected_may_return", self.rejected_may_return),
         ];
         let Some((name, _)) = newer.into_iter().find(|(_, used)| *used) else { return Ok(()) };
         let expected = format!("{needed} for this value of {name}: upgrade all nodes first");

@@ -151,7 +151,7 @@ pub struct QueueSettings {
     pub length_counted: LengthCounted,
     /// A message that a consumer gave up may come back to this queue as a dead letter.
     #[cbor(n(37), with = "crate::codec::unset", has_nil)]
-    pub dead_letter_to_self: bool,
+    pub rejected_may_return: bool,
 }
 
 /// How deliveries are divided between priorities.
@@ -330,7 +330,7 @@ impl Default for QueueSettings {
             purge_interval_ms: 0,
             purge_scope: PurgeScope::Waiting,
             length_counted: LengthCounted::All,
-            dead_letter_to_self: false,
+            rejected_may_return: false,
         }
     }
 }

@@ -252,7 +252,7 @@ async fn routed(
     let ways = queues.route(exchange, &all, content, turn).await?;
     queues.metrics.binding_filter_errors.inc_by(ways.filter_errors);
     // Not where it comes from: it would go round for ever.
-    let to_self = source.settings.dead_letter_to_self;
+    let to_self = source.settings.rejected_may_return;
     let others = ways.queues.into_iter().filter(|queue| to_self || *queue != source.topic);
     Ok(others.filter_map(|queue| target(queues, queue)).collect())
 }

@@ -48,7 +48,7 @@ Settings (times in milliseconds or such as 30s and 7d, sizes in bytes or such as
   dead_letter         the queue that takes what can't be delivered
   dead_letter_exchange, dead_letter_routing_key
                       or the exchange that leads it on, and with which key (default: its own)
-  dead_letter_to_self true: what a consumer gave up may come back to this queue (default false)
+  rejected_may_return true: what a consumer gave up may come back to this queue (default false)
   single_active_consumer
                       true: one consumer at a time gets messages, the others wait (default false)
   consumer_timeout_ms a consumer that is silent and holds nothing has gone (default 30000)

@@ -80,7 +80,7 @@ impl Declaration {
             ("bytes_max", self.number("max-length-bytes").map(|bytes| bytes.max(1)).into()),
             ("dead_letter_exchange", exchange.map(|name| host::native(host, name)).into()),
             ("dead_letter_routing_key", exchange.and(self.word("dead-letter-routing-key")).into()),
-            ("dead_letter_to_self", true.into()),
+            ("rejected_may_return", true.into()),
             ("expires_ms", self.number("expires").into()),
             ("lease_ms", lease_ms.into()),
             ("length_counted", "waiting".into()),
