@@ -345,7 +345,7 @@ async fn what_cannot_be_is_refused_and_loses_nothing() {
         ("priority_max", "3", "fifo"),
         ("lease_ms", "0", "lease_ms is 0"),
         ("overflow", "sometimes", "reject or drop-head"),
-        ("dead_letter", "a/b", "a/b"),
+        ("dead_letter", "a\nb", "without control characters"),
     ] {
         let settings = [("fifo", "true"), (name, value)];
         let settings = settings.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
@@ -442,4 +442,18 @@ async fn workers_survive_the_death_of_nodes() {
     assert!(summary.acknowledged <= MESSAGES as u64, "{summary:?}");
     assert!(summary.retried > 0, "{summary:?}");
     assert!(receive(&admin, QUEUE, 10, 0).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receive_is_repeated_at_any_node() {
+    let cluster = Cluster::of_three("queue-attempts").await;
+    let (each, client) = clients(&cluster);
+    create(&client.admin(), QUEUE, &[]).await;
+    send(&client.admin(), QUEUE, vec![message("a"), message("b")]).await.unwrap();
+    for (client, (id, body)) in each.iter().zip([("one", "a"), ("one", "a"), ("two", "b")]) {
+        let receive = Some(v1::ReceiveRequest { queue: QUEUE.to_owned(), ..Default::default() });
+        let request = v1::ReceiveAttemptRequest { receive, attempt_id: id.to_owned() };
+        let received = client.admin().receive_attempt(request).await.unwrap().messages;
+        assert_eq!(bodies(&received), [body]);
+    }
 }
