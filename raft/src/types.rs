@@ -155,8 +155,21 @@ pub(crate) enum SpaceNeed {
     Payloads,
 }
 
+/// What a follower needs for a request.
+///
+/// A new leader serves nothing before it has committed an entry of its own term. So its uncommitted
+/// entries are taken whatever they carry: they are few, since few may be in flight.
+pub(crate) fn append_need(request: &AppendRequest) -> SpaceNeed {
+    let AppendRequest { vote, entries, leader_commit, .. } = request;
+    if leader_commit.is_some_and(|id| id.leader_id.term == vote.leader_id.term) {
+        return space_need(entries);
+    }
+    let committed = entries.partition_point(|entry| Some(entry.log_id) <= *leader_commit);
+    space_need(&entries[..committed])
+}
+
 /// The highest need of any entry.
-pub(crate) fn space_need(entries: &[Entry]) -> SpaceNeed {
+fn space_need(entries: &[Entry]) -> SpaceNeed {
     let of = |entry: &Entry| match &entry.payload {
         EntryPayload::Blank | EntryPayload::Membership(_) => SpaceNeed::Minimal,
         EntryPayload::Normal(proposal) => {
@@ -205,6 +218,23 @@ mod tests {
         assert_eq!(space_need(std::slice::from_ref(&blank)), SpaceNeed::Minimal);
         assert_eq!(space_need(&[small.clone(), blank]), SpaceNeed::Rows);
         assert_eq!(space_need(&[large, small]), SpaceNeed::Payloads);
+    }
+
+    #[test]
+    fn a_full_disk_takes_what_a_new_leader_has_to_commit_first() {
+        let need = |(term, index), committed: (u64, u64)| {
+            let large = entry(vec![Payload::in_memory("x".into())]);
+            append_need(&AppendRequest {
+                vote: Vote::new_committed(2, 1),
+                prev_log_id: None,
+                entries: vec![Entry { log_id: log_id(term, index), ..large }],
+                leader_commit: Some(log_id(committed.0, committed.1)),
+            })
+        };
+        assert_eq!(need((1, 8), (1, 7)), SpaceNeed::Minimal, "left by the former leader");
+        assert_eq!(need((2, 10), (1, 7)), SpaceNeed::Minimal, "sent with its first entry");
+        assert_eq!(need((1, 7), (1, 7)), SpaceNeed::Payloads, "the follower only catches up");
+        assert_eq!(need((2, 10), (2, 9)), SpaceNeed::Payloads, "the leader serves already");
     }
 
     #[test]

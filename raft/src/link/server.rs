@@ -22,7 +22,7 @@ use crate::node::RaftNode;
 use crate::shard::Shard;
 use crate::snapshot::ReceiveError;
 use crate::snapshot::Snapshot;
-use crate::types::{AppendRequest, AppendResult, SpaceNeed, Types, space_need};
+use crate::types::{AppendRequest, AppendResult, SpaceNeed, Types, append_need};
 
 /// How long a peer may take to say who it is.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -281,7 +281,7 @@ impl Reader {
             Ok(request) => request,
             Err(why) => return self.refuse(&frame, why.to_string()),
         };
-        if let Err(why) = self.check_disk(space_need(&request.entries)) {
+        if let Err(why) = self.check_disk(append_need(&request)) {
             return self.refuse(&frame, why);
         }
         frame.body = Bytes::new();
