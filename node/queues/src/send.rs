@@ -133,7 +133,7 @@ impl Queues {
     fn store<'a>(
         &self,
         place: Place,
-        records: impl IntoIterator<Item = &'a Record>,
+        records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
         attributes: Vec<Attributes>,
         deadline: Instant,
     ) -> Result<Storing, Error> {

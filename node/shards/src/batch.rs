@@ -53,7 +53,7 @@ pub fn limits(options: &ProduceOptions, settings: &Settings) -> Limits {
 /// # Errors
 /// It is larger than its topic permits.
 pub fn own<'a>(
-    records: impl IntoIterator<Item = &'a Record>,
+    records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
     options: &ProduceOptions,
     settings: &Settings,
 ) -> Result<(BatchHeader, Bytes), Error> {
@@ -66,16 +66,20 @@ pub fn own<'a>(
 /// # Errors
 /// It is larger than anything may be.
 pub fn moved<'a>(
-    records: impl IntoIterator<Item = &'a Record>,
+    records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
 ) -> Result<(BatchHeader, Bytes), Error> {
     built(records, Limits { batch_bytes_max: settings::MOVED_BYTES_MAX, ..ANY })
 }
 
 fn built<'a>(
-    records: impl IntoIterator<Item = &'a Record>,
+    records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
     limits: Limits,
 ) -> Result<(BatchHeader, Bytes), Error> {
-    let mut builder = BatchBuilder::new(limits);
+    let (records, mut builder) = (records.into_iter(), BatchBuilder::new(limits));
+    let bytes = |Record { key, value, headers, .. }: &Record| {
+        BatchBuilder::record_bytes_max(key.as_deref(), value.as_deref(), headers)
+    };
+    builder.reserve(records.clone().map(bytes).sum());
     for record in records {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         builder.push(record.timestamp_ms, key, value, &record.headers)?;

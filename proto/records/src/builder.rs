@@ -55,6 +55,12 @@ impl BatchBuilder {
         }
     }
 
+    /// The next batch will have records of so many bytes: it is allocated at once, and not copied
+    /// as it grows.
+    pub fn reserve(&mut self, record_bytes: usize) {
+        self.reserve_bytes = record_bytes.saturating_add(HEADER_BYTES);
+    }
+
     /// What a record takes in a batch, at most, before compression.
     #[must_use]
     pub fn record_bytes_max(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {

@@ -7,7 +7,7 @@
 //! The file is shrunk in steps, one per call of [`Reserve::maintain`]: a program that is still
 //! filling the disk takes one step, and not the whole reserve.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
 
 use kontiki_storage::Error;
@@ -31,18 +31,21 @@ const WRITE_DIVISOR: u64 = 8;
 #[derive(Debug)]
 pub struct Reserve {
     dir: PathBuf,
+    /// Every write asks for the free space, and resolving the path would cost more than that.
+    opened: Option<File>,
     bytes: u64,
 }
 
 impl Reserve {
     /// The reserve of an existing directory; allocates nothing.
     pub fn new(dir: &Path, bytes: u64) -> Self {
-        Self { dir: dir.to_owned(), bytes }
+        Self { dir: dir.to_owned(), opened: File::open(dir).ok(), bytes }
     }
 
     /// Free bytes of the disk; the reserve is not among them.
     pub fn free(&self) -> Result<u64, Error> {
-        let stat = rustix::fs::statvfs(&self.dir)
+        let stat = (self.opened.as_ref())
+            .map_or_else(|| rustix::fs::statvfs(&self.dir), rustix::fs::fstatvfs)
             .map_err(|e| Error::io(format!("statvfs of {}", self.dir.display()), e.into()))?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
