@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ServerOptions {
-    /// Threads that serve requests. 0 ..= 1,024; default 0, which is one for each core.
+    /// Threads that serve requests. 0 ..= 1,024; default 0, which is one for each core, with all
+    /// but one on standby while the load is light.
     pub worker_threads: usize,
     /// How long a stop may take (leaderships handed over, replicas stopped) before the process
     /// ends anyway. 1,000 ..= 600,000; default 30,000.

@@ -1,7 +1,7 @@
 //! `kontiki server`: one node, composed of its storage, its broker and its listeners.
 //!
 //! `folder` is the data directory, `bind` the ports, `parts` what is opened, `running` the life of
-//! the node until it has stopped.
+//! the node until it has stopped, `standby` how many of its threads work.
 
 mod bind;
 mod folder;
@@ -9,6 +9,7 @@ mod limit;
 mod listeners;
 mod parts;
 mod running;
+mod standby;
 
 use anyhow::Context as _;
 use rustix::process::{Resource, Rlimit, Signal};
@@ -48,7 +49,11 @@ pub fn run(args: Args) -> Result<(), Failure> {
         runtime.worker_threads(config.server.worker_threads);
     }
     let runtime = runtime.build().context("the threads of the server can't be started")?;
+    let adapts = config.server.worker_threads == 0 && runtime.metrics().num_workers() > 1;
+    let standby = adapts.then(|| standby::Standby::start(runtime.handle().clone())).transpose();
+    let standby = standby.context("the threads of the server can't be started")?;
     let ended = runtime.block_on(running::run(config));
+    drop(standby);
     // Tasks that don't end (a client that is slow to hang up) don't keep the process.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     ended

@@ -1,0 +1,157 @@
+//! Keeps a light load on one worker thread.
+//!
+//! tokio wakes another worker whenever two tasks are ready, which is several times in each commit.
+//! Those tasks take less time than the wake-up. So while one worker is enough, the others are kept
+//! on standby in a task that blocks. They are back within two [`CHECK`]s when that one is busy or
+//! stuck.
+
+use std::convert::Infallible;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+/// The time over which the load is measured.
+const WINDOW: Duration = Duration::from_millis(50);
+/// The one worker has to run out of tasks at least this often.
+const CHECK: Duration = Duration::from_millis(5);
+/// With fewer wake-ups in a second, the checks would cost more than they save.
+const PARKS_MIN: f64 = 1_000.0;
+/// The most that one worker is given, as a share of its time.
+const BUSY_MAX: f64 = 0.75;
+
+/// All workers work when this is dropped.
+pub struct Standby {
+    _stop: mpsc::SyncSender<Infallible>,
+}
+
+/// Totals of all workers. One on standby adds nothing until it is back.
+#[derive(Clone, Copy)]
+struct Sample {
+    at: Instant,
+    /// How often one has run out of tasks.
+    parks: u64,
+    busy: Duration,
+}
+
+impl Sample {
+    fn is_light_since(self, before: Self) -> bool {
+        let seconds = (self.at - before.at).as_secs_f64();
+        (self.parks - before.parks) as f64 >= PARKS_MIN * seconds
+            && self.busy.saturating_sub(before.busy).as_secs_f64() <= BUSY_MAX * seconds
+    }
+}
+
+/// Keeps all workers but one on standby until it is dropped.
+struct Hold(Arc<OnceLock<()>>);
+
+impl Hold {
+    fn new(runtime: &Handle) -> Self {
+        let hold = Self(Arc::default());
+        for _ in 1..runtime.metrics().num_workers() {
+            let released = Arc::clone(&hold.0);
+            runtime.spawn(async move { *released.wait() });
+        }
+        hold
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.0.get_or_init(|| ());
+    }
+}
+
+/// Has a thread of its own, since it has to notice a worker that is stuck.
+struct Watcher {
+    runtime: Handle,
+    stop: mpsc::Receiver<Infallible>,
+}
+
+impl Watcher {
+    /// `None`: it is stopped.
+    fn sample_after(&self, pause: Duration) -> Option<Sample> {
+        if self.stop.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+            return None;
+        }
+        let metrics = self.runtime.metrics();
+        let workers = || 0..metrics.num_workers();
+        let parks = workers().map(|worker| metrics.worker_park_count(worker)).sum();
+        let busy = workers().map(|worker| metrics.worker_total_busy_duration(worker)).sum();
+        Some(Sample { at: Instant::now(), parks, busy })
+    }
+
+    fn run(&self) -> Option<Infallible> {
+        loop {
+            // The pause keeps the time on standby out of the measurement.
+            let mut before = self.sample_after(CHECK)?;
+            let mut now = self.sample_after(WINDOW)?;
+            while !now.is_light_since(before) {
+                (before, now) = (now, self.sample_after(WINDOW)?);
+            }
+            self.hold_while_light(now)?;
+        }
+    }
+
+    fn hold_while_light(&self, mut window: Sample) -> Option<()> {
+        let (_hold, mut last) = (Hold::new(&self.runtime), window);
+        loop {
+            let now = self.sample_after(CHECK)?;
+            let is_over = now.at - window.at >= WINDOW;
+            if now.parks == last.parks || is_over && !now.is_light_since(window) {
+                return Some(());
+            }
+            (last, window) = (now, if is_over { now } else { window });
+        }
+    }
+}
+
+impl Standby {
+    /// Begins to watch a runtime.
+    ///
+    /// # Errors
+    /// The system has no thread.
+    pub fn start(runtime: Handle) -> std::io::Result<Self> {
+        let (sender, stop) = mpsc::sync_channel(0);
+        let watcher = Watcher { runtime, stop };
+        std::thread::Builder::new().name("standby".to_owned()).spawn(move || watcher.run())?;
+        Ok(Self { _stop: sender })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn a_load_is_light_with_many_wake_ups_and_time_to_spare() {
+        let before = Sample { at: Instant::now(), parks: 0, busy: Duration::ZERO };
+        let is_light = |parks, busy_ms| {
+            let (at, busy) = (before.at + Duration::from_secs(1), Duration::from_millis(busy_ms));
+            Sample { at, parks, busy }.is_light_since(before)
+        };
+        assert!(is_light(5_000, 400));
+        assert!(!is_light(5_000, 800), "too much for one");
+        assert!(!is_light(100, 10), "idle");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+    async fn all_workers_are_back_when_the_one_is_stuck() {
+        let (_running, stop) = mpsc::sync_channel(0);
+        let watcher = Watcher { runtime: Handle::current(), stop };
+        let all = Arc::new(Barrier::new(3));
+        let block = || {
+            let all = Arc::clone(&all);
+            tokio::spawn(async move { all.wait() })
+        };
+        let stuck = block();
+        assert_eq!(watcher.hold_while_light(watcher.sample_after(CHECK).unwrap()), Some(()));
+        for task in [stuck, block(), block()] {
+            task.await.unwrap();
+        }
+    }
+}
