@@ -1,14 +1,17 @@
 //! Clients of AMQP, the same for RabbitMQ and for ours: quorum queues, publisher confirms.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use lapin::options::{
     BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions,
     ConfirmSelectOptions, QueueDeclareOptions, QueueDeleteOptions,
 };
 use lapin::types::{AMQPValue, FieldTable, ShortString};
-use lapin::{BasicProperties, Channel, Connection, ConnectionProperties, PublisherConfirm};
+use lapin::{BasicProperties, Channel, Connection, ConnectionProperties};
 
 use super::{Kind, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker, gather, stamp};
 use crate::children::Children;
@@ -75,7 +78,7 @@ async fn connect(port: u16) -> anyhow::Result<Connection> {
 async fn publisher(connection: &Connection, name: &str) -> anyhow::Result<Publisher> {
     let channel = connection.create_channel().await?;
     channel.confirm_select(ConfirmSelectOptions::default()).await?;
-    Ok(Publisher { channel, queue: name.into() })
+    Ok(Publisher { channel: Arc::new(channel), queue: name.into() })
 }
 
 impl<N: Nodes> System for Amqp<N> {
@@ -146,26 +149,35 @@ impl<N: Nodes> System for Amqp<N> {
 
 /// Publishes to a queue, on a channel that confirms.
 pub struct Publisher {
-    channel: Channel,
+    channel: Arc<Channel>,
     queue: ShortString,
 }
 
 impl Producer for Publisher {
-    type Confirm = PublisherConfirm;
+    type Confirm = BoxFuture<'static, anyhow::Result<()>>;
     // A queue's client in the node repeats what the new leader doesn't know.
     const ATTEMPT: Duration = Duration::from_secs(5);
 
-    async fn send(&self, body: Bytes) -> anyhow::Result<PublisherConfirm> {
+    async fn send(&self, body: Bytes) -> anyhow::Result<Self::Confirm> {
         let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
         let properties = properties.with_delivery_mode(PERSISTENT);
         let exchange = ShortString::default();
-        let queue = self.queue.clone();
-        Ok(self.channel.basic_publish(exchange, queue, options, &body, properties).await?)
+        let (channel, queue) = (Arc::clone(&self.channel), self.queue.clone());
+        let mut confirm = Box::pin(async move {
+            let written = channel.basic_publish(exchange, queue, options, &body, properties);
+            anyhow::ensure!(written.await?.await?.is_ack(), "a message was refused");
+            Ok(())
+        });
+        // The first poll queues the message. Waiting until the client's thread has written each one
+        // would measure that hand-over, with far fewer unconfirmed than were asked for.
+        Ok(match confirm.as_mut().now_or_never() {
+            Some(done) => std::future::ready(done).boxed(),
+            None => confirm,
+        })
     }
 
-    async fn confirmed(confirm: PublisherConfirm) -> anyhow::Result<()> {
-        anyhow::ensure!(confirm.await?.is_ack(), "a message was refused");
-        Ok(())
+    async fn confirmed(confirm: Self::Confirm) -> anyhow::Result<()> {
+        confirm.await
     }
 }
 

@@ -77,7 +77,8 @@ impl Telemetry {
 
 /// The log of a command: warnings, for people. `KONTIKI_LOG` is its filter.
 pub fn install_for_commands() {
-    let asked = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn".to_owned());
+    // The benchmarks' AMQP client logs errors whenever a measured cluster ends.
+    let asked = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn,lapin=off".to_owned());
     let filter = filter(&asked).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "kontiki: KONTIKI_LOG: {error}; it is warn now");
         EnvFilter::new("warn")
