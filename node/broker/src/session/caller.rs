@@ -88,16 +88,32 @@ impl Caller {
         let permitted = self.client.may(right, kind, name);
         let allowed = permitted.is_ok();
         if !allowed || self.door.is_closed() && Event::is_administrative(right) {
-            self.door.audit(&Event {
-                who: self.client.principal(),
-                from: self.client.from(),
-                protocol: self.protocol.name(),
-                verb: verb.name(),
-                thing: (kind.name(), name),
-                allowed,
-            });
+            self.audit(verb, kind, name, allowed);
         }
         permitted
+    }
+
+    /// Writes a decision into the audit log.
+    fn audit(&self, verb: Verb, kind: Kind, name: &str, allowed: bool) {
+        self.door.audit(&Event {
+            who: self.client.principal(),
+            from: self.client.from(),
+            protocol: self.protocol.name(),
+            verb: verb.name(),
+            thing: (kind.name(), name),
+            allowed,
+        });
+    }
+
+    /// Whether the client may purge a queue. As in RabbitMQ, an AMQP client may if it may read: it
+    /// could take all of the messages anyway.
+    pub(super) fn may_purge(&self, queue: &str) -> Result<(), Error> {
+        let reads = self.client.may(Right::Read, Kind::Queue, queue).is_ok();
+        if self.protocol == Protocol::Amqp && self.door.is_closed() && reads {
+            self.audit(Verb::PurgeQueue, Kind::Queue, queue, true);
+            return Ok(());
+        }
+        self.may(Verb::PurgeQueue, queue)
     }
 
     /// Takes out of a request what the client may not ask for.

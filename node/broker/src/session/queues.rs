@@ -106,7 +106,7 @@ impl Session {
     /// # Errors
     /// No such queue, or its leader doesn't answer in time.
     pub async fn purge_queue(&self, name: &str) -> Result<u64, Error> {
-        self.caller.may(Verb::PurgeQueue, name)?;
+        self.caller.may_purge(name)?;
         let done = self.rooms.queues.purge_queue(name).await;
         self.caller.done(Verb::PurgeQueue, done)
     }

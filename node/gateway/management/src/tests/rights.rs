@@ -37,6 +37,7 @@ async fn tags_and_permissions_decide() {
         ("POST exchanges/shop/orders/publish", &message, [200, 401, 401]),
         ("POST exchanges/shop/amq.default/publish", &message, [401, 401, 200]),
         ("POST queues/shop/jobs/get", &get, [200, 401, 401]),
+        ("DELETE queues/shop/jobs/contents", &none, [204, 401, 401]),
         ("POST bindings/shop/e/orders/q/jobs", &none, [401; 3]),
         ("PUT queues/shop/other", &none, [401; 3]),
         ("PUT queues/shop/ann.dead", &dead, [401; 3]),
