@@ -114,20 +114,6 @@ impl Queues {
         self.node.catalog.look(|catalog| find(catalog, name))
     }
 
-    /// Name, place, settings and the largest batch of a queue, if it is there.
-    pub(crate) fn queue_by_id(
-        &self,
-        topic: TopicId,
-    ) -> Option<(String, Place, Arc<QueueSettings>, usize)> {
-        self.node.catalog.look(|catalog| {
-            let found = catalog.topic(topic).filter(|found| found.is_active())?;
-            let at = found.partitions.first()?;
-            let place = Place { topic, partition: at.partition, shard: at.shard };
-            let bytes_max = found.settings().message_bytes_max as usize;
-            Some((found.name.clone(), place, found.queue.clone()?, bytes_max))
-        })
-    }
-
     /// What a queue is set to, as this node's catalog knows.
     pub(crate) fn queue_settings(&self, queue: PartitionId) -> Option<Arc<QueueSettings>> {
         settings_of(&self.node.catalog, queue)

@@ -1,4 +1,4 @@
-//! Appends published messages to a topic that is bound to an exchange.
+//! Appends published messages and dead letters to a topic that is bound to an exchange.
 
 use kontiki_domain::partition::{self, Append};
 use kontiki_domain::shard::{self, decode_outcome};
@@ -19,7 +19,7 @@ impl Queues {
         messages: Vec<Outgoing>,
         deadline: Instant,
     ) -> impl Future<Output = Result<Vec<Sent>, Error>> + Send + use<> {
-        let (timestamp_ms, count) = (self.node.time_ms(), messages.len() as u64);
+        let timestamp_ms = self.node.time_ms();
         let record = |Outgoing { key, body, headers, .. }| Record {
             key,
             value: Some(body),
@@ -27,8 +27,19 @@ impl Queues {
             timestamp_ms,
         };
         let records: Vec<Record> = messages.into_iter().map(record).collect();
+        self.append_records(place, records.iter().collect(), deadline)
+    }
+
+    /// The same for messages that are records already.
+    pub(crate) fn append_records(
+        &self,
+        place: Place,
+        records: Vec<&Record>,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + Send + use<> {
+        let count = records.len() as u64;
         let settings = self.node.catalog.settings_of(place.topic);
-        let batch = batch::own(&records, &self.node.options.produce, &settings);
+        let batch = batch::own(records, &self.node.options.produce, &settings);
         let partition = place.partition;
         let proposed = batch.map(|(header, payload)| {
             let append = Append { partition, payload: 0, header, leader_term: None };

@@ -37,21 +37,19 @@ pub(super) async fn deliver(
     way: &Way,
     mut run: Run,
 ) -> Result<Step, Error> {
-    let mut refusals = give(queues, source, way, &run).await?;
+    let is_queue = |target: &Target| !target.is_stream;
+    let mut refusals = give(queues, source, way, &run, is_queue).await?;
     let may_be_one = |(_, error): &Refusal| error.as_ref().is_some_and(may_be_one);
     if run.messages.len() > 1 && refusals.iter().any(may_be_one) {
         // Some of them have arrived before: one by one, those are passed over. Or there is no room
         // for so many, or only one of them is refused.
         let others = run.messages.split_off(1);
-        let again = give(queues, source, way, &run).await?;
+        let again = give(queues, source, way, &run, is_queue).await?;
         if refusals.iter().all(|(queue, _)| again.iter().any(|(other, _)| other == queue)) {
             // The same queues don't take even one.
             run.messages.extend(others);
         }
         refusals = again;
-    }
-    if refusals.is_empty() {
-        return depart(queues, source, way, &run).await;
     }
     let since_ms = run.messages[0].0.outgoing.since_ms;
     let waited_ms = source.shard.time_ms().saturating_sub(since_ms);
@@ -62,6 +60,16 @@ pub(super) async fn deliver(
     {
         let (_, error) = refusals.swap_remove(at);
         return Err(error.unwrap_or_else(|| Error::internal("it was refused for no reason")));
+    }
+    // Streams come last, when nothing is to be repeated for the sake of a queue.
+    for refusal in give(queues, source, way, &run, |target| target.is_stream).await? {
+        match refusal {
+            (_, Some(error)) if !parks => return Err(error),
+            refusal => refusals.push(refusal),
+        }
+    }
+    if refusals.is_empty() {
+        return depart(queues, source, way, &run).await;
     }
     if let Some((_, Some(error))) = refusals.first() {
         tracing::warn!(
@@ -93,17 +101,18 @@ fn is_to_wait(error: &Error, waited_ms: i64) -> bool {
     }
 }
 
-/// Brings messages to their queues. Returns those that have not got them.
+/// Brings messages to some of their targets. Returns those that have not got them.
 async fn give(
     queues: &Arc<Queues>,
     source: &Source<'_>,
     way: &Way,
     run: &Run,
+    chosen: fn(&Target) -> bool,
 ) -> Result<Vec<Refusal>, Error> {
     let deadline = Instant::now() + ASKED;
     let mut refusals = Vec::new();
     let mut given: Vec<BoxFuture<'_, Option<Refusal>>> = Vec::with_capacity(run.targets.len());
-    for target in &run.targets {
+    for target in run.targets.iter().filter(|target| chosen(target)) {
         let queue = target.place.partition;
         if way.parked.is_none() && source.has_parked(queue)? {
             refusals.push((queue, None));
@@ -123,7 +132,8 @@ async fn give(
 /// Whether messages stay until it is said that they have arrived. Otherwise, where the other queue
 /// is on the same shard, they leave in the command in which that gets them.
 fn stays(way: &Way, run: &Run) -> Option<Shared> {
-    (run.targets.len() > 1 || way.parked.is_some()).then_some(Shared::Yes)
+    let has_stream = run.targets.iter().any(|target| target.is_stream);
+    (has_stream || run.targets.len() > 1 || way.parked.is_some()).then_some(Shared::Yes)
 }
 
 /// Messages have arrived everywhere, or are to go nowhere.
@@ -183,6 +193,11 @@ async fn give_one(
     target: &Target,
     deadline: Instant,
 ) -> Result<(), Error> {
+    let records = run.messages.iter().map(|(_, record)| record);
+    if target.is_stream {
+        let appended = queues.append_records(target.place, records.collect(), deadline).await;
+        return appended.map(drop).map_err(|it| it.about(format_args!("topic {}", target.name)));
+    }
     let mut attributes = Vec::new();
     let Place { partition, shard, .. } = target.place;
     for (number, (message, record)) in (0..).zip(&run.messages) {
@@ -203,7 +218,6 @@ async fn give_one(
             attributes.push(own);
         }
     }
-    let records = run.messages.iter().map(|(_, record)| record);
     let (header, payload) = batch::moved(records)?;
     let (first, last) = (&run.messages[0].0, &run.messages[run.messages.len() - 1].0);
     let gapped = Gapped { through: last.known_as, renumbered: way.renumbered };

@@ -42,13 +42,15 @@ pub(super) enum Told {
     Nothing,
 }
 
-/// A queue that gets messages.
+/// A queue or stream that gets messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) name: String,
     pub(super) place: Place,
     /// Whether it has groups.
     pub(super) grouped: bool,
+    /// It is a topic, which doesn't recognize a message that it is given twice.
+    pub(super) is_stream: bool,
     bytes_max: usize,
 }
 
@@ -193,9 +195,17 @@ async fn plan(
 }
 
 fn target(queues: &Queues, topic: TopicId) -> Option<Target> {
-    let (name, place, settings, bytes_max) = queues.queue_by_id(topic)?;
-    let grouped = settings.fifo || settings.fair_groups;
-    Some(Target { name, place, grouped, bytes_max })
+    queues.node.catalog.look(|catalog| {
+        let found = catalog.topic(topic).filter(|found| found.is_active())?;
+        let at = found.partitions.first()?;
+        Some(Target {
+            name: found.name.clone(),
+            place: Place { topic, partition: at.partition, shard: at.shard },
+            grouped: found.queue.as_ref().is_some_and(|queue| queue.fifo || queue.fair_groups),
+            is_stream: found.queue.is_none(),
+            bytes_max: found.settings().message_bytes_max as usize,
+        })
+    })
 }
 
 /// The same by its partition.
