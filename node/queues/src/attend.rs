@@ -168,7 +168,7 @@ pub(crate) async fn note(
     queues.node.hub.changed(queue);
     if says == Says::Cancelled
         && settings.auto_delete
-        && let Some(why) = unused::look(reading.replica, queue, &known)
+        && let Some(why) = unused::look(queues, reading.replica, queue, &known)
     {
         unused::delete(queues, queue, why, known).await;
     }

@@ -138,7 +138,9 @@ pub(crate) struct Attached {
     sole: Option<Arc<str>>,
     had_one: bool,
     /// Somebody has received without being a consumer.
-    passed: bool,
+    pub(crate) passed: bool,
+    /// The catalog needn't be told any more that it has had a consumer.
+    pub(crate) is_labelled: bool,
     used: Instant,
     /// It is being deleted.
     going: bool,
@@ -158,6 +160,7 @@ impl Attached {
             sole: None,
             had_one: false,
             passed: false,
+            is_labelled: false,
             used: now,
             going: false,
             breaker: None,
@@ -353,12 +356,12 @@ impl Attached {
         again
     }
 
-    /// Forgets consumers that have gone, and says whether the queue is to be deleted. `acquired`:
-    /// whether anything was ever delivered.
+    /// Forgets consumers that have gone, and says whether the queue is to be deleted. `consumed`:
+    /// it had a consumer under a former leader.
     pub(crate) fn sweep(
         &mut self,
         now: Instant,
-        acquired: bool,
+        consumed: bool,
         is_live: IsLive<'_>,
     ) -> Option<Why> {
         let Rules { exclusive, auto_delete, timeout, expires, .. } = self.rules;
@@ -373,7 +376,7 @@ impl Attached {
         let known = self.had_one;
         let empty = self.consumers.is_empty();
         // Who was there in the time of a former leader has as long as anybody to come back.
-        let had_one = known || (acquired && now >= self.began + timeout.max(RETURN));
+        let had_one = known || (consumed && now >= self.began + timeout.max(RETURN));
         let why = if !empty || self.going {
             None
         } else if exclusive && had_one {
@@ -394,9 +397,14 @@ impl Attached {
         self.going = false;
     }
 
-    /// The sweep has to know whether anything was ever delivered.
-    pub(crate) fn asks_whether_acquired(&self) -> bool {
-        !self.had_one && !self.passed && (self.rules.exclusive || self.rules.auto_delete)
+    /// Whether a consumer is there.
+    pub(crate) fn has_consumer(&self) -> bool {
+        !self.consumers.is_empty()
+    }
+
+    /// The sweep has to know whether it had a consumer under a former leader.
+    pub(crate) fn asks_whether_consumed(&self) -> bool {
+        !self.had_one && (self.rules.exclusive || self.rules.auto_delete)
     }
 
     pub(crate) fn show(&self, now: Instant) -> Shown {

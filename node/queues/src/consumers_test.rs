@@ -139,7 +139,7 @@ fn it_goes_with_its_last_consumer_and_not_before_the_first() {
     assert_eq!(attached.sweep(now, false, DEAD), None);
     // A new leader waits for those that were there before.
     let (mut attached, now) = self::attached(auto);
-    assert!(attached.asks_whether_acquired());
+    assert!(attached.asks_whether_consumed());
     assert_eq!(attached.sweep(now + 9 * SECOND, true, DEAD), None);
     assert_eq!(attached.sweep(now + RETURN, true, DEAD), Some(Why::LastConsumerGone));
 }

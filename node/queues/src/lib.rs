@@ -84,3 +84,4 @@ pub use self::send::Send;
 pub use self::serve::QueueRequest;
 pub use self::settle::{Action, Said, Settle, Settled};
 pub use self::state::{Events, Queues};
+pub use self::unused::CONSUMED_LABEL;

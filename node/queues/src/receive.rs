@@ -48,6 +48,8 @@ pub struct Receive {
     pub evenly: bool,
     /// At `in_flight_max` it is refused, instead of getting nothing.
     pub refuse_at_limit: bool,
+    /// No other consumer may be there. A new leader learns it from this.
+    pub sole: bool,
 }
 
 /// A message that was received.
@@ -113,6 +115,7 @@ impl Queues {
             passing: receive.passing.then_some(true),
             evenly: receive.evenly.then_some(true),
             refuse_at_limit: receive.refuse_at_limit.then_some(true),
+            sole: receive.sole.then_some(true),
         };
         let request = wire::Request::Receive(request);
         let read = self.node.read(place.shard, request, deadline, Routing::Forward).await;

@@ -146,6 +146,7 @@ async fn lease(
         wanted,
         passing: receive.passing == Some(true),
         evenly: receive.evenly == Some(true),
+        sole: receive.sole == Some(true),
         until,
         consumer: Arc::from(receive.consumer.unwrap_or_default()),
         priority: receive.priority.unwrap_or(0),

@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt as _};
-use kontiki_domain::catalog::{Catalog, CatalogVersion, Topic};
+use kontiki_domain::catalog::{AlterTopic, Catalog, CatalogVersion, Topic};
 use kontiki_domain::queue::read as rows;
+use kontiki_domain::settings::Overrides;
 use kontiki_raft::Shard;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -28,6 +30,12 @@ const FIND_AGAIN: Duration = Duration::from_secs(2);
 const ASKED: Duration = Duration::from_secs(3);
 /// How often what is of no use any more is forgotten.
 const TIDY: Duration = Duration::from_secs(10);
+/// Queues that are labelled in one round.
+const LABELS_AT_ONCE: usize = 64;
+
+/// The label by which a new leader knows whether an `auto_delete` queue has had a consumer. Whoever
+/// creates the queue sets it to `false`. Without it, any delivery counts as a sign of one.
+pub const CONSUMED_LABEL: &str = "kontiki.consumed";
 
 pub(super) async fn run(queues: &Arc<Queues>) {
     let mut found: Option<(CatalogVersion, BTreeMap<ShardId, u64>)> = None;
@@ -46,15 +54,20 @@ pub(super) async fn run(queues: &Arc<Queues>) {
                 find_at = now + FIND_AGAIN;
             }
         }
-        let going = queues.consumers.watched().into_iter().filter_map(|(queue, known)| {
-            let shard = shards.get(&known.shard)?;
-            Some((queue, look(shard, queue, &known)?, known))
-        });
         // Collected first: the others are to be looked at in time.
-        let going: Vec<_> = going.collect();
+        let (mut going, mut labelling) = (Vec::new(), Vec::new());
+        for (queue, known) in queues.consumers.watched() {
+            let Some(shard) = shards.get(&known.shard) else { continue };
+            if let Some(why) = look(queues, shard, queue, &known) {
+                going.push((queue, why, known));
+            } else if labelling.len() < LABELS_AT_ONCE && lacks_label(queues, queue, &known) {
+                labelling.push(label(queues, queue));
+            }
+        }
         let going = stream::iter(going);
         let deleted = going.map(|(queue, why, known)| delete(queues, queue, why, known));
         deleted.buffer_unordered(PROPOSALS_AT_ONCE).collect::<()>().await;
+        join_all(labelling).await;
         if now >= tidy_at {
             queues.consumers.tidy(|shard| shards.contains_key(&shard));
             tidy_at = now + TIDY;
@@ -86,17 +99,62 @@ fn find(queues: &Arc<Queues>, terms: &BTreeMap<ShardId, u64>) {
 }
 
 /// Whether a queue is to be deleted.
-pub(crate) fn look(shard: &Shard, queue: PartitionId, known: &OfQueue) -> Option<Why> {
+pub(crate) fn look(
+    queues: &Queues,
+    shard: &Shard,
+    queue: PartitionId,
+    known: &OfQueue,
+) -> Option<Why> {
     let (view, space) = shard.view();
     let mut attached = known.of_term(shard.role().term);
     // Rows that can't be read delete nothing.
     let is_live = |offset, lease| {
         rows::lease(view.as_ref(), space, queue, offset).map_or(true, |held| held == Some(lease))
     };
-    let acquired = attached.asks_whether_acquired()
-        && rows::queue(view.as_ref(), space, queue)
-            .is_ok_and(|state| state.is_some_and(|state| state.totals.acquired > 0));
-    attached.sweep(Instant::now(), acquired, &is_live)
+    let has_delivered = || {
+        let state = rows::queue(view.as_ref(), space, queue);
+        state.is_ok_and(|state| state.is_some_and(|state| state.totals.acquired > 0))
+    };
+    let consumed = attached.asks_whether_consumed()
+        && labelled(queues, queue).unwrap_or_else(|| !attached.passed && has_delivered());
+    attached.sweep(Instant::now(), consumed, &is_live)
+}
+
+/// What the queue's [`CONSUMED_LABEL`] says.
+fn labelled(queues: &Queues, queue: PartitionId) -> Option<bool> {
+    queues.queue_settings(queue)?.labels.get(CONSUMED_LABEL)?.parse().ok()
+}
+
+/// Whether a queue has a consumer that its label doesn't tell of yet.
+fn lacks_label(queues: &Queues, queue: PartitionId, known: &OfQueue) -> bool {
+    let mut attached = known.look();
+    if attached.is_labelled || !attached.has_consumer() {
+        return false;
+    }
+    attached.is_labelled = labelled(queues, queue) != Some(false);
+    !attached.is_labelled
+}
+
+/// Sets the [`CONSUMED_LABEL`]. By id: a new queue of the same name may have had no consumer.
+async fn label(queues: &Queues, queue: PartitionId) {
+    let found = queues.node.catalog.look(|catalog| {
+        let topic = catalog.topic(catalog.partition(queue)?.topic)?;
+        let mut settings = topic.queue.as_deref()?.clone();
+        settings.labels.insert(CONSUMED_LABEL.to_owned(), true.to_string());
+        let alter = AlterTopic {
+            topic: topic.topic,
+            set: Overrides::default(),
+            reset: Vec::new(),
+            settings_version: Some(topic.settings_version),
+            validate_only: false,
+            queue: Some(settings),
+        };
+        Some((topic.name.clone(), alter))
+    });
+    let Some((name, alter)) = found else { return };
+    if let Err(error) = queues.topics.change(&name, alter, Instant::now() + ASKED).await {
+        tracing::debug!(queue = name, %error, "a queue's first consumer is noted later");
+    }
 }
 
 pub(crate) async fn delete(

@@ -18,6 +18,8 @@ pub(crate) struct ReceiveWaiter {
     pub(crate) passing: bool,
     /// It shares with those of its priority.
     pub(crate) evenly: bool,
+    /// No other consumer may be there.
+    pub(crate) sole: bool,
     pub(crate) until: Instant,
     /// Whose it is; empty: somebody's.
     pub(crate) consumer: Arc<str>,

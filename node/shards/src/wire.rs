@@ -143,6 +143,9 @@ pub struct Receive {
     /// At `in_flight_max` it is refused, instead of getting nothing.
     #[n(9)]
     pub refuse_at_limit: Option<bool>,
+    /// No other consumer may be there.
+    #[n(10)]
+    pub sole: Option<bool>,
 }
 
 /// See [`Request::Consumer`].

@@ -81,6 +81,21 @@ const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
 const FAIL: Action = Action::Release { delay_ms: Some(0), failed: true };
 
 #[tokio::test]
+async fn a_receive_tells_a_leader_that_its_consumer_is_exclusive() {
+    let node = node().await;
+    let queue = node.open_queue("jobs", &[]).await;
+    let sole = |consumer: &str| {
+        let (queue, consumer) = (queue.clone(), consumer.to_owned());
+        node.broker.receive(Receive { queue, max: 1, consumer, sole: true, ..Receive::default() })
+    };
+    assert_eq!(sole("first").await, Ok(Vec::new()));
+    assert_eq!(node.take("jobs", ("second", 0), 0).await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
+    assert_eq!(sole("second").await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
+    node.broker.detach("jobs", "first").await.unwrap();
+    assert_eq!(sole("second").await, Ok(Vec::new()));
+}
+
+#[tokio::test]
 async fn the_highest_priority_is_served_first_and_equal_ones_in_turn() {
     let node = node().await;
     node.open_queue("q", &[]).await;

@@ -259,11 +259,13 @@ impl Dispatcher {
     /// Takes over a waiter, behind those of its priority.
     fn take(&mut self, waiter: ReceiveWaiter) {
         let mut attached = self.consumers.of_term(self.term);
+        let now = Instant::now();
         let may = if waiter.passing {
-            attached.pass(Instant::now());
+            attached.pass(now);
             Ok(())
         } else {
-            attached.attend(Instant::now(), &waiter.consumer, waiter.priority, true)
+            let alone = if waiter.sole { attached.reserve(now, &waiter.consumer) } else { Ok(()) };
+            alone.and_then(|()| attached.attend(now, &waiter.consumer, waiter.priority, true))
         };
         drop(attached);
         if let Err(error) = may {

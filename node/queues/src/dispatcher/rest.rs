@@ -17,7 +17,7 @@ use crate::waiting::ReceiveWaiter;
 /// How often what should be announced is looked at nevertheless.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// The pause between two such looks grows by as much with so many dispatchers on a node.
-const LOOKING_MAX: usize = 200;
+const LOOKING_MAX: usize = 50;
 /// A crowd of receivers is gone through at most so often for those whose time is over.
 const CROWD_STEP: Duration = Duration::from_millis(250);
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_broker::host;
-use kontiki_broker::queues::QueueSettings;
+use kontiki_broker::queues::{CONSUMED_LABEL, QueueSettings};
 use serde_json::Value;
 
 use super::known::age_ms;
@@ -52,6 +52,10 @@ impl Declaration {
             given.map(|(name, value)| ((*name).to_owned(), text(value))).collect();
         if self.kind != QueueType::Stream {
             texts.insert(format!("label.{DECLARED}"), self.json());
+        }
+        if self.auto_delete {
+            // `basic.get` delivers messages, and is no consumer.
+            texts.insert(format!("label.{CONSUMED_LABEL}"), false.to_string());
         }
         texts
     }

@@ -16,6 +16,8 @@ use crate::message::outbound::Stored;
 /// How long a receive has to end after its consumer has left, and how often that is tried.
 const LAST_ANSWER: Duration = Duration::from_millis(100);
 const DETACHES_MAX: usize = 20;
+/// The shortest wait for messages.
+const WAIT_MS_MIN: u32 = 2_000;
 
 type Receiving = BoxFuture<'static, Result<Vec<Message>, Error>>;
 
@@ -81,8 +83,7 @@ impl Attached {
                         hand_over(outlet, messages).await;
                         continue;
                     }
-                    Ok(_) if !self.exclusive => continue,
-                    Ok(_) => {}
+                    Ok(_) => continue,
                     Err(error) if may_pass(&error) => outlet.unless_ended(sleep(PAUSE)).await?,
                     Err(error) => return Some(error),
                 }
@@ -98,16 +99,17 @@ impl Attached {
     }
 
     fn receive(&self, outlet: &Outlet, max: usize) -> Receiving {
+        let (host, demand) = (outlet.link.host(), outlet.demand.clone());
         let receive = Receive {
             queue: outlet.origin.native.to_string(),
             max: u32::try_from(max).unwrap_or(u32::MAX),
             lease_ms: Some(outlet.link.options.lease_ms.into()),
-            wait_ms: WAIT_MS_MAX,
+            wait_ms: wait_ms(self.queue_id, host.session().time_ms()),
             consumer: self.consumer.clone(),
             priority: self.priority,
+            sole: self.exclusive,
             ..Receive::default()
         };
-        let (host, demand) = (outlet.link.host(), outlet.demand.clone());
         async move {
             // It must not begin after the consumer has left.
             match demand.has_changed() {
@@ -137,7 +139,28 @@ impl Attached {
     }
 }
 
+/// How long a receive waits. Those of one queue end at the same second of the cluster's time, so
+/// that its leader renews all idle consumers in one go.
+fn wait_ms(queue_id: u64, now_ms: i64) -> u32 {
+    let period = u64::from(WAIT_MS_MAX - WAIT_MS_MIN);
+    let passed = (now_ms.unsigned_abs() + queue_id % period * 1_000) % period;
+    WAIT_MS_MAX - u32::try_from(passed).expect("less than the period")
+}
+
 async fn hand_over(outlet: &Outlet, messages: Vec<Message>) {
     let messages = messages.into_iter().map(|message| stored(&outlet.origin, message)).collect();
     outlet.send(Ok(messages)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_idle_consumers_of_a_queue_ask_again_together() {
+        let end = |queue, now_ms| now_ms + i64::from(wait_ms(queue, now_ms));
+        assert_eq!([0, 7, 54_999].map(|now_ms| end(3, now_ms)), [57_000; 3]);
+        assert_eq!([55_000, 56_999, 57_004].map(|now_ms| end(3, now_ms)), [115_000; 3]);
+        assert_eq!(end(4, 0), 56_000);
+    }
 }
