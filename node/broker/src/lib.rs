@@ -23,6 +23,8 @@ mod headers;
 mod peer;
 mod rooms;
 mod session;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,7 @@
 //! * [`authorization`]: what a request says of who makes it
 //! * [`answers`]: a stream of requests, answered in order or as they finish
 //! * [`consumer`]: credit and leases of a client that consumes a queue, and their return
+//! * [`options`]: checks of settings
 
 pub mod accept;
 pub mod answers;
@@ -16,5 +17,6 @@ pub mod connection;
 pub mod connections;
 pub mod consumer;
 pub mod line;
+pub mod options;
 pub mod secret;
 pub mod tls;

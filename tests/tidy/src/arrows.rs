@@ -186,14 +186,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// What a crate's tests may use on top.
-pub const FOR_TESTS: &[(&str, &[&str])] = &[
-    // To start a node in memory.
-    ("kontiki-kafka", &["kontiki-domain", "kontiki-raft"]),
-    ("kontiki-sqs", &["kontiki-domain", "kontiki-raft", "kontiki-storage"]),
-    ("kontiki-amqp", &["kontiki-domain", "kontiki-raft"]),
-    ("kontiki-management", &["kontiki-domain", "kontiki-raft"]),
-    ("kontiki-pages", &["kontiki-domain", "kontiki-raft", "kontiki-storage"]),
-];
+pub const FOR_TESTS: &[(&str, &[&str])] = &[("kontiki-kafka", &["kontiki-domain"])];
 
 /// Crates of others that only one of ours may name.
 pub const WALLS: &[(&str, &str)] = &[

@@ -2,33 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_domain::catalog::{CreateTopic, DiskId, FeatureRange, NodeSpec};
 use kontiki_domain::settings::Overrides;
 use kontiki_domain::{catalog, partition};
-use kontiki_raft::Dialer;
 use kontiki_records::Compression;
 use kontiki_storage::id::NodeId;
-use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
+use kontiki_storage::memory::Disk;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
-use tonic::transport::{Channel, Endpoint};
 
 use crate::fetch::{self, FetchPartition, Fetched};
 use crate::produce::{self, Acks, Data, PartitionRecords, Produced, Record, RecordSet};
-use crate::{Broker, Client, Error, Listener, Options, Protocol, Routing, Session, Start, cluster};
-
-/// No other node is there.
-struct Nowhere;
-
-impl Dialer for Nowhere {
-    fn dial(&self, _: &str) -> Channel {
-        Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
-    }
-}
+use crate::{Broker, Client, Error, Listener, Options, Protocol, Routing, Session, Start, testing};
 
 pub(super) struct TestNode {
     pub(super) server: Broker,
@@ -110,24 +99,9 @@ async fn prepared(
     options.route.timeout_ms = 5_000;
     let time_ms = Arc::new(AtomicI64::new(begin_ms));
     let clock = Arc::clone(&time_ms);
-    let numbers = AtomicU64::new(1);
-    let address = "127.0.0.1:1".to_owned();
-    let start = Start {
-        spec: spec(1, &address, features),
-        engine: MemoryEngine::open(&disk),
-        payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
-        dialer: Arc::new(Nowhere),
-        clock: Arc::new(move || clock.load(Ordering::SeqCst)),
-        random: Arc::new(move || u128::from(numbers.fetch_add(1, Ordering::SeqCst)).to_be_bytes()),
-        fatal: Arc::new(|error| panic!("fatal: {error}")),
-        probe: Arc::new(kontiki_raft::NoProbe),
-        initial_members: BTreeMap::from([(NodeId(1), address.clone())]),
-        join: Vec::new(),
-        options,
-        cluster: cluster::Options { shards: 2, check_ms: 50, ..cluster::Options::default() },
-        raft,
-        access: kontiki_access::Options::default(),
-    };
+    let clock = Arc::new(move || clock.load(Ordering::SeqCst));
+    let mut start = Start { clock, options, raft, ..testing::start(&disk, begin_ms) };
+    start.spec.features = features;
     let (broker, committer) = Broker::start(start).await.expect("it starts");
     tokio::spawn(committer.run());
     TestNode::new(broker, disk, time_ms)

@@ -38,7 +38,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use self::connection::serve_connection;
-pub use self::options::{InvalidOption, Options};
+pub use self::options::Options;
 pub use self::registry::Registry;
 
 /// What all connections of a listener share.

@@ -1,5 +1,6 @@
 //! Every limit of the listeners for AMQP clients.
 
+use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the listeners for AMQP clients. Milliseconds and bytes.
@@ -22,6 +23,9 @@ pub struct Options {
     /// Bytes that one connection has published and that aren't stored yet; with that many, the node
     /// stops reading it. Also the largest transaction. 1 MiB ..= 1 GiB; default 32 MiB.
     pub unconfirmed_bytes_max: usize,
+    /// For about this long, the messages of a connection are gathered into one write, while it
+    /// publishes many thousands a second and doesn't wait for them; 0: never. 0 ..= 100; default 5.
+    pub linger_ms: u64,
     /// A channel that holds a message for this long without acknowledging it is closed, unless
     /// `x-consumer-timeout` says otherwise. 1,000 ..= 604,800,000; default 1,800,000.
     pub consumer_timeout_ms: u64,
@@ -44,26 +48,13 @@ impl Default for Options {
             message_bytes_max: 16 << 20,
             heartbeat_ms: 60_000,
             unconfirmed_bytes_max: 32 << 20,
+            linger_ms: 5,
             consumer_timeout_ms: 1_800_000,
             lease_ms: 30_000,
             amqplain: false,
             announce_rabbitmq: true,
         }
     }
-}
-
-/// A setting that can't work.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("amqp.{field} = {value}: must be {low} to {high}")]
-pub struct InvalidOption {
-    /// Name of the setting.
-    pub field: &'static str,
-    /// What it is set to.
-    pub value: u64,
-    /// The smallest value.
-    pub low: u64,
-    /// The largest value.
-    pub high: u64,
 }
 
 impl Options {
@@ -74,22 +65,18 @@ impl Options {
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const KIB: u64 = 1 << 10;
         const MIB: u64 = 1 << 20;
-        let rows: [(&'static str, u64, u64, u64); 8] = [
+        let rows = [
             ("channels_max", self.channels_max.into(), 1, 65_535),
             ("consumers_max", self.consumers_max as u64, 1, 1_000_000),
             ("frame_bytes_max", self.frame_bytes_max.into(), 4 * KIB, MIB),
             ("message_bytes_max", self.message_bytes_max as u64, KIB, 64 * MIB),
             ("heartbeat_ms", self.heartbeat_ms, 0, 3_600_000),
             ("unconfirmed_bytes_max", self.unconfirmed_bytes_max as u64, MIB, 1 << 30),
+            ("linger_ms", self.linger_ms, 0, 100),
             ("consumer_timeout_ms", self.consumer_timeout_ms, 1_000, 604_800_000),
             ("lease_ms", self.lease_ms.into(), 3_000, 3_600_000),
         ];
-        for (field, value, low, high) in rows {
-            if value < low || value > high {
-                return Err(InvalidOption { field, value, low, high });
-            }
-        }
-        Ok(())
+        check_ranges("amqp", &rows)
     }
 }
 

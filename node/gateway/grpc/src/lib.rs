@@ -63,7 +63,7 @@ use tonic::transport::Server;
 
 use self::gate::{Entrance, Gate};
 use self::held::{Costs, Metered};
-pub use self::options::{InvalidOption, Options};
+pub use self::options::Options;
 
 /// What the answers of all verbs need. Cheap to clone.
 #[derive(Clone)]

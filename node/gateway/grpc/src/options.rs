@@ -1,5 +1,6 @@
 //! Every limit and time of the gRPC listener.
 
+use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the clients' gRPC listener. Milliseconds and bytes.
@@ -79,20 +80,6 @@ impl Default for Options {
 /// HTTP/2's own windows.
 const WINDOW_BYTES_MIN: u32 = 65_535;
 
-/// A setting that can't work.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("grpc.{field} = {value}: must be {low} to {high}")]
-pub struct InvalidOption {
-    /// Name of the setting.
-    pub field: &'static str,
-    /// What it is set to.
-    pub value: u64,
-    /// The smallest value.
-    pub low: u64,
-    /// The largest value.
-    pub high: u64,
-}
-
 impl Options {
     /// Makes what connections may hold small beside the memory for all clients.
     pub fn fit(&mut self, memory_bytes: usize) {
@@ -112,7 +99,7 @@ impl Options {
         const KIB: u64 = 1 << 10;
         const MIB: u64 = 1 << 20;
         const HOUR_MS: u64 = 3_600_000;
-        let rows: [(&'static str, u64, u64, u64); 15] = [
+        let rows = [
             ("message_bytes_max", self.message_bytes_max as u64, MIB, 1 << 30),
             ("admin_message_bytes_max", self.admin_message_bytes_max as u64, 64 * KIB, 64 * MIB),
             ("stream_unanswered_max", self.stream_unanswered_max as u64, 1, 1_024),
@@ -144,12 +131,7 @@ impl Options {
             ("header_bytes_max", self.header_bytes_max.into(), 4 * KIB, MIB),
             ("health_watch_ms", self.health_watch_ms, 100, 60_000),
         ];
-        for (field, value, low, high) in rows {
-            if value < low || value > high {
-                return Err(InvalidOption { field, value, low, high });
-            }
-        }
-        Ok(())
+        check_ranges("grpc", &rows)
     }
 }
 

@@ -50,7 +50,7 @@ use kontiki_gateway::accept::Acceptor;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-pub use self::options::{InvalidOption, Options};
+pub use self::options::Options;
 use self::topic_id::ClusterId;
 
 /// What all connections of a listener share.

@@ -1,5 +1,6 @@
 //! Every limit of the listeners for Kafka clients.
 
+use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the listeners for Kafka clients. Milliseconds and bytes.
@@ -42,20 +43,6 @@ impl Default for Options {
     }
 }
 
-/// A setting that can't work.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("kafka.{field} = {value}: must be {low} to {high}")]
-pub struct InvalidOption {
-    /// Name of the setting.
-    pub field: &'static str,
-    /// What it is set to.
-    pub value: u64,
-    /// The smallest value.
-    pub low: u64,
-    /// The largest value.
-    pub high: u64,
-}
-
 impl Options {
     /// Checks every setting against its documented range.
     ///
@@ -64,7 +51,7 @@ impl Options {
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const KIB: u64 = 1 << 10;
         const MIB: u64 = 1 << 20;
-        let rows: [(&'static str, u64, u64, u64); 6] = [
+        let rows = [
             ("produce_bytes_max", self.produce_bytes_max as u64, MIB, 1 << 30),
             ("request_bytes_max", self.request_bytes_max as u64, 64 * KIB, 64 * MIB),
             ("unanswered_max", self.unanswered_max as u64, 1, 1_024),
@@ -72,12 +59,7 @@ impl Options {
             ("idle_ms", self.idle_ms, 10_000, 86_400_000),
             ("partitions", self.partitions.into(), 1, 1_000),
         ];
-        for (field, value, low, high) in rows {
-            if value < low || value > high {
-                return Err(InvalidOption { field, value, low, high });
-            }
-        }
-        Ok(())
+        check_ranges("kafka", &rows)
     }
 }
 

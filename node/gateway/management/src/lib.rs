@@ -47,7 +47,7 @@ use kontiki_gateway::accept::Acceptor;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-pub use self::options::{InvalidOption, Options};
+pub use self::options::Options;
 pub use self::ports::Port;
 
 /// What all connections of a listener share.

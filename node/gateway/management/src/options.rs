@@ -1,5 +1,6 @@
 //! Every limit of the listeners of the management API.
 
+use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the listeners of the management API. Milliseconds and bytes.
@@ -22,36 +23,17 @@ impl Default for Options {
     }
 }
 
-/// A setting that can't work.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("management.{field} = {value}: must be {low} to {high}")]
-pub struct InvalidOption {
-    /// Name of the setting.
-    pub field: &'static str,
-    /// What it is set to.
-    pub value: u64,
-    /// The smallest value.
-    pub low: u64,
-    /// The largest value.
-    pub high: u64,
-}
-
 impl Options {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
     /// The first one that is out of it.
     pub fn validate(&self) -> Result<(), InvalidOption> {
-        let rows: [(&'static str, u64, u64, u64); 3] = [
+        let rows = [
             ("requests_max", self.requests_max as u64, 1, 256),
             ("request_bytes_max", self.request_bytes_max as u64, 64 << 10, 64 << 20),
             ("read_timeout_ms", self.read_timeout_ms, 1_000, 600_000),
         ];
-        for (field, value, low, high) in rows {
-            if value < low || value > high {
-                return Err(InvalidOption { field, value, low, high });
-            }
-        }
-        Ok(())
+        check_ranges("management", &rows)
     }
 }

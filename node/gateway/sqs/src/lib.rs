@@ -46,7 +46,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::gateway::Gateway;
-pub use self::options::{Auth, InvalidOption, Options};
+pub use self::options::{Auth, Options};
 
 /// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
 /// then until every connection has ended.

@@ -1,5 +1,6 @@
 //! Every setting of the listeners for clients of SQS and SNS.
 
+use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the listeners for clients of SQS and SNS. Milliseconds and bytes.
@@ -63,22 +64,8 @@ impl Default for Options {
     }
 }
 
-/// A setting that can't work.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("sqs.{field} = {value}: must be {expected}")]
-pub struct InvalidOption {
-    /// Name of the setting.
-    pub field: &'static str,
-    /// What it is set to.
-    pub value: String,
-    /// What it may be.
-    pub expected: String,
-}
-
-impl InvalidOption {
-    fn of_text(field: &'static str, value: &str, expected: &str) -> Self {
-        Self { field, value: format!("{value:?}"), expected: expected.to_owned() }
-    }
+fn invalid_text(field: &'static str, value: &str, expected: &str) -> InvalidOption {
+    InvalidOption { section: "sqs", field, value: format!("{value:?}"), expected: expected.into() }
 }
 
 impl Options {
@@ -87,24 +74,19 @@ impl Options {
     /// # Errors
     /// The first one that is out of it.
     pub fn validate(&self) -> Result<(), InvalidOption> {
-        let rows: [(&'static str, u64, u64, u64); 3] = [
+        let rows = [
             ("request_bytes_max", self.request_bytes_max as u64, 64 << 10, 64 << 20),
             ("body_ms", self.body_ms, 1_000, 600_000),
             ("idle_ms", self.idle_ms, 60_000, 86_400_000),
         ];
-        for (field, value, low, high) in rows {
-            if value < low || value > high {
-                let expected = format!("{low} to {high}");
-                return Err(InvalidOption { field, value: value.to_string(), expected });
-            }
-        }
+        check_ranges("sqs", &rows)?;
         let of_region = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
         if !(1..=32).contains(&self.region.len()) || !self.region.bytes().all(of_region) {
             let expected = "1 to 32 characters of a-z 0-9 -";
-            return Err(InvalidOption::of_text("region", &self.region, expected));
+            return Err(invalid_text("region", &self.region, expected));
         }
         if self.account.len() != 12 || !self.account.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(InvalidOption::of_text("account", &self.account, "12 digits"));
+            return Err(invalid_text("account", &self.account, "12 digits"));
         }
         Ok(())
     }
@@ -116,7 +98,7 @@ impl Options {
     pub fn validate_with_access(&self, enabled: bool) -> Result<(), InvalidOption> {
         if enabled && self.auth == Auth::Off {
             let expected = "\"auto\" or \"sigv4\" while access.enabled is true";
-            return Err(InvalidOption::of_text("auth", "off", expected));
+            return Err(invalid_text("auth", "off", expected));
         }
         Ok(())
     }

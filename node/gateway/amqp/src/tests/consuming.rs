@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
+use kontiki_broker::access;
+use kontiki_broker::testing::Disk;
 use tokio::time::sleep;
 
 use super::client::{hear, say, table, text};
 use super::node::TestNode;
+use crate::Options;
 
 #[tokio::test(start_paused = true)]
 async fn prefetch_changes_live_and_a_requeued_message_keeps_its_place() {
@@ -207,4 +210,61 @@ async fn a_queue_whose_newest_message_was_settled_first_can_be_deleted() {
     hear!(client, Queue, queue::DeleteOk);
     hear!(client, Basic, basic::Cancel);
     assert_eq!(client.declare("q", &[]).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_deletes_only_auto_delete_queues_that_had_a_consumer() {
+    let disk = Disk::new();
+    let start = || TestNode::on(&disk, Options::default(), access::Options::default());
+    let node = start().await;
+    let mut client = node.connect().await;
+    for queue in ["consumed", "polled"] {
+        say!(client, Queue, queue::Declare, queue = queue.into(), auto_delete = true);
+        hear!(client, Queue, queue::DeclareOk);
+    }
+    // A consumer that gets nothing, and is lost with its node.
+    node.session().attach("consumed", "lost", false).await.unwrap();
+    client.publish("polled", &["a", "b"]).await;
+    say!(client, Basic, basic::Get, no_ack = true);
+    hear!(client, Basic, basic::GetOk);
+    sleep(Duration::from_secs(1)).await;
+    node.0.broker.shutdown().await;
+
+    let session = start().await.session();
+    assert!(session.queue_info("consumed").is_ok(), "its consumer may come back");
+    sleep(Duration::from_secs(60)).await;
+    assert!(session.queue_info("consumed").is_err());
+    assert_eq!(session.describe_queue("polled").await.unwrap().available, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_get_dead_letters_once_whatever_other_targets_refuse() {
+    let node = TestNode::start().await;
+    let (mut client, session) = (node.connect().await, node.session());
+    let limit = async |bytes: &str| {
+        let set = [("message_bytes_max".to_owned(), bytes.to_owned())].into();
+        session.alter_topic("small", set, Vec::new(), false).await.unwrap();
+    };
+    let stream = [("x-queue-type", text("stream"))];
+    let full = [("x-max-length", 0.into()), ("x-overflow", text("reject-publish"))];
+    let dies = [("x-dead-letter-exchange", text("amq.fanout")), ("x-message-ttl", 10.into())];
+    client.declare("work", &dies).await;
+    for (name, arguments) in [("s", &stream[..]), ("full", &full), ("small", &stream)] {
+        client.declare(name, arguments).await;
+        say!(client, Queue, queue::Bind, exchange = "amq.fanout".into());
+        hear!(client, Queue, queue::BindOk);
+        client.publish("work", &[name, name]).await;
+        client.silence().await;
+    }
+    limit("4096").await;
+    let large = "x".repeat(5_000);
+    client.publish("work", &[&large]).await;
+    client.consume("s", &[("x-stream-offset", text("first"))]).await;
+    let headers = client.delivery().await.1.headers().clone().unwrap();
+    assert_eq!(headers.inner()["x-first-death-reason"], text("expired"));
+    client.expect(&["s", "full", "full", "small", "small", &large]).await;
+    client.consume("small", &[("x-stream-offset", text("first"))]).await;
+    client.expect(&["small", "small"]).await;
+    limit("65536").await;
+    client.expect(&[&large]).await;
 }

@@ -1,38 +1,21 @@
 //! The node, and a client that speaks as it is told.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable as _, Encodable as _, HeaderVersion, Request, StrBytes};
-use kontiki_broker::{
-    Broker, Client as Whoever, Listener, Protocol, Session, Start, access, cluster,
-};
-use kontiki_domain::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
+use kontiki_broker::testing::{self, Disk};
+use kontiki_broker::{Broker, Client as Whoever, Listener, Protocol, Session, Start, access};
+use kontiki_domain::catalog::KAFKA_LISTENER;
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::connections::Connections;
-use kontiki_raft::Dialer;
-use kontiki_storage::id::NodeId;
-use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tonic::transport::{Channel, Endpoint};
 
 use crate::Options;
-
-/// No other node is there.
-struct Nowhere;
-
-impl Dialer for Nowhere {
-    fn dial(&self, _: &str) -> Channel {
-        Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
-    }
-}
 
 /// A node that serves Kafka clients.
 pub(super) struct TestNode {
@@ -46,49 +29,6 @@ fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).expect("it is before the year 292 million")
 }
 
-async fn broker(address: SocketAddr, access: access::Options) -> Broker {
-    let mut options = kontiki_broker::Options::default();
-    options.timers.topics_check_ms = 20;
-    let (disk, numbers) = (Disk::new(), AtomicU64::new(1));
-    let peer = "127.0.0.1:1".to_owned();
-    let start = Start {
-        spec: NodeSpec {
-            node: NodeId(1),
-            disk: DiskId([0; 16]),
-            peer_address: peer.clone(),
-            client_address: "127.0.0.1:2".to_owned(),
-            listeners: BTreeMap::from([(KAFKA_LISTENER.to_owned(), address.to_string())]),
-            rack: Some("a".to_owned()),
-            labels: BTreeMap::new(),
-            features: FeatureRange::THIS_RELEASE,
-        },
-        engine: MemoryEngine::open(&disk),
-        payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
-        dialer: Arc::new(Nowhere),
-        clock: Arc::new(now_ms),
-        random: Arc::new(move || u128::from(numbers.fetch_add(1, Ordering::SeqCst)).to_be_bytes()),
-        fatal: Arc::new(|error| panic!("fatal: {error}")),
-        probe: Arc::new(kontiki_raft::NoProbe),
-        initial_members: BTreeMap::from([(NodeId(1), peer)]),
-        join: Vec::new(),
-        options,
-        cluster: cluster::Options { shards: 2, check_ms: 50, ..cluster::Options::default() },
-        raft: kontiki_raft::Options::default(),
-        access,
-    };
-    let (broker, committer) = Broker::start(start).await.expect("it starts");
-    tokio::spawn(committer.run());
-    let running = broker.clone();
-    tokio::spawn(async move { running.run().await.expect("it runs") });
-    let ready = async {
-        while broker.is_ready().is_err() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), ready).await.expect("the node is ready");
-    broker
-}
-
 impl TestNode {
     pub(super) async fn start(options: Options) -> Self {
         Self::start_with(options, access::Options::default()).await
@@ -99,7 +39,10 @@ impl TestNode {
         let bound = Acceptor::bind("kafka", "127.0.0.1:0", limits, Connections::default()).await;
         let acceptor = bound.expect("there is a free port");
         let address = acceptor.address().expect("it is bound");
-        let broker = broker(address, access).await;
+        let mut start = Start { access, ..testing::start(&Disk::new(), now_ms()) };
+        start.spec.listeners.insert(KAFKA_LISTENER.to_owned(), address.to_string());
+        start.spec.rack = Some("a".to_owned());
+        let broker = testing::run(start).await;
         let (stop, stopped) = watch::channel(false);
         let serving = broker.clone();
         tokio::spawn(async move {

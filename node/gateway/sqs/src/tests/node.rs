@@ -1,81 +1,22 @@
 //! The node, and a client that sends whatever it is told to.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use kontiki_broker::{Broker, Client, Listener, Protocol, Session, Start, access, cluster};
-use kontiki_domain::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_broker::testing::{self, Disk};
+use kontiki_broker::{Broker, Client, Listener, Protocol, Session, Start, access};
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::connections::Connections;
-use kontiki_raft::Dialer;
-use kontiki_storage::id::NodeId;
-use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tonic::transport::{Channel, Endpoint};
 
 use crate::Options;
-
-/// No other node is there.
-struct Nowhere;
-
-impl Dialer for Nowhere {
-    fn dial(&self, _: &str) -> Channel {
-        Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
-    }
-}
 
 fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
     i64::try_from(since.as_millis()).expect("it is before the year 292 million")
-}
-
-async fn broker(access: access::Options) -> Broker {
-    let mut options = kontiki_broker::Options::default();
-    options.timers.topics_check_ms = 20;
-    let (disk, numbers) = (Disk::new(), AtomicU64::new(1));
-    let peer = "127.0.0.1:1".to_owned();
-    let start = Start {
-        spec: NodeSpec {
-            node: NodeId(1),
-            disk: DiskId([0; 16]),
-            peer_address: peer.clone(),
-            client_address: "127.0.0.1:2".to_owned(),
-            listeners: BTreeMap::new(),
-            rack: Some("a".to_owned()),
-            labels: BTreeMap::new(),
-            features: FeatureRange::THIS_RELEASE,
-        },
-        engine: MemoryEngine::open(&disk),
-        payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
-        dialer: Arc::new(Nowhere),
-        clock: Arc::new(now_ms),
-        random: Arc::new(move || u128::from(numbers.fetch_add(1, Ordering::SeqCst)).to_be_bytes()),
-        fatal: Arc::new(|error| panic!("fatal: {error}")),
-        probe: Arc::new(kontiki_raft::NoProbe),
-        initial_members: BTreeMap::from([(NodeId(1), peer)]),
-        join: Vec::new(),
-        options,
-        cluster: cluster::Options { shards: 2, check_ms: 50, ..cluster::Options::default() },
-        raft: kontiki_raft::Options::default(),
-        access,
-    };
-    let (broker, committer) = Broker::start(start).await.expect("it starts");
-    tokio::spawn(committer.run());
-    let running = broker.clone();
-    tokio::spawn(async move { running.run().await.expect("it runs") });
-    let ready = async {
-        while broker.is_ready().is_err() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), ready).await.expect("the node is ready");
-    broker
 }
 
 /// A node that serves SQS clients.
@@ -105,7 +46,7 @@ impl TestNode {
         let bound = Acceptor::bind("sqs", "127.0.0.1:0", limits, Connections::default()).await;
         let acceptor = bound.expect("there is a free port");
         let address = acceptor.address().expect("it is bound");
-        let broker = broker(access).await;
+        let broker = testing::run(Start { access, ..testing::start(&Disk::new(), now_ms()) }).await;
         let (stop, stopped) = watch::channel(false);
         let serving = broker.clone();
         tokio::spawn(async move { crate::serve(serving, &options, None, acceptor, stopped).await });
@@ -165,10 +106,5 @@ impl Answer {
 
 /// Waits until a condition holds.
 pub(super) async fn until(condition: impl AsyncFn() -> bool) {
-    let holds = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), holds).await.expect("it comes true");
+    testing::eventually("it comes true", condition).await;
 }

@@ -1,0 +1,84 @@
+//! A cluster of one node in memory, for the tests of the broker and of the gateways.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use kontiki_domain::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_raft::Dialer;
+use kontiki_storage::id::NodeId;
+pub use kontiki_storage::memory::Disk;
+use kontiki_storage::memory::{MemoryEngine, MemoryPayloads};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::{Channel, Endpoint};
+
+use crate::{Broker, Options, Start, access, cluster};
+
+/// No other node is there.
+struct Nowhere;
+
+impl Dialer for Nowhere {
+    fn dial(&self, _: &str) -> Channel {
+        Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
+    }
+}
+
+/// What such a node starts with. Its clock shows `begin_ms` now, and follows tokio's.
+#[must_use]
+pub fn start(disk: &Disk, begin_ms: i64) -> Start {
+    let mut options = Options::default();
+    options.timers.topics_check_ms = 20;
+    let (began, numbers, peer) = (Instant::now(), AtomicU64::new(1), "127.0.0.1:1");
+    Start {
+        spec: NodeSpec {
+            node: NodeId(1),
+            disk: DiskId([0; 16]),
+            peer_address: peer.to_owned(),
+            client_address: "127.0.0.1:2".to_owned(),
+            listeners: BTreeMap::new(),
+            rack: None,
+            labels: BTreeMap::new(),
+            features: FeatureRange::THIS_RELEASE,
+        },
+        engine: MemoryEngine::open(disk),
+        payloads: MemoryPayloads::open(disk, kontiki_storage::memory::Options::default()),
+        dialer: Arc::new(Nowhere),
+        clock: Arc::new(move || begin_ms + began.elapsed().as_millis() as i64),
+        random: Arc::new(move || u128::from(numbers.fetch_add(1, Ordering::SeqCst)).to_be_bytes()),
+        fatal: Arc::new(|error| panic!("fatal: {error}")),
+        probe: Arc::new(kontiki_raft::NoProbe),
+        initial_members: BTreeMap::from([(NodeId(1), peer.to_owned())]),
+        join: Vec::new(),
+        options,
+        cluster: cluster::Options { shards: 2, check_ms: 50, ..cluster::Options::default() },
+        raft: kontiki_raft::Options::default(),
+        access: access::Options::default(),
+    }
+}
+
+/// Runs a node, and waits until it is ready.
+///
+/// # Panics
+/// It doesn't start.
+pub async fn run(start: Start) -> Broker {
+    let (broker, committer) = Broker::start(start).await.expect("it starts");
+    tokio::spawn(committer.run());
+    let running = broker.clone();
+    tokio::spawn(async move { running.run().await.expect("it runs") });
+    eventually("the node is ready", async || broker.is_ready().is_ok()).await;
+    broker
+}
+
+/// Waits until a condition holds.
+///
+/// # Panics
+/// It doesn't within a minute.
+pub async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
+    let waited = async {
+        while !holds().await {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), waited).await.expect(what);
+}
