@@ -47,6 +47,7 @@ pub struct Gateway {
     listener: Listener,
     options: Arc<Options>,
     registry: Registry,
+    began: tokio::time::Instant,
 }
 
 impl Gateway {
@@ -59,7 +60,13 @@ impl Gateway {
         registry: Registry,
     ) -> Arc<Self> {
         let listener = Listener { protocol: Protocol::Amqp, name: listener.map(Arc::from) };
-        Arc::new(Self { broker, listener, options: Arc::new(options.clone()), registry })
+        Arc::new(Self {
+            began: tokio::time::Instant::now(),
+            broker,
+            listener,
+            options: Arc::new(options.clone()),
+            registry,
+        })
     }
 }
 

@@ -19,6 +19,8 @@ use crate::wire::frame::Kind;
 const DELIVERY_BYTES_MAX: usize = 512 << 10;
 /// With so many bytes of answers unwritten, the client's methods wait.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// Heartbeats are sent at multiples of this, which divides the shortest silence.
+const BEAT_GRID_MS: u32 = 250;
 
 /// See the module. Deliveries and answers are counted apart, so that a client that doesn't read
 /// its deliveries can still publish and acknowledge.
@@ -29,6 +31,24 @@ pub(crate) struct Output {
     state: Mutex<State>,
     added: Notify,
     given_up: Notify,
+}
+
+/// When heartbeats are sent.
+#[derive(Clone, Copy)]
+pub(crate) struct Beats {
+    /// The longest silence.
+    pub(crate) every: Duration,
+    /// The same for all connections.
+    pub(crate) epoch: Instant,
+}
+
+impl Beats {
+    /// How long to be silent from now on: a little less than is permitted, so that the heartbeats
+    /// of many connections wake the node once.
+    fn silence(self) -> Duration {
+        let late_ms = self.epoch.elapsed().subsec_millis() % BEAT_GRID_MS;
+        self.every.saturating_sub(Duration::from_millis(late_ms.into()))
+    }
 }
 
 #[derive(Default)]
@@ -96,15 +116,15 @@ impl Output {
         self.added.notify_one();
     }
 
-    /// Writes until it is closed, with a heartbeat after each `silence`.
+    /// Writes until it is closed, with heartbeats.
     pub(crate) async fn run(
         &self,
         writer: &mut (impl AsyncWrite + Unpin),
-        silence: Duration,
+        beats: Beats,
     ) -> io::Result<()> {
         let ended = tokio::select! {
             biased;
-            ended = self.write_all(writer, silence) => ended,
+            ended = self.write_all(writer, beats) => ended,
             () = self.given_up.notified() => {
                 Err(io::Error::other("the client doesn't read, and memory is short"))
             }
@@ -116,10 +136,10 @@ impl Output {
     async fn write_all(
         &self,
         writer: &mut (impl AsyncWrite + Unpin),
-        silence: Duration,
+        beats: Beats,
     ) -> io::Result<()> {
         loop {
-            if timeout(silence, self.added.notified()).await.is_err() {
+            if timeout(beats.silence(), self.added.notified()).await.is_err() {
                 let mut heartbeat = Frames::new(0);
                 heartbeat.frame(Kind::Heartbeat, |_| {});
                 self.answer(heartbeat);

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::assembly::{Announced, Assembly};
+use super::linger::Arrivals;
 use crate::channel::Channel;
 use crate::command::{COMMAND_BYTES, Command, Cost, Request};
 use crate::gauge::Gauge;
@@ -33,6 +34,8 @@ struct Slot {
 
 /// See the module.
 pub(super) struct Channels {
+    /// What has been taken since this was reset.
+    pub(super) arrivals: Arrivals,
     link: Arc<Link>,
     channel_max: u16,
     slots: BTreeMap<u16, Slot>,
@@ -46,6 +49,7 @@ pub(super) struct Channels {
 impl Channels {
     pub(super) fn new(link: &Arc<Link>) -> Self {
         Self {
+            arrivals: Arrivals::default(),
             link: Arc::clone(link),
             channel_max: link.registered.info().channel_max,
             slots: BTreeMap::new(),
@@ -167,6 +171,11 @@ impl Channels {
     }
 
     fn push(&mut self, channel: u16, request: Request, memory: Share) {
+        match request {
+            Request::Publish(_) => self.arrivals.messages += 1,
+            Request::Method(_) | Request::Refused(_) => self.arrivals.has_method = true,
+        }
+        self.arrivals.bytes += memory.bytes();
         let cost = Cost { backlog: Some(self.link.backlog.add(memory.bytes())), memory };
         let batch = &mut self.slot(channel).batch;
         batch.push(Command { request, cost });

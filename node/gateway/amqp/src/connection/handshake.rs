@@ -46,7 +46,7 @@ pub(super) async fn run(
     input: &mut Input,
     writer: &mut Writer,
 ) -> Result<Opened, End> {
-    let Gateway { broker, options, listener, registry } = gateway;
+    let Gateway { broker, options, listener, registry, .. } = gateway;
     if input.protocol_header().await? != *PROTOCOL_HEADER {
         writer.write_all(PROTOCOL_HEADER).await?;
         return Err(End::Lost("the client doesn't speak AMQP 0-9-1".to_owned()));

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use kontiki_broker::memory::{Memory, Share};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -11,6 +12,8 @@ use crate::wire::frame::{self, Frame, OVERHEAD};
 
 const READ_BYTES_MIN: usize = 512;
 const READ_BYTES_MAX: usize = 256 << 10;
+/// What is read at a time without waiting, beside the last read.
+const STEP_BYTES_MAX: usize = 1 << 20;
 /// The largest frame before a size is agreed on. A login may have a long token.
 const HANDSHAKE_FRAME_MAX: usize = 16 << 10;
 
@@ -50,6 +53,15 @@ impl Input {
     /// Forgets what has been read.
     pub(super) fn discard(&mut self) {
         self.start = self.buffer.len();
+    }
+
+    /// Reads what has arrived, without waiting. The end of the connection is left to the next
+    /// [`fill`](Self::fill), so that the frames before it are taken.
+    pub(super) fn fill_now(&mut self) {
+        self.wanted = self.wanted.max(READ_BYTES_MAX / 4);
+        while let Some(Ok(())) = self.fill().now_or_never()
+            && self.buffer.len() < STEP_BYTES_MAX
+        {}
     }
 
     /// Reads more. Dropping this future loses nothing.

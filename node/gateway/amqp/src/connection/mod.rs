@@ -5,6 +5,7 @@ mod assembly;
 mod channels;
 mod handshake;
 mod input;
+mod linger;
 mod login;
 mod rights;
 
@@ -16,17 +17,20 @@ use std::time::Duration;
 use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::connection::AMQPMethod as Method;
 use futures_util::future::{BoxFuture, FusedFuture as _, FutureExt as _};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_gateway::line::Line;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::channels::Channels;
 use self::handshake::Opened;
 use self::input::Input;
+use self::linger::{Linger, Next};
 use self::rights::Rights;
 use crate::Gateway;
 use crate::link::{EndedBy, Link};
+use crate::output::Beats;
 use crate::topology::Refusal;
 use crate::wire::encode::{method, short};
 use crate::wire::fields::weight;
@@ -123,17 +127,17 @@ async fn run(gateway: &Gateway, opened: Opened, input: &mut Input, writer: &mut 
     link.output.method(0, &method!(Connection, connection::OpenOk {}));
     let rights = Rights { gateway, link: &link, until: watch::Sender::new(until) };
     let mut channels = Channels::new(&link);
-    let mut writing = pin!(link.output.run(writer, heartbeat / 2).fuse());
+    let beats = Beats { every: heartbeat / 2, epoch: gateway.began };
+    let mut writing = pin!(link.output.run(writer, beats).fuse());
+    // This way it is polled only when it was woken, and not with every frame.
+    let mut interruption = FuturesUnordered::from_iter([interrupted(&rights)]);
     let (end, by) = tokio::select! {
         biased;
-        () = gateway.broker.stopped() => {
-            (forced("broker forced connection closure with reason 'shutdown'"), EndedBy::Node)
-        }
-        fault = link.registered.closed() => (fault.into(), EndedBy::Client),
-        reason = rights.withdrawn() => (forced(&reason), EndedBy::Node),
+        Some(ended) = interruption.next() => ended,
         Err(error) = &mut writing => (error.into(), EndedBy::Client),
         Err(end) = read(input, &mut channels, &rights, heartbeat) => (end, EndedBy::Client),
     };
+    drop(interruption);
     link.ended.get_or_init(|| by);
     let finish = async {
         let finished = timeout(WIND_DOWN, channels.close()).await.is_ok();
@@ -161,6 +165,18 @@ async fn run(gateway: &Gateway, opened: Opened, input: &mut Input, writer: &mut 
     }
 }
 
+/// Resolves when something other than its socket ends a connection.
+async fn interrupted(rights: &Rights<'_>) -> (End, EndedBy) {
+    tokio::select! {
+        biased;
+        () = rights.gateway.broker.stopped() => {
+            (forced("broker forced connection closure with reason 'shutdown'"), EndedBy::Node)
+        }
+        fault = rights.link.registered.closed() => (fault.into(), EndedBy::Client),
+        reason = rights.withdrawn() => (forced(&reason), EndedBy::Node),
+    }
+}
+
 async fn read(
     input: &mut Input,
     channels: &mut Channels,
@@ -168,6 +184,7 @@ async fn read(
     heartbeat: Duration,
 ) -> Result<Infallible, End> {
     let link = rights.link;
+    let mut linger = Linger::new(Duration::from_millis(link.options.linger_ms), Instant::now());
     loop {
         while let Some(frame) = input.frame()? {
             match (frame.channel, frame.kind) {
@@ -181,8 +198,18 @@ async fn read(
                 _ => channels.take(frame).await?,
             }
         }
-        channels.flush().await;
+        let arrivals = std::mem::take(&mut channels.arrivals);
+        let next = linger.after_read(Instant::now(), arrivals, link.backlog.used());
         let pause = link.host().session().pace();
+        let must_wait = !pause.is_zero() || link.backlog.is_full() || link.output.answers.is_full();
+        if next != Next::Step || must_wait {
+            channels.flush().await;
+        }
+        if next != Next::Read && !must_wait {
+            sleep(linger::STEP).await;
+            input.fill_now();
+            continue;
+        }
         if !pause.is_zero() {
             sleep(pause).await;
         }

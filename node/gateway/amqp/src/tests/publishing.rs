@@ -172,3 +172,21 @@ async fn an_amqp_server_answers_a_request_of_another_protocol() {
     server.publish(properties.reply_to().as_ref().unwrap().as_str(), &["pong"]).await;
     assert_eq!(asked.await.unwrap().unwrap().body, "pong");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_of_messages_shares_commits_and_is_stored_when_the_connection_ends() {
+    let node = TestNode::start().await;
+    let (mut client, mut reader) = (node.connect().await, node.connect().await);
+    let entries = || -> u64 { node.0.broker.shard_statuses().iter().map(|it| it.last.0).sum() };
+    let before = entries();
+    let bodies: Vec<_> = (0..2_040).map(|number| number.to_string()).collect();
+    let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
+    for some in bodies.chunks(20) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        client.publish("q", some).await;
+    }
+    drop(client);
+    assert!(entries() - before < 50, "{} commits for 102 writes", entries() - before);
+    reader.consume("q", &[]).await;
+    reader.expect(&bodies).await;
+}
