@@ -67,6 +67,11 @@ impl Link {
         Arc::clone(&self.host.borrow())
     }
 
+    /// Tells when the client's rights have changed.
+    pub(crate) fn watch_host(&self) -> watch::Receiver<Arc<VirtualHost>> {
+        self.host.subscribe()
+    }
+
     pub(crate) fn set_host(&self, host: VirtualHost) {
         self.host.send_replace(Arc::new(host));
     }

@@ -141,6 +141,13 @@ impl Consumers {
         }
     }
 
+    /// The client's rights have changed. A receive that is waiting was permitted by the old ones.
+    pub(super) fn check_rights(&self) -> Result<(), Refusal> {
+        let (host, replies) = (self.link.host(), self.replies.as_ref().map(|(number, _)| number));
+        let mut of_queues = self.all.iter().filter(|(number, _)| Some(*number) != replies);
+        of_queues.try_for_each(|(_, consumer)| host.check_read(&consumer.origin.name))
+    }
+
     /// Asks the feeds of those that have room.
     pub(super) fn ask(&mut self) {
         for consumer in self.all.values_mut() {

@@ -112,6 +112,7 @@ impl Channel {
 
     /// True: the client has closed the channel. False: the connection has ended.
     async fn serve(&mut self) -> Result<bool, Fault> {
+        let mut rights = self.link.watch_host();
         loop {
             if self.execute().await?.is_break() {
                 return Ok(true);
@@ -122,6 +123,7 @@ impl Channel {
             let holds = self.unacked.len() > 0 || self.consumers.has_undelivered();
             tokio::select! {
                 biased;
+                _ = rights.changed() => self.consumers.check_rights()?,
                 () = sleep_until(self.next_tick), if holds => self.tick()?,
                 stored = self.publishing.stored() => stored.map_err(Fault::of(PUBLISH))?,
                 () = self.unacked.settling.progress() => {}

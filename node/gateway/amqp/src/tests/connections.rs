@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use amq_protocol::frame::AMQPFrame;
-use kontiki_broker::access;
+use kontiki_broker::{Component, Parameter, ParameterKey, access};
 
-use super::client::{hear, say};
+use super::client::{hear, say, text};
 use super::node::TestNode;
 use crate::Options;
 
@@ -111,4 +111,35 @@ async fn an_operator_sees_and_closes_connections_and_so_does_a_shutdown() {
     client.consume("q", &[]).await;
     client.expect(&["a*"]).await;
     tokio::join!(node.0.broker.shutdown(), client.closed(320, "shutdown"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_consumer_ends_with_its_right_to_read() {
+    let access =
+        access::Options { enabled: true, password_iterations: 4_096, ..Default::default() };
+    let node = TestNode::with(Options::default(), access).await;
+    let (session, name, password) = (node.session(), "ann".into(), "a long password!".into());
+    let user = access::NewUser { name, password, roles: Vec::new(), quota: None };
+    session.create_user(user).await.unwrap();
+    let may_read = async |pattern: &str| {
+        let key = ParameterKey::new(Component::Permission, "/", "ann");
+        let value = serde_json::json!({ "configure": ".*", "write": ".*", "read": pattern });
+        session.set_parameter(Parameter { key, value: value.to_string() }).await.unwrap();
+    };
+    for kind in ["quorum", "stream"] {
+        may_read(".*").await;
+        let mut client = node.dial();
+        client.log_in("PLAIN", b"\0ann\0a long password!").await;
+        client.tune("/", 0).await;
+        hear!(client, Connection, connection::OpenOk);
+        client.open(1).await;
+        client.declare(kind, &[("x-queue-type", text(kind))]).await;
+        client.consume(kind, &[]).await;
+        may_read(kind).await;
+        client.silence().await;
+        may_read("other").await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        client.publish(kind, &["not for ann"]).await;
+        client.refused(403, kind).await;
+    }
 }

@@ -158,6 +158,12 @@ impl VirtualHost {
         found.ok_or_else(|| self.not_found(Thing::Queue, name))
     }
 
+    /// Checks the right to read a queue or stream.
+    pub(crate) fn check_read(&self, name: &str) -> Result<(), Refusal> {
+        let is_stream = self.system.stream_id(&self.native(name)).is_some();
+        self.may(Right::Read, if is_stream { Thing::Topic } else { Thing::Queue }, name)
+    }
+
     /// The queues and declared streams that the client may see, by name.
     ///
     /// # Errors
