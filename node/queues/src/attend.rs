@@ -85,7 +85,11 @@ impl Queues {
         consumer: &str,
         for_good: bool,
     ) -> Result<(), Error> {
-        let (place, _) = self.queue(queue)?;
+        let (place, settings) = self.queue(queue)?;
+        if settings.auto_delete && self.node.is_stopping() {
+            // A restart deletes no messages: the consumer may come back through another node.
+            return Err(Error::stopping());
+        }
         let cancels = for_good && self.node.is_at(FeatureLevel::SQS_AMQP);
         let says = if cancels { Says::Cancelled } else { Says::Gone };
         let said = self.say(place, consumer.to_owned(), says);

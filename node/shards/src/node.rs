@@ -192,13 +192,19 @@ impl Node {
     pub async fn shutdown(&self) {
         self.stopping.send_replace(true);
         self.hub.all_changed();
+        self.drained().await;
+        self.router.stop();
+        self.raft.shutdown().await;
+    }
+
+    /// Resolves when the node is about to end, and its connections have cleaned up.
+    pub(crate) async fn drained(&self) {
+        self.stopped().await;
         let mut open = self.open.subscribe();
         let ended = open.wait_for(|open| *open == 0);
         if tokio::time::timeout(IN_ORDER, ended).await.is_err() {
             tracing::debug!("not everything has ended in order");
         }
-        self.router.stop();
-        self.raft.shutdown().await;
     }
 
     /// Raft between nodes, for the listener for peers.

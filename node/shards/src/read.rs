@@ -67,7 +67,8 @@ impl Node {
         deadline: Instant,
         routing: Routing,
     ) -> Result<(Response, Result<Vec<Bytes>, Error>), Error> {
-        if self.is_stopping() {
+        // Consumers that end with the node make way for others.
+        if self.is_stopping() && !matches!(request, Request::Consumer(_)) {
             return Err(Error::stopping());
         }
         let rooms = self.rooms();

@@ -116,7 +116,8 @@ impl Node {
         });
         tokio::select! {
             asked = asked => asked,
-            () = self.stopped() => self.given_up(),
+            // Connections that end with the node delete their exclusive queues.
+            () = self.drained() => self.given_up(),
         }
     }
 

@@ -143,3 +143,32 @@ async fn a_waiting_consumer_ends_with_its_right_to_read() {
         client.refused(403, kind).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_frees_what_is_exclusive_and_keeps_auto_delete_queues() {
+    let node = TestNode::start().await;
+    let (mut client, session) = (node.connect().await, node.session());
+    for (queue, exclusive) in [("mine", true), ("auto", false)] {
+        let queue = queue.into();
+        say!(
+            client,
+            Queue,
+            queue::Declare,
+            queue = queue,
+            exclusive = exclusive,
+            auto_delete = true
+        );
+        hear!(client, Queue, queue::DeclareOk);
+    }
+    client.consume("auto", &[]).await;
+    say!(client, Basic, basic::Consume, queue = "q".into(), exclusive = true);
+    hear!(client, Basic, basic::ConsumeOk);
+    let still_open = session.open();
+    let successor = async {
+        client.closed(320, "shutdown").await;
+        assert_eq!(session.attach("q", "successor", true).await, Ok(()));
+        assert!(session.queue_info("mine").is_err() && session.queue_info("auto").is_ok());
+        drop(still_open);
+    };
+    tokio::join!(node.0.broker.shutdown(), successor);
+}
