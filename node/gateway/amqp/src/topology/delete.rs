@@ -1,10 +1,14 @@
 //! `queue.delete` and `queue.purge`, and queues that go with their connection.
 
+use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::access::{Kind as Thing, Right};
 use kontiki_broker::{Error, Kind};
 
 use super::hosts::lock;
 use super::{Queue, QueueType, Refusal, VirtualHost};
+
+/// Exclusive queues of one connection that are deleted at a time.
+const DELETED_AT_ONCE: usize = 16;
 
 impl VirtualHost {
     /// Deletes a queue or stream, if it exists: how many messages it had.
@@ -58,13 +62,14 @@ impl VirtualHost {
     pub async fn close(&self) {
         let Some(owner) = &self.owner else { return };
         let names = std::mem::take(&mut *lock(&owner.queues));
-        for name in names {
+        let discard = |name: String| async move {
             if let Ok(Some(queue)) = self.as_system().find(&name)
                 && self.owns(&queue)
             {
                 self.discard(&queue).await;
             }
-        }
+        };
+        stream::iter(names).for_each_concurrent(DELETED_AT_ONCE, discard).await;
     }
 
     /// Deletes an exclusive queue. After a failure, the upkeep does it.
