@@ -186,7 +186,8 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// What a crate's tests may use on top.
-pub const FOR_TESTS: &[(&str, &[&str])] = &[("kontiki-kafka", &["kontiki-domain"])];
+pub const FOR_TESTS: &[(&str, &[&str])] =
+    &[("kontiki-kafka", &["kontiki-domain"]), ("kontiki-sqs", &["kontiki-domain"])];
 
 /// Crates of others that only one of ours may name.
 pub const WALLS: &[(&str, &str)] = &[
