@@ -2,8 +2,8 @@
 //!
 //! tokio wakes another worker whenever two tasks are ready, which is several times in each commit.
 //! Those tasks take less time than the wake-up. So while one worker is enough, the others are kept
-//! on standby in a task that blocks. They are back within two [`CHECK`]s when that one is busy or
-//! stuck.
+//! on standby in a task that blocks. They are back within two [`CHECK`]s when that one never
+//! pauses, and after a [`WINDOW`] in which it had too little time to spare.
 
 use std::convert::Infallible;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -41,6 +41,11 @@ impl Sample {
         let seconds = (self.at - before.at).as_secs_f64();
         (self.parks - before.parks) as f64 >= PARKS_MIN * seconds
             && self.busy.saturating_sub(before.busy).as_secs_f64() <= BUSY_MAX * seconds
+    }
+
+    /// Whether the others are needed, by the last check and the start of the window.
+    fn ends_standby(self, last: Self, window: Self) -> bool {
+        self.parks == last.parks || self.at - window.at >= WINDOW && !self.is_light_since(window)
     }
 }
 
@@ -99,11 +104,10 @@ impl Watcher {
         let (_hold, mut last) = (Hold::new(&self.runtime), window);
         loop {
             let now = self.sample_after(CHECK)?;
-            let is_over = now.at - window.at >= WINDOW;
-            if now.parks == last.parks || is_over && !now.is_light_since(window) {
+            if now.ends_standby(last, window) {
                 return Some(());
             }
-            (last, window) = (now, if is_over { now } else { window });
+            (last, window) = (now, if now.at - window.at >= WINDOW { now } else { window });
         }
     }
 }
@@ -137,6 +141,18 @@ mod tests {
         assert!(is_light(5_000, 400));
         assert!(!is_light(5_000, 800), "too much for one");
         assert!(!is_light(100, 10), "idle");
+    }
+
+    #[test]
+    fn standby_ends_after_one_check_without_a_pause_or_after_a_busy_window() {
+        let start = Sample { at: Instant::now(), parks: 0, busy: Duration::ZERO };
+        let ends = |after, parks, busy| {
+            Sample { at: start.at + after, parks, busy }.ends_standby(start, start)
+        };
+        assert!(ends(CHECK, 0, Duration::ZERO), "stuck");
+        assert!(!ends(CHECK, 1, CHECK));
+        assert!(ends(WINDOW, 500, WINDOW), "busy");
+        assert!(!ends(WINDOW, 500, WINDOW / 2));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
