@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kontiki_domain::catalog::Catalog;
 use kontiki_domain::queue::{QueueSettings, Reply};
 use kontiki_shards::{CatalogCopy, Code, Error, Kind, Place};
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{PartitionId, TopicId};
 
 /// Where a queue is, and what it is set to.
 ///
@@ -24,6 +24,30 @@ pub(crate) fn find(catalog: &Catalog, name: &str) -> Result<(Place, Arc<QueueSet
     })?;
     let at = topic.partitions.first().ok_or_else(|| unknown(name))?;
     Ok((Place { topic: topic.topic, partition: at.partition, shard: at.shard }, settings))
+}
+
+/// A queue or stream that messages are routed to.
+pub(crate) struct Destination {
+    pub(crate) name: String,
+    pub(crate) place: Place,
+    /// `None` for a stream.
+    pub(crate) settings: Option<Arc<QueueSettings>>,
+    /// Its largest batch.
+    pub(crate) bytes_max: usize,
+}
+
+/// `None`: it is deleted.
+pub(crate) fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Destination> {
+    catalog.look(|catalog| {
+        let found = catalog.topic(topic).filter(|found| found.is_active())?;
+        let at = found.partitions.first()?;
+        Some(Destination {
+            name: found.name.clone(),
+            place: Place { topic, partition: at.partition, shard: at.shard },
+            settings: found.queue.clone(),
+            bytes_max: found.settings().message_bytes_max as usize,
+        })
+    })
 }
 
 pub(crate) fn unknown(name: &str) -> Error {

@@ -13,7 +13,7 @@ use kontiki_domain::queue::{Overflow, QueueSettings};
 use kontiki_records::Header;
 use kontiki_shards::filters::Turn;
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, Place, Share};
+use kontiki_shards::{Code, Error, Kind, Share};
 use kontiki_storage::id::TopicId;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,7 +22,7 @@ use crate::exchanges::keys;
 use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
 use crate::exchanges::publisher::Line;
 use crate::limits::within;
-use crate::lookup::of_queue;
+use crate::lookup::{Destination, destination, of_queue};
 use crate::message::BATCH_BYTES;
 use crate::message::bytes_of;
 use crate::message::{Outgoing, Sent};
@@ -73,11 +73,7 @@ pub(super) type Outcome = Result<Vec<Result<Published, Error>>, Error>;
 
 /// A queue, and the messages that go there, by their place in the call.
 struct Delivery {
-    name: String,
-    place: Place,
-    /// `None` for a stream.
-    settings: Option<Arc<QueueSettings>>,
-    bytes_max: usize,
+    to: Destination,
     messages: Vec<usize>,
 }
 
@@ -275,24 +271,9 @@ impl Queues {
                 delivery.messages.push(at);
                 continue;
             }
-            let Some(delivery) = self.delivery_to(queue) else { continue };
-            all.insert(queue, Delivery { messages: vec![at], ..delivery });
+            let Some(to) = destination(&self.node.catalog, queue) else { continue };
+            all.insert(queue, Delivery { to, messages: vec![at] });
         }
-    }
-
-    /// A delivery without messages, if the queue or stream exists.
-    fn delivery_to(&self, topic: TopicId) -> Option<Delivery> {
-        self.node.catalog.look(|catalog| {
-            let found = catalog.topic(topic).filter(|found| found.is_active())?;
-            let at = found.partitions.first()?;
-            Some(Delivery {
-                name: found.name.clone(),
-                place: Place { topic, partition: at.partition, shard: at.shard },
-                settings: found.queue.clone(),
-                bytes_max: found.settings().message_bytes_max as usize,
-                messages: Vec::new(),
-            })
-        })
     }
 
     /// How many queues are sent to at a time, and the memory for that.
@@ -323,7 +304,7 @@ impl Queues {
         share: &Arc<Share>,
     ) -> impl Future<Output = Vec<Delivered>> + Send + use<> {
         let queues = Arc::clone(self);
-        let Delivery { name, place, settings, bytes_max, messages } = delivery;
+        let Delivery { to: Destination { name, place, settings, bytes_max }, messages } = delivery;
         let mut outcomes = Vec::with_capacity(messages.len());
         let mut batches: Vec<(usize, Vec<usize>)> = Vec::new();
         // A batch is stored whole or not at all, and a queue that is nearly full takes the first.
@@ -362,7 +343,7 @@ impl Queues {
                 match sent.await {
                     Ok(sent) => outcomes.extend(batch.into_iter().zip(sent.into_iter().map(Ok))),
                     Err(error) => {
-                        let is_there = || queues.delivery_to(place.topic).is_some();
+                        let is_there = || destination(&queues.node.catalog, place.topic).is_some();
                         let error = if error.kind == Kind::NotFound && is_there() {
                             being_made(&name)
                         } else {

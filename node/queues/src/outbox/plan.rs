@@ -18,7 +18,7 @@ use crate::exchanges::compiled::Content;
 use crate::exchanges::keys;
 use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
 use crate::limits::ASKED;
-use crate::lookup::unknown;
+use crate::lookup::{Destination, destination, unknown};
 use crate::outbox::{Goal, Leaving, Source, Step, Way, give};
 use crate::path::Path;
 use crate::receive::records_of;
@@ -195,17 +195,10 @@ async fn plan(
 }
 
 fn target(queues: &Queues, topic: TopicId) -> Option<Target> {
-    queues.node.catalog.look(|catalog| {
-        let found = catalog.topic(topic).filter(|found| found.is_active())?;
-        let at = found.partitions.first()?;
-        Some(Target {
-            name: found.name.clone(),
-            place: Place { topic, partition: at.partition, shard: at.shard },
-            grouped: found.queue.as_ref().is_some_and(|queue| queue.fifo || queue.fair_groups),
-            is_stream: found.queue.is_none(),
-            bytes_max: found.settings().message_bytes_max as usize,
-        })
-    })
+    let Destination { name, place, settings, bytes_max } =
+        destination(&queues.node.catalog, topic)?;
+    let grouped = settings.as_ref().is_some_and(|queue| queue.fifo || queue.fair_groups);
+    Some(Target { name, place, grouped, is_stream: settings.is_none(), bytes_max })
 }
 
 /// The same by its partition.
