@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use kontiki_domain::settings::Overrides;
-use kontiki_storage::memory::Device;
+use kontiki_storage::memory::{Device, Disk};
 
-use super::node::{TestNode, eventually, node, record, records};
-use crate::Code;
+use super::node::{BEGIN_MS, TestNode, eventually, node, record, records};
+use crate::{Code, testing};
 
 impl TestNode {
     fn fill_disk(&self, full: bool) {
@@ -34,4 +34,17 @@ async fn a_full_disk_refuses_records_and_reads_go_on() {
     node.fill_disk(false);
     eventually("the warning ends", || node.server.warning().is_none()).await;
     node.produce("t", 0, vec![record(b"after")]).await.expect("it is written");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_warning_does_not_wait_for_the_next_round() {
+    let disk = Disk::new();
+    let mut start = testing::start(&disk, BEGIN_MS);
+    start.cluster.check_ms = 5_000;
+    let broker = testing::run(start).await;
+    for full in [true, false, true] {
+        disk.faults().set_full(Device::Payloads, full);
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        assert_eq!(broker.warning().is_some(), full);
+    }
 }

@@ -117,9 +117,11 @@ impl Cluster {
             }
         };
         let looks = async {
+            let mut disk = self.0.raft.watch_disk();
             loop {
                 self.look();
-                tokio::time::sleep(self.pause()).await;
+                // A node that refuses records says why at once. The sender lives as long as it.
+                let _ = tokio::time::timeout(self.pause(), disk.changed()).await;
             }
         };
         tokio::join!(asks, looks);

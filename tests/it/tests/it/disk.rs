@@ -119,8 +119,12 @@ async fn a_leader_has_a_full_disk() {
     scene.progress().await;
     scene.check_now().await;
     // It serves clients, and says what is wrong.
-    let (status, page) = http::get(http, "/readyz").await.expect("it answers");
-    assert!(status == 200 && page.contains("low disk space"), "{status} {page}");
+    wait::until("a warning", || async {
+        let (status, page) = http::get(http, "/readyz").await.expect("it answers");
+        assert_eq!(status, 200, "{page}");
+        if page.contains("low disk space") { Ok(()) } else { Err(page) }
+    })
+    .await;
 
     std::fs::remove_file(&filler).expect("it is there");
     scene.cluster.settled(3).await;
