@@ -19,15 +19,16 @@ use crate::full::{SpaceWait, is_transient};
 use crate::mark::Mark;
 use crate::options::Options;
 use crate::reserve::Reserve;
-use crate::tuning;
 use crate::view::{self, Snapshot, convert};
+use crate::wal::{self, Wal};
+use crate::{journal, tuning};
 
 /// What a store takes to open, beside what it replays: its list of files, its options and a log.
 const OPENING_BYTES: u64 = 1 << 20;
 
 /// Rows on disk. Closed when it and all its snapshots are dropped.
 pub struct RocksEngine {
-    store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
 }
 
 /// What snapshots share with the engine.
@@ -36,10 +37,11 @@ pub struct Store {
     dir: PathBuf,
     options: Options,
     /// Statistics live in them.
-    db_options: rocksdb::Options,
+    pub db_options: rocksdb::Options,
     cache: Cache,
     reserve: Reserve,
     poison: OnceLock<String>,
+    wal: Mutex<Wal>,
     mark: Mutex<Marking>,
     wal_bytes: AtomicU64,
     syncs: AtomicU64,
@@ -68,6 +70,7 @@ impl RocksEngine {
         }
         let reserve = Reserve::new(dir, options.free_bytes_min);
         reserve.release_for_open()?;
+        journal::restore(dir)?;
         room_for_opening(dir, &reserve, options.free_bytes_min)?;
         let cache = tuning::cache(&options);
         let db_options = tuning::database(&options);
@@ -83,6 +86,7 @@ impl RocksEngine {
         let store = Store {
             db,
             dir: dir.to_owned(),
+            wal: Mutex::new(Wal::new(dir, options.journal_bytes)),
             reserve,
             options,
             db_options,
@@ -98,10 +102,7 @@ impl RocksEngine {
 
 /// RocksDB writes what it replays into a sorted file when it opens a store.
 fn room_for_opening(dir: &Path, reserve: &Reserve, reserved: u64) -> Result<(), Error> {
-    let files =
-        fs::read_dir(dir).map_err(|e| Error::io(format!("listing {}", dir.display()), e))?;
-    let logs = files.flatten().filter(|file| file.path().extension().is_some_and(|e| e == "log"));
-    let replayed: u64 = logs.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
+    let replayed = wal::bytes(dir);
     let (free, limit) = (reserve.free()?, replayed.min(reserved).saturating_add(OPENING_BYTES));
     if free < limit {
         return Err(Error::Full { op: "opening the store", free, limit });
@@ -179,7 +180,10 @@ impl Store {
         let sequence = self.db.latest_sequence_number();
         // What was written since the last time may be in memory only.
         self.wait_for_room(0)?;
-        self.db.flush_wal(true).map_err(|e| self.poisoned_by(convert("sync", &e)))?;
+        let mut wal = self.wal.lock().expect("nothing panics under this lock");
+        // A sync that has failed in the meantime must not be repeated.
+        self.healthy()?;
+        wal.sync(&self.db).map_err(|error| self.poisoned_by(error))?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
         self.raise_mark(sequence, Duration::from_millis(self.options.mark_interval_ms));
         Ok(Sequence(sequence))
@@ -203,7 +207,7 @@ impl Store {
         };
         let ticker = |t| self.db_options.get_ticker_count(t);
         EngineStats {
-            disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE) + wal_files(&self.dir),
+            disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE) + wal::bytes(&self.dir),
             memory_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
             cache_bytes: self.cache.get_usage() as u64,
             wal_bytes: self.wal_bytes.load(Ordering::Relaxed),
@@ -215,20 +219,13 @@ impl Store {
     }
 }
 
-/// Bytes of the write-ahead log's files, for which there is no property.
-fn wal_files(dir: &Path) -> u64 {
-    let Ok(entries) = fs::read_dir(dir) else { return 0 };
-    let logs = entries.flatten().filter(|e| e.path().extension().is_some_and(|x| x == "log"));
-    logs.filter_map(|e| Some(e.metadata().ok()?.len())).sum()
-}
-
 impl Drop for Store {
     fn drop(&mut self) {
         if self.poison.get().is_some() {
             return;
         }
         let sequence = self.db.latest_sequence_number();
-        match self.db.flush_wal(true) {
+        match self.wal.get_mut().unwrap_or_else(PoisonError::into_inner).close(&self.db) {
             Ok(()) => self.raise_mark(sequence, Duration::ZERO),
             Err(error) => {
                 tracing::warn!(dir = %self.dir.display(), %error, "the last sync failed");

@@ -10,7 +10,7 @@ use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 
 use crate::{Options, RocksEngine};
 
-fn small() -> Options {
+pub fn small() -> Options {
     Options { free_bytes_min: 0, mark_interval_ms: 0, ..Options::default() }
 }
 
@@ -18,25 +18,25 @@ fn key(n: u32) -> Bytes {
     Bytes::copy_from_slice(&n.to_be_bytes())
 }
 
-fn put(engine: &RocksEngine, n: u32) {
+pub fn put(engine: &RocksEngine, n: u32) {
     let mut batch = WriteBatch::new();
     batch.put(Family::Log, key(n), vec![n as u8; 1000]);
     batch.put(Family::State, key(n), vec![n as u8; 10]);
     engine.write(batch).unwrap();
 }
 
-fn sync(engine: &RocksEngine) {
+pub fn sync(engine: &RocksEngine) {
     engine.sync().now_or_never().expect("it blocks").unwrap();
 }
 
-fn numbers(view: &dyn View, family: Family, order: Order) -> Vec<u32> {
+pub fn numbers(view: &dyn View, family: Family, order: Order) -> Vec<u32> {
     let range = KeyRange::new(key(0), key(u32::MAX));
     let rows = view.scan(family, range, order, ScanLimit::rows(usize::MAX)).unwrap();
     rows.iter().map(|(k, _)| u32::from_be_bytes(k[..].try_into().unwrap())).collect()
 }
 
 /// What a kill would leave.
-fn image(dir: &Path, to: &Path) -> PathBuf {
+pub fn image(dir: &Path, to: &Path) -> PathBuf {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(dir).unwrap() {
         let entry = entry.unwrap();
@@ -45,12 +45,12 @@ fn image(dir: &Path, to: &Path) -> PathBuf {
     to.to_owned()
 }
 
-fn newest(dir: &Path, extension: &str) -> PathBuf {
+pub fn newest(dir: &Path, extension: &str) -> PathBuf {
     let files = fs::read_dir(dir).unwrap().map(|e| e.unwrap().path());
     files.filter(|p| p.extension().is_some_and(|x| x == extension)).max().unwrap()
 }
 
-fn refused(dir: &Path) -> Error {
+pub fn refused(dir: &Path) -> Error {
     RocksEngine::open(dir, small()).map(|_| ()).expect_err("it is damaged")
 }
 
@@ -89,7 +89,7 @@ fn batches_scans_and_snapshots() {
 fn a_crash_keeps_a_prefix_and_a_lost_one_is_noticed() {
     let dir = tempfile::tempdir().unwrap();
     let open = dir.path().join("open");
-    let engine = RocksEngine::open(&open, Options { mark_interval_ms: 0, ..small() }).unwrap();
+    let engine = RocksEngine::open(&open, Options { journal_bytes: 0, ..small() }).unwrap();
     (0..50).for_each(|n| put(&engine, n));
     sync(&engine);
     let marked = fs::metadata(newest(&open, "log")).unwrap().len();
@@ -172,6 +172,14 @@ fn a_batch_that_is_too_large_does_no_harm() {
     assert!(matches!(engine.write(batch), Err(Error::TooLarge { .. })));
     put(&engine, 5);
     assert_eq!(numbers(&*engine, Family::State, Order::Forward), [5]);
+}
+
+#[test]
+fn a_store_that_is_open_is_left_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let _engine = RocksEngine::open(dir.path(), small()).unwrap();
+    assert!(refused(dir.path()).to_string().contains("open already"));
+    assert!(dir.path().join(crate::journal::FILE).exists());
 }
 
 #[test]

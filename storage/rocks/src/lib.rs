@@ -11,6 +11,9 @@
 //! [`mark_interval_ms`](Options::mark_interval_ms) of syncs behind: damage to writes that were
 //! synced after it can't be told from a torn tail, and is not noticed.
 //!
+//! A sync of a few bytes makes a copy of them durable instead of the log, in a
+//! [journal](Options::journal_bytes). It is written back into the log before RocksDB opens it.
+//!
 //! # When the disk is full
 //! The engine refuses no write because of low disk space: callers do so before anything is
 //! committed, and what is committed may use the [reserve](Options::free_bytes_min). When that is
@@ -22,15 +25,19 @@ pub mod mark;
 
 mod engine;
 mod full;
+mod journal;
 mod options;
 mod reserve;
 mod tuning;
 mod view;
+mod wal;
 
 pub use engine::RocksEngine;
 pub use options::{InvalidOption, Options};
 
 #[cfg(test)]
 mod engine_test;
+#[cfg(test)]
+mod power_cut_test;
 #[cfg(test)]
 mod small_disk_test;

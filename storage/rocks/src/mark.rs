@@ -3,8 +3,11 @@
 //! A file of two slots that are written in turn, each with a checksum, so that a torn write
 //! leaves the other. It is not synced: a mark that gets lost leaves an older one, which is true
 //! as well.
+//!
+//! The file is locked while it is open. RocksDB's own lock comes too late for the journal, which a
+//! second process would take away from the first.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -35,26 +38,23 @@ impl Mark {
     pub fn open(dir: &Path, store_exists: bool) -> Result<Self, Error> {
         let path = dir.join(FILE);
         let io = |e| Error::io(format!("opening {}", path.display()), e);
-        if !path.exists() {
-            if store_exists {
-                return Err(Error::corrupt(path.display().to_string(), "the file is missing"));
-            }
-            return Self::create(dir).map_err(io);
+        if store_exists && !path.exists() {
+            return Err(Error::corrupt(path.display().to_string(), "the file is missing"));
         }
-        let file = OpenOptions::new().read(true).write(true).open(&path).map_err(io)?;
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).truncate(false);
+        let file = options.open(&path).map_err(io)?;
+        file.try_lock().map_err(|e| io(locked(e)))?;
         let slots = [read(&file, 0).map_err(io)?, read(&file, 1).map_err(io)?];
         let newest = (0u64..).zip(slots).filter_map(|(n, s)| Some((s?, n))).max();
         match newest {
             Some((sequence, slot)) => Ok(Self { file, sequence, slot }),
-            None if !store_exists => Self::create(dir).map_err(io),
+            None if !store_exists => Self::create(file, dir).map_err(io),
             None => Err(Error::corrupt(path.display().to_string(), "no slot can be read")),
         }
     }
 
-    fn create(dir: &Path) -> io::Result<Self> {
-        let path = dir.join(FILE);
-        let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
+    fn create(file: File, dir: &Path) -> io::Result<Self> {
         file.set_len(STRIDE + SLOT as u64)?;
         let mut mark = Self { file, sequence: 0, slot: 1 };
         mark.put(0)?;
@@ -83,6 +83,20 @@ impl Mark {
         self.sequence = sequence;
         self.slot = slot;
         Ok(())
+    }
+}
+
+impl Drop for Mark {
+    fn drop(&mut self) {
+        // Closing isn't enough while a process that is being started shares the file.
+        let _ = self.file.unlock();
+    }
+}
+
+fn locked(error: TryLockError) -> io::Error {
+    match error {
+        TryLockError::WouldBlock => io::Error::other("the store is open already: stop its node"),
+        TryLockError::Error(error) => error,
     }
 }
 

@@ -20,6 +20,9 @@ pub struct Options {
     pub max_background_jobs: u32,
     /// The write-ahead log: above it the rows that hold its oldest file are flushed.
     pub wal_bytes_max: u64,
+    /// A file that takes small writes, as it is faster to sync than the write-ahead log. That is
+    /// synced when the journal is full. 0: none.
+    pub journal_bytes: usize,
     /// Disk space kept in reserve, in a file in the data directory, if eight times as much is free.
     /// It is released when the disk is full, so that committed entries can be applied, rows be
     /// removed, and the node be started. 0: none.
@@ -43,6 +46,7 @@ impl Default for Options {
             write_buffers_bytes: 64 * MIB,
             max_background_jobs: 2,
             wal_bytes_max: 256 << 20,
+            journal_bytes: MIB,
             free_bytes_min: 128 << 20,
             bytes_per_sync: 1 << 20,
             open_files_max: 512,
@@ -81,6 +85,7 @@ impl Options {
         at_least("max_background_jobs", self.max_background_jobs.into(), 1, "1 to 64")?;
         at_most("max_background_jobs", self.max_background_jobs.into(), 64, "1 to 64")?;
         at_least("wal_bytes_max", self.wal_bytes_max, 1 << 20, "1 MiB or more")?;
+        at_most("journal_bytes", self.journal_bytes as u64, 16 << 20, "16 MiB or less")?;
         at_least("open_files_max", self.open_files_max.into(), 32, "32 to 1048576")?;
         at_most("open_files_max", self.open_files_max.into(), 1 << 20, "32 to 1048576")?;
         let batch = self.batch_bytes_max as u64;

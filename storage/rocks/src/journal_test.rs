@@ -1,0 +1,126 @@
+//! What comes back from a journal, whole or torn.
+
+use super::*;
+
+const NUMBER: u64 = 7;
+
+/// A log file and its journal of twelve blocks.
+struct Files {
+    dir: tempfile::TempDir,
+    journal: Journal,
+    content: Vec<u8>,
+}
+
+impl Files {
+    fn new() -> Self {
+        Self::with((0..100_000u32).map(|n| (n % 251) as u8).collect())
+    }
+
+    fn with(content: Vec<u8>) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(log_path(dir.path(), NUMBER), &content).unwrap();
+        Self { journal: Journal::create(dir.path(), 12 * BLOCK).unwrap(), dir, content }
+    }
+
+    fn log(&self) -> PathBuf {
+        log_path(self.dir.path(), NUMBER)
+    }
+
+    fn copy(&mut self, bytes: std::ops::Range<usize>) {
+        let from = Position { file: NUMBER, offset: bytes.start as u64 };
+        self.journal.copy(&File::open(self.log()).unwrap(), from, bytes.len()).unwrap();
+    }
+
+    fn stored(&self) -> Vec<u8> {
+        fs::read(self.dir.path().join(FILE)).unwrap()
+    }
+
+    /// How long the log is again after it was cut to a length.
+    fn restored(&self, left: usize) -> Result<usize, Error> {
+        fs::write(self.log(), &self.content[..left]).unwrap();
+        restore(self.dir.path())?;
+        let log = fs::read(self.log()).unwrap();
+        assert!(self.content.starts_with(&log), "other bytes have come back");
+        assert!(!self.dir.path().join(FILE).exists());
+        Ok(log.len())
+    }
+}
+
+#[test]
+fn the_bytes_of_a_frame_are_frozen() {
+    let mut files = Files::new();
+    files.journal.lap = 9;
+    files.copy(2..5);
+    let body = b"\x03\0\0\0\x09\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x02\x03\x04";
+    assert_eq!(files.stored()[..35], [&crc32c::crc32c(body).to_le_bytes()[..], body].concat());
+}
+
+#[test]
+fn it_fills_to_the_last_byte_and_never_grows() {
+    let mut files = Files::new();
+    let mut end = 10;
+    for blocks in [8, 4] {
+        let room = files.journal.room();
+        assert_eq!(room, blocks * BLOCK - HEADER);
+        files.copy(end..end + room);
+        end += room;
+    }
+    assert_eq!((files.journal.room(), files.stored().len()), (0, 12 * BLOCK));
+    assert_eq!(files.restored(10).unwrap(), end);
+}
+
+#[test]
+fn a_torn_frame_costs_only_itself() {
+    for at in (BLOCK..BLOCK + HEADER + 1).chain([2 * BLOCK]) {
+        let mut files = Files::new();
+        files.copy(10..100);
+        files.copy(100..6_000);
+        files.journal.file.write_all_at(&[!files.stored()[at]], at as u64).unwrap();
+        assert_eq!(files.restored(10).unwrap(), 100, "byte {at}");
+    }
+}
+
+#[test]
+fn frames_of_an_earlier_lap_are_left_out() {
+    let mut files = Files::new();
+    files.copy(0..10);
+    files.copy(10..20);
+    files.journal.rewind();
+    files.copy(50..60);
+    assert_eq!(files.restored(50).unwrap(), 60);
+}
+
+#[test]
+fn a_record_that_holds_a_frame_is_not_taken_for_one() {
+    let mut other = Files::new();
+    other.journal.rewind();
+    other.copy(0..10);
+    let mut files = Files::with([&[1; BLOCK - HEADER][..], &other.stored()].concat());
+    files.copy(0..5_000);
+    files.journal.rewind();
+    files.copy(5_000..5_010);
+    assert!(Frame::read(&files.stored()[BLOCK..]).is_some(), "it is where the next would be");
+    assert_eq!(files.restored(5_000).unwrap(), 5_010);
+}
+
+#[test]
+fn a_log_that_is_longer_or_gone_stays_so() {
+    assert_eq!(Files::new().restored(5).unwrap(), 5, "an empty journal");
+    let mut files = Files::new();
+    files.copy(10..100);
+    assert_eq!(files.restored(500).unwrap(), 500);
+
+    let mut files = Files::new();
+    files.copy(10..100);
+    fs::remove_file(files.log()).unwrap();
+    restore(files.dir.path()).unwrap();
+    assert!(!files.log().exists());
+}
+
+#[test]
+fn a_log_that_ends_before_the_copies_is_corrupt() {
+    let mut files = Files::new();
+    files.copy(10..100);
+    assert!(files.restored(9).unwrap_err().is_corrupt());
+    assert!(restore(files.dir.path()).unwrap_err().is_corrupt(), "it stays refused");
+}

@@ -1,0 +1,121 @@
+//! A power cut leaves of the write-ahead log what was synced, and any part of the rest.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kontiki_storage::Family;
+use kontiki_storage::engine::Order;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use rocksdb::WaitForCompactOptions;
+use rocksdb::statistics::Ticker;
+
+use crate::engine_test::{image, newest, numbers, put, refused, small, sync};
+use crate::journal::{BLOCK, FILE};
+use crate::{Options, RocksEngine};
+
+/// How often RocksDB has synced its log, by its own count.
+fn log_syncs(engine: &RocksEngine) -> u64 {
+    engine.store.db_options.get_ticker_count(Ticker::WalFileSynced)
+}
+
+fn log_end(dir: &Path) -> (PathBuf, usize) {
+    let log = newest(dir, "log");
+    let length = fs::read(&log).unwrap().len();
+    (log, length)
+}
+
+/// Has RocksDB begin another log file, and waits until it leaves the directory alone.
+fn flush(engine: &RocksEngine, family: Family) {
+    let store = &engine.store;
+    store.db.flush_cf(store.handle(family)).unwrap();
+    store.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+}
+
+/// Takes the end off the newest log file, and blocks out of it, behind what is durable.
+fn tear(dir: &Path, durable: usize, random: &mut SmallRng) {
+    let log = newest(dir, "log");
+    let mut bytes = fs::read(&log).unwrap();
+    bytes.truncate(random.random_range(durable..=bytes.len()));
+    bytes[durable..].chunks_mut(BLOCK).filter(|_| random.random()).for_each(|block| block.fill(0));
+    fs::write(log, bytes).unwrap();
+}
+
+#[test]
+fn every_synced_write_survives() {
+    let mut random = SmallRng::seed_from_u64(1);
+    let root = tempfile::tempdir().unwrap();
+    let options = Options { journal_bytes: 16 * BLOCK, ..small() };
+    let (mut dir, mut written, mut journaled) = (root.path().join("first"), 0, 0);
+    for cut in 0..60 {
+        let engine = RocksEngine::open(&dir, options.clone()).unwrap();
+        for family in Family::ALL {
+            let rows = numbers(&*engine, family, Order::Forward);
+            assert!(rows.iter().copied().eq(0..written), "cut {cut}: {} of {written}", rows.len());
+        }
+        engine.store.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        let mut durable = log_end(&dir);
+        for left in (0..random.random_range(1..40)).rev() {
+            for _ in 0..[0, 1, 1, 1, 1, 2, 2, 5, 5, 40][random.random_range(0..10)] {
+                put(&engine, written);
+                written += 1;
+                if left < 2 && random.random_ratio(1, 8) {
+                    flush(&engine, Family::ALL[random.random_range(0..2)]);
+                }
+            }
+            let before = log_syncs(&engine);
+            sync(&engine);
+            if log_syncs(&engine) > before {
+                durable = log_end(&dir);
+            }
+        }
+        let (log, length) = log_end(&dir);
+        let durable = if log == durable.0 { durable.1 } else { 0 };
+        journaled += u32::from(durable < length);
+        dir = image(&dir, &root.path().join(cut.to_string()));
+        tear(&dir, durable, &mut random);
+    }
+    assert!(journaled >= 20, "only {journaled} cuts needed the journal");
+}
+
+#[test]
+fn small_writes_sync_the_log_once_for_each_lap_of_the_journal() {
+    for (journal_bytes, expected) in [(0, 34), (16 * BLOCK, 2)] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(dir.path(), Options { journal_bytes, ..small() }).unwrap();
+        let before = log_syncs(&engine);
+        for n in 0..34 {
+            put(&engine, n);
+            sync(&engine);
+        }
+        assert_eq!(log_syncs(&engine) - before, expected);
+        assert_eq!(dir.path().join(FILE).exists(), journal_bytes > 0);
+        drop(engine);
+        assert!(!dir.path().join(FILE).exists(), "a closed store needs none");
+    }
+}
+
+#[test]
+fn the_journal_is_needed_after_a_power_cut_only_and_its_loss_is_noticed() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("open");
+    let engine = RocksEngine::open(&dir, small()).unwrap();
+    put(&engine, 0);
+    sync(&engine);
+    let durable = fs::read(newest(&dir, "log")).unwrap();
+    put(&engine, 1);
+    sync(&engine);
+    let [killed, cut, lost] = ["a", "b", "c"].map(|name| image(&dir, &root.path().join(name)));
+    for dir in [&cut, &lost] {
+        fs::write(newest(dir, "log"), &durable).unwrap();
+    }
+    for dir in [&killed, &lost] {
+        fs::remove_file(dir.join(FILE)).unwrap();
+    }
+    for dir in [killed, cut] {
+        // Turning it off doesn't give up what it holds.
+        let engine = RocksEngine::open(&dir, Options { journal_bytes: 0, ..small() }).unwrap();
+        assert_eq!(numbers(&*engine, Family::Log, Order::Forward), [0, 1]);
+    }
+    assert!(refused(&lost).is_corrupt());
+}
