@@ -3335,6 +3335,7 @@ pub mod pub_sub_server {
 /// the dead-letter queue. Where consumers have all that there may be, what is
 /// sent is refused (THROTTLED) in any case: what is leased isn't dropped.
 /// priority_max        the highest priority of a message, 0..=255. Default 0: all are equal.
+/// priority_min        priorities below it count as 0; at most priority_max. Default 0.
 /// priority_order      strict (the default): a lower priority waits as long as there is something of
 /// a higher one | weighted: priority p has p + 1 shares of the deliveries, among
 /// the priorities of which something waits, redeliveries included.
@@ -3353,6 +3354,9 @@ pub mod pub_sub_server {
 /// deduplication       explicit (the default): messages that say a deduplication id that was sent
 /// within the window are not stored again | content: a message that says none
 /// has its body as its id.
+/// deduplication_header
+/// the header whose value, unless it is empty, is the id of a message that says
+/// none. Default: none.
 /// deduplication_scope queue (the default) | group: an id counts within its group.
 /// deduplication_window_ms
 /// 1 to a day. Default 300,000.

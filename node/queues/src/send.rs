@@ -343,17 +343,6 @@ fn asks(
             return Err(Error::invalid(field, format!("{} bytes", text.len()), &expected));
         }
     }
-    let deduplication = match settings.deduplication {
-        _ if !message.deduplication_id.is_empty() => {
-            Some(digest(b"id", message.deduplication_id.as_bytes()))
-        }
-        Deduplication::Content => Some(digest(b"body", &message.body)),
-        Deduplication::Explicit => None,
-    };
-    let deduplication = match settings.deduplication_scope {
-        Scope::Queue => deduplication,
-        Scope::Group => deduplication.map(|id| digest(&id, message.group.as_bytes())),
-    };
     let attributes = Attributes {
         number,
         deliver_at_ms: *deliver_at_ms,
@@ -364,10 +353,27 @@ fn asks(
         priority: *priority,
         group: ((settings.fifo || settings.fair_groups) && !message.group.is_empty())
             .then(|| group(&message.group)),
-        deduplication,
+        deduplication: deduplication(message, settings),
     };
     let nothing = Attributes { number, ..Attributes::default() };
     Ok((attributes != nothing).then_some(attributes))
+}
+
+/// What a queue recognizes a message by when it is sent again.
+fn deduplication(message: &Outgoing, settings: &QueueSettings) -> Option<[u8; 16]> {
+    let of_header = settings.deduplication_header.as_ref().and_then(|name| {
+        message.headers.iter().rfind(|header| header.name == name.as_bytes())?.value.as_deref()
+    });
+    let mut ids = [message.deduplication_id.as_bytes()].into_iter().chain(of_header);
+    let id = match (ids.find(|id| !id.is_empty()), settings.deduplication) {
+        (Some(id), _) => digest(b"id", id),
+        (None, Deduplication::Content) => digest(b"body", &message.body),
+        (None, Deduplication::Explicit) => return None,
+    };
+    Some(match settings.deduplication_scope {
+        Scope::Queue => id,
+        Scope::Group => digest(&id, message.group.as_bytes()),
+    })
 }
 
 /// The priority and the group that a message was sent with, as its headers keep them. A queue keeps
@@ -407,6 +413,22 @@ mod tests {
     use kontiki_domain::rejection::{QueueFull, Rejection};
 
     use super::*;
+
+    #[test]
+    fn an_id_counts_before_the_deduplication_header_and_that_before_the_body() {
+        let settings = QueueSettings {
+            deduplication_header: Some("order".to_owned()),
+            deduplication: Deduplication::Content,
+            ..QueueSettings::default()
+        };
+        let of = |id: &str, name: &'static str, value: &'static str| {
+            let (deduplication_id, headers) = (id.to_owned(), vec![Header::new(name, value)]);
+            deduplication(&Outgoing { deduplication_id, headers, ..Outgoing::default() }, &settings)
+        };
+        assert_eq!(of("", "order", "7"), of("7", "order", "8"));
+        assert_ne!(of("", "order", "7"), of("", "order", "8"));
+        assert_eq!([of("", "order", ""), of("", "other", "7")], [Some(digest(b"body", b"")); 2]);
+    }
 
     #[test]
     fn a_full_queue_may_have_room_for_some_and_a_busy_node_is_not_asked_again() {

@@ -14,7 +14,7 @@ use kontiki_shards::Error;
 use crate::{error_classes as classes, settings as topics};
 
 /// Every name, in the order in which they are shown.
-const NAMES: [&str; 41] = [
+const NAMES: [&str; 43] = [
     "attempts_counted",
     "attempts_max",
     "auto_delete",
@@ -34,6 +34,7 @@ const NAMES: [&str; 41] = [
     "dead_letter_exchange",
     "dead_letter_routing_key",
     "deduplication",
+    "deduplication_header",
     "deduplication_scope",
     "deduplication_window_ms",
     "delay_ms",
@@ -47,6 +48,7 @@ const NAMES: [&str; 41] = [
     "length_max",
     "overflow",
     "priority_max",
+    "priority_min",
     "priority_order",
     "purge_interval_ms",
     "purge_scope",
@@ -124,6 +126,7 @@ pub fn set(
         "dead_letter_exchange" => settings.dead_letter_exchange = named(value),
         "dead_letter_routing_key" => settings.dead_letter_routing_key = named(value),
         "deduplication" => settings.deduplication = word(name, value, &DEDUPLICATION)?,
+        "deduplication_header" => settings.deduplication_header = named(value),
         "deduplication_window_ms" => settings.deduplication_window_ms = number(name, value)?,
         "delay_ms" => settings.delay_ms = number(name, value)?,
         "fair_groups" => settings.fair_groups = word(name, value, &BOOL)?,
@@ -133,6 +136,7 @@ pub fn set(
         "length_max" => settings.length_max = number(name, value)?,
         "overflow" => settings.overflow = word(name, value, &OVERFLOW)?,
         "priority_max" => settings.priority_max = number(name, value)?,
+        "priority_min" => settings.priority_min = number(name, value)?,
         "priority_order" => settings.priority_order = word(name, value, &ORDER)?,
         "rejected_may_return" => settings.rejected_may_return = word(name, value, &BOOL)?,
         "deduplication_scope" => settings.deduplication_scope = word(name, value, &SCOPE)?,
@@ -249,6 +253,7 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
         "dead_letter_exchange" => settings.dead_letter_exchange.clone().unwrap_or_default(),
         "dead_letter_routing_key" => settings.dead_letter_routing_key.clone().unwrap_or_default(),
         "deduplication" => word_of(&DEDUPLICATION, settings.deduplication),
+        "deduplication_header" => settings.deduplication_header.clone().unwrap_or_default(),
         "deduplication_window_ms" => settings.deduplication_window_ms.to_string(),
         "delay_ms" => settings.delay_ms.to_string(),
         "fair_groups" => settings.fair_groups.to_string(),
@@ -260,6 +265,7 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
         "length_max" => settings.length_max.to_string(),
         "overflow" => word_of(&OVERFLOW, settings.overflow),
         "priority_max" => settings.priority_max.to_string(),
+        "priority_min" => settings.priority_min.to_string(),
         "priority_order" => word_of(&ORDER, settings.priority_order),
         "rejected_may_return" => word_of(&BOOL, settings.rejected_may_return),
         "deduplication_scope" => word_of(&SCOPE, settings.deduplication_scope),
@@ -388,6 +394,8 @@ mod tests {
             purge_scope: PurgeScope::All,
             length_counted: LengthCounted::Waiting,
             rejected_may_return: true,
+            priority_min: 5,
+            deduplication_header: Some("order".to_owned()),
             backoff_classes: [("poison".to_owned(), Retry::Reject)].into(),
             single_active_consumer: true,
             consumer_timeout_ms: Some(5_000),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Permission, Right};
-use kontiki_domain::catalog::{Command, Component, Parameter, ParameterKey, host};
+use kontiki_domain::catalog::{Command, Component, FeatureLevel, Parameter, ParameterKey, host};
 use kontiki_shards::{Error, Repeat};
 use kontiki_storage::id::TopicId;
 
@@ -110,6 +110,12 @@ impl Session {
     /// The catalog's leader doesn't answer in time.
     pub async fn catalog_barrier(&self) -> Result<(), Error> {
         self.rooms.node.catalog_barrier(self.rooms.node.default_deadline()).await
+    }
+
+    /// Whether the cluster has reached a feature level.
+    #[must_use]
+    pub fn is_at(&self, level: FeatureLevel) -> bool {
+        self.rooms.node.is_at(level)
     }
 
     /// A name that nobody else has or can guess.

@@ -44,8 +44,12 @@ impl FeatureLevel {
     pub const GROUPS: Self = Self(5);
     /// From this level on, queues and exchanges have what clients of SQS and AMQP need of them.
     pub const SQS_AMQP: Self = Self(6);
+    /// From this level on, queues have the setting `priority_min`.
+    pub const PRIORITY_MIN: Self = Self(7);
+    /// From this level on, queues have the setting `deduplication_header`.
+    pub const DEDUPLICATION_HEADER: Self = Self(7);
     /// The newest level that this release speaks.
-    pub const NEWEST: Self = Self::SQS_AMQP;
+    pub const NEWEST: Self = Self::DEDUPLICATION_HEADER;
 }
 
 impl fmt::Display for FeatureLevel {

@@ -149,13 +149,13 @@ pub fn validate_new(
 ) -> Result<(), Rejection> {
     match queue {
         Some(_) if level >= FeatureLevel::SQS_AMQP => validate_queue_name(name),
-        Some(queue) => validate_name(name).and_then(|()| queue.check_level(level)),
         // A stream of a virtual host, which AMQP clients name as they name queues.
         None if level >= FeatureLevel::SQS_AMQP && name.starts_with("vhost:") => {
             validate_queue_name(name)
         }
-        None => validate_name(name),
-    }
+        Some(_) | None => validate_name(name),
+    }?;
+    queue.map_or(Ok(()), |queue| queue.check_level(level))
 }
 
 /// The form under which `.` and `_` are the same. Metric systems cannot tell them apart, so two

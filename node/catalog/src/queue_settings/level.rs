@@ -10,12 +10,8 @@ impl QueueSettings {
     /// # Errors
     /// [`Rejection::InvalidArgument`] names the first one that needs a higher level.
     pub fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
-        let needed = FeatureLevel::SQS_AMQP;
-        if level >= needed {
-            return Ok(());
-        }
         let (queue, exchange) = (self.dead_letter.as_deref(), self.dead_letter_exchange.as_deref());
-        let newer = [
+        let for_gateways = [
             ("label", !self.labels.is_empty()),
             ("deduplication_scope", self.deduplication_scope != Scope::Queue),
             ("send_rate_max", self.send_rate_max != 0),
@@ -31,7 +27,14 @@ impl QueueSettings {
             ("dead_letter_exchange", exchange.is_some_and(|name| name.len() > 255)),
             ("rejected_may_return", self.rejected_may_return),
         ];
-        let Some((name, _)) = newer.into_iter().find(|(_, used)| *used) else { return Ok(()) };
+        let has_header = self.deduplication_header.is_some();
+        let later = [
+            (("priority_min", self.priority_min > 0), FeatureLevel::PRIORITY_MIN),
+            (("deduplication_header", has_header), FeatureLevel::DEDUPLICATION_HEADER),
+        ];
+        let mut all = later.into_iter().chain(for_gateways.map(|it| (it, FeatureLevel::SQS_AMQP)));
+        let too_new = all.find(|((_, used), needed)| *used && level < *needed);
+        let Some(((name, _), needed)) = too_new else { return Ok(()) };
         let expected = format!("{needed} for this value of {name}: upgrade all nodes first");
         Err(Rejection::invalid("the feature level of the cluster", level, &expected))
     }

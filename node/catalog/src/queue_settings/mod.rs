@@ -152,6 +152,12 @@ pub struct QueueSettings {
     /// A message that a consumer gave up may come back to this queue as a dead letter.
     #[cbor(n(37), with = "crate::codec::unset", has_nil)]
     pub rejected_may_return: bool,
+    /// Priorities below this one count as 0; at most `priority_max`.
+    #[cbor(n(38), with = "crate::codec::unset", has_nil)]
+    pub priority_min: u8,
+    /// The header whose value is the deduplication id of a message that says none.
+    #[n(39)]
+    pub deduplication_header: Option<String>,
 }
 
 /// How deliveries are divided between priorities.
@@ -331,6 +337,8 @@ impl Default for QueueSettings {
             purge_scope: PurgeScope::Waiting,
             length_counted: LengthCounted::All,
             rejected_may_return: false,
+            priority_min: 0,
+            deduplication_header: None,
         }
     }
 }
@@ -339,6 +347,11 @@ impl QueueSettings {
     /// After how many milliseconds a silent consumer has gone.
     pub fn consumer_timeout_ms(&self) -> i64 {
         self.consumer_timeout_ms.unwrap_or(CONSUMER_TIMEOUT_MS)
+    }
+
+    /// The priority that counts here for a message that was sent with this one.
+    pub fn priority(&self, sent: u8) -> u8 {
+        if sent < self.priority_min { 0 } else { sent.min(self.priority_max) }
     }
 
     /// The breaker, if it can open.
@@ -387,6 +400,14 @@ impl QueueSettings {
             let value = format!("{} in a FIFO queue", self.priority_max);
             let expected = "0: a priority would change the order that a FIFO queue keeps";
             return Err(Rejection::invalid("priority_max", value, expected));
+        }
+        if self.priority_min > self.priority_max {
+            let expected = format!("at most priority_max, which is {}", self.priority_max);
+            return Err(Rejection::invalid("priority_min", self.priority_min, &expected));
+        }
+        if let Some(name) = self.deduplication_header.as_ref().filter(|name| name.len() > 255) {
+            let value = format!("{} bytes", name.len());
+            return Err(Rejection::invalid("deduplication_header", value, "at most 255 bytes"));
         }
         self.validate_dead_letter()
     }

@@ -134,3 +134,17 @@ fn labels_are_bounded_and_stay_out_of_shards() {
     assert!(with(65_536).validate().unwrap_err().to_string().contains("at most 65536 bytes"));
     assert_eq!(with(1).without_labels(), QueueSettings::default());
 }
+
+#[test]
+fn a_lowest_priority_and_a_deduplication_header_have_limits_and_a_level() {
+    let base = || QueueSettings { priority_max: 9, ..QueueSettings::default() };
+    let header = |bytes| QueueSettings { deduplication_header: Some("h".repeat(bytes)), ..base() };
+    let lowest = |priority_min| QueueSettings { priority_min, ..base() };
+    assert_eq!([0, 4, 5, 9, 200].map(|sent| lowest(5).priority(sent)), [0, 0, 5, 9, 9]);
+    for (right, wrong) in [(header(255), header(256)), (lowest(9), lowest(10))] {
+        assert!(right.validate().is_ok() && wrong.validate().is_err());
+        let created = |level| crate::catalog::validate_new("q", Some(&right), FeatureLevel(level));
+        assert!(created(6).is_err() && created(7).is_ok());
+        assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &right)), Ok(right));
+    }
+}

@@ -30,11 +30,14 @@ Settings (times in milliseconds or such as 30s and 7d, sizes in bytes or such as
   purge_scope         waiting (default) | all: leased messages and deduplication ids too
   label.KEY           any text that is kept with the queue
   priority_max        the highest priority of a message, up to 255 (default 0)
+  priority_min        priorities below it count as 0 (default 0)
   priority_order      strict (default) | weighted: priority p has p + 1 shares of the deliveries
   fair_groups         true: messages of the group with the fewest in flight come first (default
                       false); not with fifo
   fifo                true: one message of a group after the other (default false)
   deduplication       explicit (default) | content
+  deduplication_header
+                      the header whose value is the id of a message that has none
   deduplication_scope queue (default) | group: ids count within their group
   deduplication_window_ms
                       how long ids are remembered (default 300000)

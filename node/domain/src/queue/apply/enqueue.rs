@@ -287,7 +287,7 @@ fn place(
 fn mark(parts: &Parts<'_>, own: &Attributes) -> Option<Mark> {
     let settings = &parts.settings;
     let now_ms = parts.work.stamp.time_ms;
-    let class = LAST_CLASS - own.priority.min(settings.priority_max);
+    let class = LAST_CLASS - settings.priority(own.priority);
     let delay_ms = own.delay_ms.unwrap_or(settings.delay_ms);
     let due_ms = own.deliver_at_ms.unwrap_or_else(|| now_ms.saturating_add(delay_ms));
     let due_ms = (due_ms > now_ms && !mutant::is(Mutant::DeliverEarly)).then_some(due_ms);

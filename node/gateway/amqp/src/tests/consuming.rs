@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
-use kontiki_broker::access;
 use kontiki_broker::testing::Disk;
+use kontiki_broker::{FeatureLevel, access};
 use tokio::time::sleep;
 
 use super::client::{hear, say, table, text};
@@ -267,4 +267,27 @@ async fn streams_get_dead_letters_once_whatever_other_targets_refuse() {
     client.expect(&["small", "small"]).await;
     limit("65536").await;
     client.expect(&[&large]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quorum_queue_has_priorities_without_asking_once_all_nodes_know_them() {
+    let sent = ["none", "2", "4", "5", "9"];
+    let arguments = [("x-queue-type", text("quorum")), ("x-max-priority", 4.into())];
+    for (level, given, expected) in [
+        (FeatureLevel::SQS_AMQP, 1, sent),
+        (FeatureLevel::NEWEST, 0, sent),
+        (FeatureLevel::NEWEST, 1, ["9", "5", "none", "2", "4"]),
+        (FeatureLevel::NEWEST, 2, ["4", "5", "9", "2", "none"]),
+    ] {
+        let mut client = TestNode::at(level).await.connect().await;
+        client.declare("jobs", &arguments[..given]).await;
+        client.publish("jobs", &sent[..1]).await;
+        for body in &sent[1..] {
+            let properties = BasicProperties::default().with_priority(body.parse().unwrap());
+            client.publish_with("jobs", properties, body).await;
+        }
+        assert_eq!(client.declare("jobs", &arguments[..given]).await, 5);
+        client.consume("jobs", &[]).await;
+        client.expect(&expected).await;
+    }
 }

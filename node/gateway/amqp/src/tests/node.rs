@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{Listener, Protocol, Session, Start, access};
+use kontiki_broker::{FeatureLevel, Listener, Protocol, Session, Start, access};
 use kontiki_gateway::line::Line;
 
 use super::client::Client;
@@ -24,8 +24,18 @@ impl TestNode {
 
     /// A node on a disk that may have been in use.
     pub(super) async fn on(disk: &Disk, options: Options, access: access::Options) -> Self {
-        let broker = testing::run(Start { access, ..testing::start(disk, BEGIN_MS) }).await;
-        Self(Gateway::new(broker, &options, None, Registry::default()))
+        Self::run(Start { access, ..testing::start(disk, BEGIN_MS) }, options).await
+    }
+
+    /// A node whose cluster is at this feature level.
+    pub(super) async fn at(level: FeatureLevel) -> Self {
+        let mut start = testing::start(&Disk::new(), BEGIN_MS);
+        start.spec.features.newest = level;
+        Self::run(start, Options::default()).await
+    }
+
+    async fn run(start: Start, options: Options) -> Self {
+        Self(Gateway::new(testing::run(start).await, &options, None, Registry::default()))
     }
 
     /// Somebody who speaks another protocol.

@@ -6,7 +6,7 @@ use amq_protocol::protocol::{AMQPClass, BasicProperties, basic};
 use kontiki_broker::queues::Outgoing;
 use kontiki_broker::requests::Request;
 
-use super::client::{Client, hear, say, text};
+use super::client::{Client, hear, say, table, text};
 use super::node::TestNode;
 use crate::message::REPLY_QUEUE;
 
@@ -189,4 +189,35 @@ async fn a_stream_of_messages_shares_commits_and_is_stored_when_the_connection_e
     assert!(entries() - before < 50, "{} commits for 102 writes", entries() - before);
     reader.consume("q", &[]).await;
     reader.expect(&bodies).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_asks_for_it_stores_a_repeated_message_once_and_confirms_both() {
+    let node = TestNode::start().await;
+    let header = "x-deduplication-header";
+    let with = |id: &str, number: i32| {
+        let headers = table(&[(header, number.into())]);
+        BasicProperties::default().with_message_id(id.into()).with_headers(headers)
+    };
+    let cases: [(&str, &[&str]); 3] = [
+        ("message-id", &["a", "c", "d", "d", "late"]),
+        (header, &["a", "b", "d", "d", "late"]),
+        ("q", &["a", "b", "c", "d", "d", "late"]),
+    ];
+    for (queue, stored) in cases {
+        let mut client = confirming(&node).await;
+        if queue != "q" {
+            let window = ("x-deduplication-window", 2_000.into());
+            client.declare(queue, &[("x-deduplicate-by", text(queue)), window]).await;
+        }
+        for (id, number, body) in [("x", 1, "a"), ("x", 2, "b"), ("y", 1, "c")] {
+            client.publish_with(queue, with(id, number), body).await;
+        }
+        client.publish(queue, &["d", "d"]).await;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        client.publish_with(queue, with("x", 1), "late").await;
+        assert_eq!(confirms(&mut client, 6).await, "++++++");
+        client.consume(queue, &[]).await;
+        client.expect(stored).await;
+    }
 }

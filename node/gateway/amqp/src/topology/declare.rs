@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use kontiki_broker::access::{Kind as Thing, Right};
-use kontiki_broker::{Component, Error, Kind, Parameter, ParameterKey, queues, topics};
+use kontiki_broker::{
+    Component, Error, FeatureLevel, Kind, Parameter, ParameterKey, queues, topics,
+};
 use serde::Deserialize as _;
 
 use super::host::check_name;
@@ -121,7 +123,18 @@ impl VirtualHost {
         }
         let owner = self.owner.as_ref().filter(|_| exclusive);
         let owner = owner.map(|owner| (self.session.node().0, owner.id.clone()));
-        Ok(Declaration { kind, durable, auto_delete, owner, arguments, ..Declaration::default() })
+        let default_priorities = kind == QueueType::Quorum
+            && !arguments.contains_key("x-max-priority")
+            && self.session.is_at(FeatureLevel::PRIORITY_MIN);
+        Ok(Declaration {
+            kind,
+            durable,
+            auto_delete,
+            owner,
+            arguments,
+            default_priorities,
+            ..Declaration::default()
+        })
     }
 
     /// A queue of another protocol has to agree only with the arguments that the client names.

@@ -6,7 +6,8 @@ use super::tables::text;
 use super::{Arguments, QueueType, Refusal};
 
 const TEN_YEARS_MS: i64 = 315_360_000_000;
-const WEEK_MS: i64 = 604_800_000;
+const DAY_MS: i64 = 86_400_000;
+const WEEK_MS: i64 = 7 * DAY_MS;
 
 /// What an argument may be.
 #[derive(Clone, Copy)]
@@ -33,6 +34,8 @@ const KNOWN: &[(&str, Of, Form)] = &[
     ("dead-letter-exchange", Of::Queues, Form::Name),
     ("dead-letter-routing-key", Of::Queues, Form::Name),
     ("dead-letter-strategy", Of::Queues, Form::OneOf(&["at-most-once", "at-least-once"])),
+    ("deduplicate-by", Of::Queues, Form::Name),
+    ("deduplication-window", Of::Queues, Form::Integer(1, DAY_MS)),
     ("delayed-retry-max", Of::Queues, Form::Integer(0, WEEK_MS)),
     ("delayed-retry-min", Of::Queues, Form::Integer(0, WEEK_MS)),
     ("delayed-retry-type", Of::Queues, Form::OneOf(&["disabled", "all", "failed", "returned"])),

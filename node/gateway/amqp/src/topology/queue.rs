@@ -56,6 +56,9 @@ pub(super) struct Declaration {
     pub(super) arguments: Arguments,
     /// The definition of the policies that the settings follow.
     pub(super) policy: Arguments,
+    /// A quorum queue that has priorities without `x-max-priority`. Those from before the feature
+    /// level for it have none.
+    pub(super) default_priorities: bool,
     /// Nothing was declared: another protocol has created the queue.
     #[serde(skip)]
     pub(super) foreign: bool,

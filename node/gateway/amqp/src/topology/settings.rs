@@ -16,6 +16,10 @@ use super::{Arguments, QueueType};
 const MESSAGE_BYTES_MAX: usize = 17 << 20;
 /// The delivery limit of a quorum queue that names none.
 const DELIVERY_LIMIT: i64 = 20;
+/// The priorities of a quorum queue that go before a message without one, which RabbitMQ gives 4.
+const QUORUM_PRIORITIES: (i64, i64) = (5, 31);
+/// The property that `x-deduplicate-by` can name instead of a header, and where it is stored.
+const MESSAGE_ID: (&str, &str) = ("message-id", "kontiki.amqp.message-id");
 
 /// Settings by name, as texts.
 pub(super) type Texts = BTreeMap<String, String>;
@@ -74,6 +78,8 @@ impl Declaration {
         let retries = self.word("delayed-retry-type").is_some_and(|kind| kind != "disabled");
         let retry_ms = |key| self.number(key).filter(|_| retries);
         let lease_ms = self.number("consumer-disconnected-timeout").map(|ms| ms.max(1_000));
+        let (lowest, highest) = self.default_priorities.then_some(QUORUM_PRIORITIES).unzip();
+        let stored = |name| if name == MESSAGE_ID.0 { MESSAGE_ID.1 } else { name };
         vec![
             ("attempts_counted", "failures".into()),
             ("attempts_max", attempts.into()),
@@ -84,13 +90,16 @@ impl Declaration {
             ("bytes_max", self.number("max-length-bytes").map(|bytes| bytes.max(1)).into()),
             ("dead_letter_exchange", exchange.map(|name| host::native(host, name)).into()),
             ("dead_letter_routing_key", exchange.and(self.word("dead-letter-routing-key")).into()),
+            ("deduplication_header", self.word("deduplicate-by").map(stored).into()),
+            ("deduplication_window_ms", self.number("deduplication-window").into()),
             ("rejected_may_return", true.into()),
             ("expires_ms", self.number("expires").into()),
             ("lease_ms", lease_ms.into()),
             ("length_counted", "waiting".into()),
             ("length_max", self.number("max-length").into()),
             ("overflow", overflow.into()),
-            ("priority_max", self.number("max-priority").into()),
+            ("priority_max", self.number("max-priority").or(highest).into()),
+            ("priority_min", lowest.into()),
             ("priority_order", self.word("priority-mode").into()),
             ("single_active_consumer", self.value("single-active-consumer").cloned().into()),
             ("time_to_live_ms", self.number("message-ttl").into()),
@@ -101,12 +110,16 @@ impl Declaration {
 /// The arguments that describe a queue of another protocol.
 pub(super) fn arguments_of(settings: &QueueSettings) -> Arguments {
     let limit = |value: i64| Value::from((value >= 0).then_some(value));
+    let header = settings.deduplication_header.as_deref();
+    let shown = |name| if name == MESSAGE_ID.1 { MESSAGE_ID.0 } else { name };
     let all = [
         (
             "x-dead-letter-exchange",
             settings.dead_letter_exchange.as_deref().map(host::local).into(),
         ),
         ("x-dead-letter-routing-key", settings.dead_letter_routing_key.clone().into()),
+        ("x-deduplicate-by", header.map(shown).into()),
+        ("x-deduplication-window", header.map(|_| settings.deduplication_window_ms).into()),
         ("x-expires", settings.expires_ms.into()),
         ("x-max-length", limit(settings.length_max)),
         ("x-max-length-bytes", limit(settings.bytes_max)),
