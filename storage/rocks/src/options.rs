@@ -46,7 +46,7 @@ impl Default for Options {
             write_buffers_bytes: 64 * MIB,
             max_background_jobs: 2,
             wal_bytes_max: 256 << 20,
-            journal_bytes: MIB,
+            journal_bytes: 4 * MIB,
             free_bytes_min: 128 << 20,
             bytes_per_sync: 1 << 20,
             open_files_max: 512,

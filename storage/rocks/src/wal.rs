@@ -3,14 +3,19 @@
 
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 use kontiki_storage::{Error, Family};
 use rocksdb::DB;
 use rocksdb::properties::CURRENT_SUPER_VERSION_NUMBER;
+use rustix::fs::Advice;
 
 use crate::journal::{self, Journal, Position};
 use crate::view::convert;
+
+/// While the journal is used, the log is handed to the disk in pieces of this size.
+const PIECE_BYTES: u64 = 256 << 10;
 
 /// The write-ahead log of an open store.
 pub struct Wal {
@@ -58,6 +63,7 @@ impl Wal {
             journal.copy(log, from, length).map_err(|e| {
                 Error::io(format!("sync of {}", self.dir.join(journal::FILE).display()), e)
             })?;
+            write_behind(log, from.offset, length as u64);
         } else {
             flush(true)?;
             journal.rewind();
@@ -81,6 +87,16 @@ impl End {
     fn since(self, before: Self) -> Option<u64> {
         let added = self.position.offset.checked_sub(before.position.offset);
         added.filter(|_| self.version == before.version)
+    }
+}
+
+/// Has the system begin to write the piece of the log that new bytes have completed, so that the
+/// sync at the end of the journal's lap has little to wait for.
+fn write_behind(log: &File, from: u64, length: u64) {
+    let piece = from - from % PIECE_BYTES;
+    if from + length >= piece + PIECE_BYTES {
+        // Only a hint. It doesn't wait, and drops nothing that is still to be written.
+        let _ = rustix::fs::fadvise(log, piece, NonZeroU64::new(PIECE_BYTES), Advice::DontNeed);
     }
 }
 
