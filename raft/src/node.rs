@@ -219,6 +219,7 @@ impl RaftNode {
     /// # Errors
     /// I/O. A replica with damaged rows is no error: it is in [`failed`](Self::failed).
     pub async fn open_replicas(&self) -> Result<(), StartError> {
+        let _turn = self.turn().await.ok_or_else(Error::stopped)?;
         let inner = &self.0;
         let (view, commits) = (inner.staging.engine.as_ref(), &inner.staging.queue);
         let promise_ms = inner.options.promise_ms();
@@ -348,7 +349,7 @@ impl RaftNode {
         shard: ShardId,
         replica: ReplicaId,
     ) -> Result<Shard, ControlError> {
-        let _turn = self.0.turn.lock().await;
+        let _turn = self.turn().await.ok_or(ControlError::Stopped)?;
         let node = self.0.node;
         if let Some(present) = self.shard(shard) {
             let present_id = present.replica();
@@ -380,7 +381,7 @@ impl RaftNode {
         shard: ShardId,
         replica: ReplicaId,
     ) -> Result<(), ControlError> {
-        let _turn = self.0.turn.lock().await;
+        let _turn = self.turn().await.ok_or(ControlError::Stopped)?;
         let node = self.0.node;
         let present = self.shard(shard);
         let here = present.as_ref().map(Shard::replica);
@@ -478,6 +479,8 @@ impl RaftNode {
     /// Stops all replicas; what was acknowledged is durable. Commands that wait are refused.
     pub async fn shutdown(&self) {
         self.0.intake.stop();
+        // A replica that is just starting would outlive the committer, and fail the process.
+        let _turn = self.0.turn.lock().await;
         for shard in self.shards() {
             stop(&shard).await;
         }
@@ -485,6 +488,12 @@ impl RaftNode {
         // A failure here has been reported by the committer.
         let _ = self.0.staging.queue.write(WriteBatch::new(), true).await;
         self.0.staging.queue.stop().await;
+    }
+
+    /// The turn to start or remove replicas; `None` once the node is stopping.
+    async fn turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        let turn = self.0.turn.lock().await;
+        (!self.0.intake.is_stopping()).then_some(turn)
     }
 
     fn broken(&self) -> std::sync::MutexGuard<'_, BTreeMap<ShardId, ReplicaId>> {

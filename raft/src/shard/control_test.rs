@@ -113,3 +113,15 @@ async fn a_leader_that_is_to_go_takes_another_order_halfway() {
     let refused = insist(async || shard.admit_learner(ONE).await).await;
     assert!(matches!(refused, Err(ControlError::NotLeader { .. })), "{refused:?}");
 }
+
+#[tokio::test]
+async fn no_replica_outlives_the_shutdown_of_its_node() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (node, _) = begin(ONE, listener, &BTreeMap::new()).await;
+    let create = |shard| node.create_replica(ShardId(shard), ONE);
+    let (begun, (), late) = tokio::join!(create(2), node.shutdown(), create(3));
+    let asked = begun.unwrap().0.raft.is_initialized().await;
+    assert!(matches!(asked, Err(openraft::errors::Fatal::Stopped)), "{asked:?}");
+    assert!(matches!(late, Err(ControlError::Stopped)));
+    assert!(node.open_replicas().await.is_err());
+}

@@ -106,6 +106,10 @@ impl Intake {
         self.stopping.store(true, Ordering::Release);
     }
 
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Acquire)
+    }
+
     pub(crate) fn set_free_bytes(&self, free: u64) {
         self.free_bytes.store(free, Ordering::Relaxed);
     }
@@ -119,7 +123,7 @@ impl Intake {
     }
 
     fn admit(&self, size: usize, carries: bool) -> Result<(), ProposeError> {
-        if self.stopping.load(Ordering::Acquire) {
+        if self.is_stopping() {
             return Err(ProposeError::Stopping);
         }
         if size > self.command_bytes_max {
