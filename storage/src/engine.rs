@@ -200,6 +200,10 @@ pub trait Engine: View {
         self.stats().free_bytes
     }
 
+    /// From now on, writes may be durable in a journal only. Not before the node is sure to stay on
+    /// a release that reads one.
+    fn allow_journal(&self) {}
+
     /// The engine as a view that always shows the newest rows.
     fn into_view(self: Arc<Self>) -> Arc<dyn View>;
 }

@@ -27,7 +27,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kontiki_domain::catalog::{Catalog, Command, DiskId, NodeSpec, Reply};
+use kontiki_domain::catalog::{Catalog, Command, DiskId, FeatureLevel, NodeSpec, Reply};
 use kontiki_raft::{Dialer, RaftNode};
 use kontiki_storage::Engine;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
@@ -249,6 +249,9 @@ impl Cluster {
 
     /// One round: peers, own replicas, led groups.
     async fn check(&self, peers: &mut peers::Reachable) {
+        if self.0.shards.is_at(FeatureLevel::JOURNAL) {
+            self.0.engine.allow_journal();
+        }
         self.update_peers(peers);
         self.remember_members().await;
         self.check_catalog_replica().await;

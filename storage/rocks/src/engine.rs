@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -42,6 +42,7 @@ pub struct Store {
     reserve: Reserve,
     poison: OnceLock<String>,
     wal: Mutex<Wal>,
+    journal_allowed: AtomicBool,
     mark: Mutex<Marking>,
     wal_bytes: AtomicU64,
     syncs: AtomicU64,
@@ -87,6 +88,7 @@ impl RocksEngine {
             db,
             dir: dir.to_owned(),
             wal: Mutex::new(Wal::new(dir, options.journal_bytes)),
+            journal_allowed: AtomicBool::new(false),
             reserve,
             options,
             db_options,
@@ -183,7 +185,8 @@ impl Store {
         let mut wal = self.wal.lock().expect("nothing panics under this lock");
         // A sync that has failed in the meantime must not be repeated.
         self.healthy()?;
-        wal.sync(&self.db).map_err(|error| self.poisoned_by(error))?;
+        let journal_allowed = self.journal_allowed.load(Ordering::Relaxed);
+        wal.sync(&self.db, journal_allowed).map_err(|error| self.poisoned_by(error))?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
         self.raise_mark(sequence, Duration::from_millis(self.options.mark_interval_ms));
         Ok(Sequence(sequence))
@@ -269,6 +272,10 @@ impl Engine for RocksEngine {
 
     fn maintain_reserve(&self) -> u64 {
         self.store.reserve.maintain().unwrap_or(u64::MAX)
+    }
+
+    fn allow_journal(&self) {
+        self.store.journal_allowed.store(true, Ordering::Relaxed);
     }
 
     fn into_view(self: Arc<Self>) -> Arc<dyn View> {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -12,6 +13,12 @@ use crate::{Options, RocksEngine};
 
 pub fn small() -> Options {
     Options { free_bytes_min: 0, mark_interval_ms: 0, ..Options::default() }
+}
+
+pub fn with_journal(dir: &Path, options: Options) -> Arc<RocksEngine> {
+    let engine = RocksEngine::open(dir, options).unwrap();
+    engine.allow_journal();
+    engine
 }
 
 fn key(n: u32) -> Bytes {
@@ -58,7 +65,7 @@ pub fn refused(dir: &Path) -> Error {
 fn it_conforms() {
     kontiki_storage::conformance::engine(&|| {
         let dir = tempfile::tempdir().unwrap();
-        Box::new(move || RocksEngine::open(dir.path(), small()).unwrap())
+        Box::new(move || with_journal(dir.path(), small()))
     });
 }
 
@@ -89,7 +96,7 @@ fn batches_scans_and_snapshots() {
 fn a_crash_keeps_a_prefix_and_a_lost_one_is_noticed() {
     let dir = tempfile::tempdir().unwrap();
     let open = dir.path().join("open");
-    let engine = RocksEngine::open(&open, Options { journal_bytes: 0, ..small() }).unwrap();
+    let engine = RocksEngine::open(&open, small()).unwrap();
     (0..50).for_each(|n| put(&engine, n));
     sync(&engine);
     let marked = fs::metadata(newest(&open, "log")).unwrap().len();

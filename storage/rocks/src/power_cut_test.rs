@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kontiki_storage::Family;
 use kontiki_storage::engine::Order;
+use kontiki_storage::{Engine, Family};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use rocksdb::WaitForCompactOptions;
 use rocksdb::statistics::Ticker;
 
-use crate::engine_test::{image, newest, numbers, put, refused, small, sync};
+use crate::engine_test::{image, newest, numbers, put, refused, small, sync, with_journal};
 use crate::journal::{BLOCK, FILE};
 use crate::{Options, RocksEngine};
 
@@ -48,7 +48,7 @@ fn every_synced_write_survives() {
     let options = Options { journal_bytes: 16 * BLOCK, ..small() };
     let (mut dir, mut written, mut journaled) = (root.path().join("first"), 0, 0);
     for cut in 0..60 {
-        let engine = RocksEngine::open(&dir, options.clone()).unwrap();
+        let engine = with_journal(&dir, options.clone());
         for family in Family::ALL {
             let rows = numbers(&*engine, family, Order::Forward);
             assert!(rows.iter().copied().eq(0..written), "cut {cut}: {} of {written}", rows.len());
@@ -80,9 +80,13 @@ fn every_synced_write_survives() {
 
 #[test]
 fn small_writes_sync_the_log_once_for_each_lap_of_the_journal() {
-    for (journal_bytes, expected) in [(0, 34), (16 * BLOCK, 2)] {
+    for (blocks, allowed, expected) in [(0, true, 34), (16, false, 34), (16, true, 2)] {
+        let journal_bytes = blocks * BLOCK;
         let dir = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(dir.path(), Options { journal_bytes, ..small() }).unwrap();
+        if allowed {
+            engine.allow_journal();
+        }
         let before = log_syncs(&engine);
         for n in 0..34 {
             put(&engine, n);
@@ -99,7 +103,7 @@ fn small_writes_sync_the_log_once_for_each_lap_of_the_journal() {
 fn the_journal_is_needed_after_a_power_cut_only_and_its_loss_is_noticed() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("open");
-    let engine = RocksEngine::open(&dir, small()).unwrap();
+    let engine = with_journal(&dir, small());
     put(&engine, 0);
     sync(&engine);
     let durable = fs::read(newest(&dir, "log")).unwrap();

@@ -48,9 +48,11 @@ impl Wal {
     }
 
     /// Makes all writes durable that have returned.
-    pub fn sync(&mut self, db: &DB) -> Result<(), Error> {
+    pub fn sync(&mut self, db: &DB, journal_allowed: bool) -> Result<(), Error> {
         let flush = |sync| db.flush_wal(sync).map_err(|e| convert("sync", &e));
-        let Some(journal) = &mut self.journal else { return flush(true) };
+        let Some(journal) = self.journal.as_mut().filter(|_| journal_allowed) else {
+            return flush(true);
+        };
         flush(false)?;
         let before = self.durable.take();
         let now = current_file(&self.dir, db, before);
@@ -75,7 +77,7 @@ impl Wal {
     /// Syncs the log itself, and removes the journal.
     pub fn close(&mut self, db: &DB) -> Result<(), Error> {
         self.journal = None;
-        self.sync(db)?;
+        self.sync(db, false)?;
         // One that stays does no harm.
         let _ = journal::remove(&self.dir);
         Ok(())

@@ -48,6 +48,8 @@ impl FeatureLevel {
     pub const PRIORITY_MIN: Self = Self(7);
     /// From this level on, queues have the setting `deduplication_header`.
     pub const DEDUPLICATION_HEADER: Self = Self(7);
+    /// From this level on, nodes sync small writes in a journal, which older releases would ignore.
+    pub const JOURNAL: Self = Self(7);
     /// The newest level that this release speaks.
     pub const NEWEST: Self = Self::DEDUPLICATION_HEADER;
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use kontiki_it::{Cluster, Launch, process};
+use kontiki_it::{Cluster, Launch, process, wait};
 use serde_json::Value;
+
+use crate::command_line::kontiki;
 
 const RELEASES: [&str; 1] = ["e62d41a"];
 
@@ -115,6 +117,27 @@ async fn what_was_stored_is_read_as_before() {
         // And it goes on from there.
         run(&cluster, &["queue", "send", "jobs", "one more"]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_journal_waits_until_no_node_can_go_back_to_a_release_without_one() {
+    let data = Some(folder(RELEASES[0]).join("data.tar.gz"));
+    let cluster = Cluster::launch("journal", 3, Launch { data, ..Launch::default() }).await;
+    let in_use = || {
+        for _ in 0..3 {
+            run(&cluster, &["queue", "send", "jobs", "small"]);
+        }
+        let paths = cluster.nodes.iter().map(|node| node.spec.data.join("rows/wal.journal"));
+        let journals = paths.map(|path| std::fs::read(path).expect("it is there"));
+        journals.filter(|bytes| bytes.iter().any(|byte| *byte != 0)).count()
+    };
+    assert_eq!(in_use(), 0);
+    wait::until("journals in use", || async {
+        // It is refused until all nodes have announced their release.
+        let raised = kontiki(&cluster, &["cluster", "raise-feature-level"]).output();
+        if in_use() == 3 { Ok(()) } else { Err(format!("{raised:?}")) }
+    })
+    .await;
 }
 
 /// Every command, argument and flag below a command, a line each.
