@@ -14,8 +14,9 @@ use rustix::fs::Advice;
 use crate::journal::{self, Journal, Position};
 use crate::view::convert;
 
-/// While the journal is used, the log is handed to the disk in pieces of this size.
-const PIECE_BYTES: u64 = 256 << 10;
+/// While the journal is used, the log is handed to the disk in pieces of this size. Syncs wait
+/// behind a piece: with 256 KiB, the p99 of single writes was 40% longer.
+const PIECE_BYTES: u64 = 32 << 10;
 
 /// The write-ahead log of an open store.
 pub struct Wal {
