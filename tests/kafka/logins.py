@@ -23,10 +23,12 @@ def start(stack: ExitStack) -> int:
     """Returns the port for gRPC; that for Kafka is 3 more."""
     (folder / "password").write_text(PASSWORD)
     (folder / "admin").write_text(f"admin:{PASSWORD}")
-    for _ in range(5):
+    for _ in range(20):
         with socket.create_server(("127.0.0.1", 0)) as free:
             port: int = free.getsockname()[1]
         command = [KONTIKI, "dev", "--nodes=1", "--tls", f"--base-port={port}"]
+        # Unless it is asked for, a port that is taken leaves the node without Kafka.
+        command += [f"--kafka-port={port + 3}"]
         command += [f"--data-dir={folder}/{port}", "--set=access.enabled=true"]
         command += [f"--set=access.administrator_file={folder}/admin"]
         node = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
