@@ -95,7 +95,7 @@ fn numbers(copy: &ShardCopy, after: &[u8]) -> Vec<u8> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_copy_has_what_was_done_before_the_hold_and_nothing_of_what_waited() {
     let (node, shard) = leader().await;
     for number in 1..=3 {
@@ -118,7 +118,7 @@ async fn a_copy_has_what_was_done_before_the_hold_and_nothing_of_what_waited() {
     submit(&shard, 5).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_hold_ends_by_itself_and_then_its_copy_is_worth_nothing() {
     let (node, shard) = leader().await;
     let held = node.hold(SHARD, Instant::now() + Duration::from_millis(50)).await.unwrap();

@@ -222,7 +222,7 @@ mod tests {
         assert_eq!((asked.outcome, left), (Err(unknown), 1));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn not_done_at_last_does_not_hide_that_it_may_have_been_done_before() {
         let deadline = Instant::now() + Duration::from_millis(300);
         let mut first = true;

@@ -11,7 +11,7 @@ use super::node::{BEGIN_MS, eventually, node, node_at, record};
 use crate::produce::Record;
 use crate::{Code, Error};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn old_records_leave_when_their_time_has_come() {
     let node = node().await;
     let retention_ms = Some(3_600_000);
@@ -27,7 +27,7 @@ async fn old_records_leave_when_their_time_has_come() {
 }
 
 /// As a former release has left it when a node whose clock was ahead came to lead.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn new_records_stay_where_the_time_of_the_shard_is_ahead() {
     let (hour_ms, ahead_ms) = (3_600_000, 30 * 24 * 3_600_000);
     let before = node_at(Disk::new(), BEGIN_MS + ahead_ms).await;
@@ -47,7 +47,7 @@ async fn new_records_stay_where_the_time_of_the_shard_is_ahead() {
     assert_eq!(node.state("t", 0).expect("it exists").batches, 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn changed_settings_reach_the_partitions() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
@@ -72,7 +72,7 @@ async fn changed_settings_reach_the_partitions() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_deleted_topic_is_purged_and_forgotten() {
     let node = node().await;
     node.create("t", 3, Overrides::default()).await;

@@ -155,7 +155,7 @@ fn user(name: &str, role: &str) -> NewUser {
     NewUser { name: name.to_owned(), password, roles: vec![role.to_owned()], quota: None }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn users_roles_and_rules_come_back_without_secrets() {
     let (old, new) = (node().await, node().await);
     let shared = rule(Who::Everybody, access::Kind::Group);
@@ -192,7 +192,7 @@ async fn users_roles_and_rules_come_back_without_secrets() {
     assert_eq!(rules.len(), 10 + 10 + 1 + 1, "none has replaced another, or is there twice");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restore_is_no_way_to_more_rights() {
     let (old, new) = (node().await, node().await);
     old.broker.create_user(user("ann", "administrator")).await.unwrap();

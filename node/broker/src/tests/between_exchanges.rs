@@ -18,7 +18,7 @@ async fn join(node: &TestNode, source: &str, destination: &str, key: &str, text:
     assert!(node.broker.bind(bound).await.expect("it is bound"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_filter_between_exchanges_holds_back_what_does_not_match() {
     let node = node().await;
     for name in ["all", "big", "huge"] {
@@ -58,7 +58,7 @@ async fn try_it(node: &TestNode) -> Result<bool, Error> {
     node.broker.bind(filtered("a", "b", "", "true")).await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn older_nodes_keep_filters_between_exchanges_away() {
     let (oldest, newest) = (FeatureLevel(1), FeatureLevel(1));
     let old = FeatureRange { oldest, newest };

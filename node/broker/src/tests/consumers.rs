@@ -80,7 +80,7 @@ fn bodies(received: Result<Vec<Message>, Error>) -> Vec<String> {
 const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
 const FAIL: Action = Action::Release { delay_ms: Some(0), failed: true };
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_receive_tells_a_leader_that_its_consumer_is_exclusive() {
     let node = node().await;
     let queue = node.open_queue("jobs", &[]).await;
@@ -95,7 +95,7 @@ async fn a_receive_tells_a_leader_that_its_consumer_is_exclusive() {
     assert_eq!(sole("second").await, Ok(Vec::new()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_highest_priority_is_served_first_and_equal_ones_in_turn() {
     let node = node().await;
     node.open_queue("q", &[]).await;
@@ -120,7 +120,7 @@ async fn the_highest_priority_is_served_first_and_equal_ones_in_turn() {
     assert_eq!(bodies(low), ["3"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn another_one_becomes_active_when_the_first_has_gone() {
     let node = node().await;
     let settings = [("single_active_consumer", "true"), ("consumer_timeout_ms", "400")];
@@ -150,7 +150,7 @@ async fn another_one_becomes_active_when_the_first_has_gone() {
     assert!(begun.elapsed() < Duration::from_secs(5));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_exclusive_queue_is_one_consumers_and_goes_with_it() {
     let node = node().await;
     node.open_queue("q", &[("exclusive", "true"), ("consumer_timeout_ms", "500")]).await;
@@ -167,7 +167,7 @@ async fn an_exclusive_queue_is_one_consumers_and_goes_with_it() {
     assert_eq!(node.figure("broker_queues_gone_total"), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_queue_goes_with_its_last_consumer() {
     let node = node().await;
     node.open_queue("q", &[("auto_delete", "true"), ("consumer_timeout_ms", "300")]).await;
@@ -183,7 +183,7 @@ async fn a_queue_goes_with_its_last_consumer() {
     assert_eq!(error.code, Code::UNKNOWN_QUEUE);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_altered_in_time_stays() {
     let node = node().await;
     let begun = Instant::now();
@@ -196,7 +196,7 @@ async fn what_is_altered_in_time_stays() {
     assert!(!node.is_gone("q"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_declaration_keeps_a_queue() {
     let node = node().await;
     let settings = [("expires_ms", "3000")];
@@ -210,7 +210,7 @@ async fn a_declaration_keeps_a_queue() {
     eventually("it is gone", || node.is_gone("q")).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_breaker_opens_and_closes() {
     let node = node().await;
     let settings = [
@@ -244,7 +244,7 @@ async fn a_breaker_opens_and_closes() {
     assert_eq!(figures, [4, 2, 1, 3]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_makes_names_and_shows_the_longest_queues() {
     let node = node().await;
     let names = [node.open_queue("", &[]).await, node.open_queue("", &[]).await];

@@ -100,7 +100,7 @@ pub(super) fn copies(results: &[Result<Published, Error>]) -> Vec<usize> {
     results.iter().map(count).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_kind_of_exchange_leads_where_it_should() {
     let node = node().await;
     for name in ["a", "b"] {
@@ -154,7 +154,7 @@ async fn each_kind_of_exchange_leads_where_it_should() {
     assert!(a + b == 20 && a > 0 && b > 0, "{a} and {b}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_no_queue_gets_is_returned_where_it_is_mandatory() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -186,7 +186,7 @@ async fn what_no_queue_gets_is_returned_where_it_is_mandatory() {
     assert_eq!(node.broker.list_bindings(&Ends::default()).expect("a page").0, []);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_default_exchange_leads_to_every_queue_by_its_name() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -197,7 +197,7 @@ async fn the_default_exchange_leads_to_every_queue_by_its_name() {
     assert_eq!((refused.kind, refused.code), (Kind::Denied, Code(262)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_queue_that_is_full_is_named_and_others_have_the_message() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -214,7 +214,7 @@ async fn one_queue_that_is_full_is_named_and_others_have_the_message() {
     assert_eq!(bodies(&node, "a").await, ["1", "2"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batch_that_is_too_large_for_its_queue_is_stored_as_several() {
     let node = node().await;
     queue(&node, "a", &[("message_bytes_max", "2000")]).await;
@@ -230,7 +230,7 @@ async fn a_batch_that_is_too_large_for_its_queue_is_stored_as_several() {
     assert_eq!(bodies(&node, "a").await.len(), 10);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn filters_of_bindings_choose_and_are_checked_when_they_are_bound() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -255,7 +255,7 @@ async fn filters_of_bindings_choose_and_are_checked_when_they_are_bound() {
     assert!(wrong.detail.contains("is the weight"), "{wrong}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
     let node = node().await;
     for name in ["dead", "audit", "other"] {
@@ -294,7 +294,7 @@ async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dead_letters_that_are_led_nowhere_are_dropped_and_counted() {
     let node = node().await;
     let key = ("dead_letter_routing_key", "nothing");
@@ -321,7 +321,7 @@ async fn dead_letters_that_are_led_nowhere_are_dropped_and_counted() {
     assert_eq!(node.figure("broker_unroutable_dead_letters_total"), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn exchanges_are_listed_described_and_deleted() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -358,7 +358,7 @@ async fn exchanges_are_listed_described_and_deleted() {
     assert_eq!(denied.expect_err("internal").code, Code::INTERNAL_EXCHANGE);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_queue_that_is_being_created_is_not_taken_for_one_that_is_gone() {
     let node = node().await;
     let core = node.server.node();

@@ -75,7 +75,7 @@ pub(super) fn headers(message: &Message) -> BTreeMap<String, String> {
     headers.map(pair).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dead_letter_says_why_and_how_it_failed() {
     let node = node().await;
     node.queue("dead", &[]).await;
@@ -91,7 +91,7 @@ async fn a_dead_letter_says_why_and_how_it_failed() {
     assert!(attempts.ends_with(",\"how\":\"rejected\",\"class\":\"http.500\"}]"), "{attempts}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
     let node = node().await;
     let graveyard = CreateExchange {
@@ -139,7 +139,7 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
 }
 
 /// What is told about a message may make it too large for a node's links.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_is_moved_without_its_story_rather_than_not_at_all() {
     let raft = kontiki_raft::Options { link_message_bytes_max: 4 << 20, ..Default::default() };
     let node = node_linked(raft).await;
@@ -155,7 +155,7 @@ async fn a_message_is_moved_without_its_story_rather_than_not_at_all() {
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.moved == 1).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_for_a_dead_letter_queue_is_dropped_when_that_is_taken_away() {
     let node = node().await;
     node.queue("jobs", &[("dead_letter", "nowhere")]).await;

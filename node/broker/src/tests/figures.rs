@@ -21,7 +21,7 @@ impl TestNode {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subscription_shows_what_it_lacks_and_a_topic_what_comes_and_goes() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
@@ -59,7 +59,7 @@ async fn a_subscription_shows_what_it_lacks_and_a_topic_what_comes_and_goes() {
     assert_eq!(node.of_topic("fetched_records", "t"), Some(3));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_queue_shows_how_many_of_its_messages_died() {
     let node = node().await;
     node.create_queue("dead", &[]).await;

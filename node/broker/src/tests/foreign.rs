@@ -35,7 +35,7 @@ async fn receive(session: &Session, queue: &str) -> Message {
     session.receive(one_of(queue)).await.expect("received").remove(0)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn names_are_any_text_and_labels_stay_in_the_catalog() {
     let node = node().await;
     for name in ["a.b", "a_b", "celery@host: ü/1"] {
@@ -48,7 +48,7 @@ async fn names_are_any_text_and_labels_stay_in_the_catalog() {
     assert_eq!(left.iter().map(|info| &*info.name).collect::<Vec<_>>(), ["a_b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_queue_counts_what_waits_and_makes_dead_letters_of_what_it_refuses() {
     let node = node().await;
     let session = &node.broker;
@@ -71,7 +71,7 @@ async fn a_full_queue_counts_what_waits_and_makes_dead_letters_of_what_it_refuse
     assert_eq!(receive(session, "q").await.body, "next");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejected_message_may_come_back_to_its_own_queue() {
     let node = node().await;
     create(&node.broker, "q", &[("dead_letter", "q"), ("rejected_may_return", "true")]).await;
@@ -84,7 +84,7 @@ async fn a_rejected_message_may_come_back_to_its_own_queue() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ids_count_within_groups_and_a_receive_is_repeated() {
     let node = node().await;
     let settings = [("fifo", "true"), ("deduplication_scope", "group"), ("in_flight_max", "1")];
@@ -104,7 +104,7 @@ async fn ids_count_within_groups_and_a_receive_is_repeated() {
     assert_eq!(node.broker.receive(other).await.unwrap_err().code, Code::IN_FLIGHT_LIMIT);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_sole_consumer_keeps_others_out_and_takes_its_queue_along() {
     let node = node().await;
     let session = &amqp(&node);
@@ -120,7 +120,7 @@ async fn a_sole_consumer_keeps_others_out_and_takes_its_queue_along() {
     assert_eq!(session.queue_info("q").unwrap_err().code, Code::UNKNOWN_QUEUE);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crowd_of_receivers_is_served_and_let_go() {
     let node = node().await;
     create(&node.broker, "q", &[]).await;

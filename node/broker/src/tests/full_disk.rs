@@ -15,7 +15,7 @@ impl TestNode {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_records_and_reads_go_on() {
     let node = node().await;
     node.create("t", 1, Overrides::default()).await;

@@ -46,7 +46,7 @@ fn told(message: &Message, name: &str) -> Vec<String> {
     named.map(text).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_goes_wherever_one_of_its_keys_leads_once() {
     let node = node().await;
     queues(&node, &["a", "b", "c"]).await;
@@ -73,7 +73,7 @@ async fn a_message_goes_wherever_one_of_its_keys_leads_once() {
     assert_eq!(bodies(&node, "c").await, ["1", "2", "3"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_key_has_its_own_place_on_a_ring() {
     let node = node().await;
     let names = ["a", "b", "c", "d"];
@@ -88,7 +88,7 @@ async fn each_key_has_its_own_place_on_a_ring() {
     assert_eq!(copies(&publish(&node, "hash", vec![sent]).await), [4], "one for each queue");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn receivers_see_the_keys_that_are_not_blind() {
     let node = node().await;
     queues(&node, &["a", "b"]).await;
@@ -108,7 +108,7 @@ async fn receivers_see_the_keys_that_are_not_blind() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_none_of_the_keys_leads_anywhere_goes_to_the_alternate_or_back() {
     let node = node().await;
     queues(&node, &["a", "rest"]).await;
@@ -138,7 +138,7 @@ async fn what_none_of_the_keys_leads_anywhere_goes_to_the_alternate_or_back() {
     assert!(error.detail.contains("\"x\" (and 2 further keys)"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn keys_have_bounds_and_what_exceeds_them_is_named() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -165,7 +165,7 @@ async fn keys_have_bounds_and_what_exceeds_them_is_named() {
     assert_eq!(bodies(&node, "a").await, ["1", "6"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_filter_is_asked_once_however_many_keys_lead_to_it() {
     let node = node().await;
     queues(&node, &["a", "b"]).await;
@@ -193,7 +193,7 @@ async fn fail(node: &TestNode, queue: &str) {
     settled.expect("a sound call")[0].clone().expect("it is rejected");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dead_letters_go_by_their_cc_keys_unless_they_get_another_key() {
     let node = node().await;
     queues(&node, &["by-own", "by-cc", "by-bcc", "by-new"]).await;

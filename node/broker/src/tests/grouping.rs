@@ -37,7 +37,7 @@ fn by(beaten: &Beaten) -> Committer {
     Committer { member: beaten.member.clone(), epoch, ..Committer::default() }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_group_shares_partitions_and_knows_how_far_it_has_come() {
     let node = node().await;
     node.create("orders", 4, Overrides::default()).await;
@@ -85,7 +85,7 @@ async fn a_group_shares_partitions_and_knows_how_far_it_has_come() {
     assert!(node.broker.list_groups("", 0).await.expect("there is none").groups.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_waits_for_what_others_give_up() {
     let node = node().await;
     node.create("orders", 2, Overrides::default()).await;
@@ -136,7 +136,7 @@ fn numbers(assignment: &Assignment) -> Vec<(u32, Option<u64>)> {
     assignment.partitions.iter().map(number).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_is_connected_hears_of_changes_and_may_come_back() {
     let node = node().await;
     node.create("orders", 2, Overrides::default()).await;
@@ -183,7 +183,7 @@ async fn who_is_connected_hears_of_changes_and_may_come_back() {
     assert_eq!(described.state, State::Empty);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_only_commits_is_forgotten_when_nothing_comes_for_long() {
     let mut options = Options::default();
     options.groups.retention_ms = 1_000;
@@ -199,7 +199,7 @@ async fn who_only_commits_is_forgotten_when_nothing_comes_for_long() {
     assert!(node.broker.list_groups("", 0).await.expect("there is none").groups.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn members_that_died_with_their_coordinator_are_removed() {
     let node = node().await;
     node.create("orders", 1, Overrides::default()).await;
@@ -217,7 +217,7 @@ async fn members_that_died_with_their_coordinator_are_removed() {
     panic!("she is a member for ever");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_has_given_something_up_still_hears_of_changes_at_once() {
     let node = node().await;
     node.create("orders", 2, Overrides::default()).await;

@@ -18,7 +18,7 @@ pub(super) fn door(node: &TestNode) -> Door {
 }
 
 /// Clients give up when they are told that there is no such user.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_refuses_nobody_whom_it_may_not_know_yet() {
     let door = door(&newcomer().await);
     // More often than wrong passwords are taken.
@@ -28,7 +28,7 @@ async fn a_node_refuses_nobody_whom_it_may_not_know_yet() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_knows_its_cluster_is_sure() {
     let door = door(&node().await);
     let refused = door.enter(ANN, None).await.expect_err("there is no such user");
@@ -41,7 +41,7 @@ async fn door_with_ann(node: &TestNode) -> Door {
     door(node)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn neither_haste_nor_the_login_of_its_owner_helps_to_guess_a_password() {
     let node = node().await;
     let door = door_with_ann(&node).await;
@@ -54,7 +54,7 @@ async fn neither_haste_nor_the_login_of_its_owner_helps_to_guess_a_password() {
     assert!(door.recall(ANN, hers).is_some());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_deleted_user_loses_open_connections() {
     let node = node().await;
     let door = door_with_ann(&node).await;

@@ -1,5 +1,8 @@
 //! One node with everything but a network: founds a cluster in memory, writes, reads, forgets. And
 //! three nodes, where it is about the others.
+//!
+//! Tests of one node run on tokio's paused clock, so their timeouts don't depend on the machine's
+//! speed. That clock advances only while all tasks are idle: a polling loop has to sleep.
 
 mod activity;
 mod background;

@@ -29,7 +29,7 @@ impl TestNode {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_a_queue_took_its_dead_letter_queue_takes_and_gives_back() {
     let node = node().await;
     node.create_queue("dead", &[("message_bytes_max", "1024")]).await;
@@ -67,7 +67,7 @@ async fn what_a_queue_took_its_dead_letter_queue_takes_and_gives_back() {
     assert!(sizes[1].1 > 1_024, "{sizes:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_a_redrive_can_bring_nowhere_comes_back_and_stops_nothing() {
     let node = node().await;
     node.create_queue("grave", &[]).await;
@@ -91,7 +91,7 @@ async fn what_a_redrive_can_bring_nowhere_comes_back_and_stops_nothing() {
     assert_eq!(node.figure("broker_queue_came_back_total"), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn groups_keep_their_order_through_a_queue_without_groups() {
     let node = node().await;
     node.create_queue("dead", &[]).await;
@@ -119,7 +119,7 @@ async fn groups_keep_their_order_through_a_queue_without_groups() {
     assert_eq!(bodies(&node.receive("orders", 9, 10_000).await), ["a2", "a3"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn priorities_come_back_from_a_queue_without_them() {
     let node = node().await;
     node.create_queue("dead", &[]).await;
@@ -137,7 +137,7 @@ async fn priorities_come_back_from_a_queue_without_them() {
     assert_eq!(bodies(&received), ["first", "later"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dead_letters_dont_go_round_by_themselves() {
     let node = node().await;
     node.create_queue("a", &[("time_to_live_ms", "20"), ("dead_letter", "b")]).await;

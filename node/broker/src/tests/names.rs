@@ -8,7 +8,7 @@ use super::node::node;
 use crate::queues::{Counts, List, Listed, Outgoing};
 use crate::{Code, Kind};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_for_topics_refuse_queues_and_name_what_does_it() {
     let node = node().await;
     node.create_queue("q", &[("retention_ms", "60000")]).await;
@@ -35,7 +35,7 @@ async fn calls_for_topics_refuse_queues_and_name_what_does_it() {
     assert!(broker.list_topics("", "", 0).expect("the catalog is here").0.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_takes_no_dead_letters() {
     let node = node().await;
     node.create("t", 1, Overrides::default()).await;
@@ -49,7 +49,7 @@ async fn a_topic_takes_no_dead_letters() {
     assert!(error.detail.starts_with("setting dead_letter: t is a topic"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_list_says_how_many_messages_are_where() {
     let node = node().await;
     for queue in ["a", "b", "c"] {

@@ -52,7 +52,7 @@ impl TestNode {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_queue_holds_up_no_redrive_to_others_and_gets_its_own_in_order() {
     let node = node().await;
     node.create_queue("dead", &[]).await;
@@ -75,7 +75,7 @@ async fn a_full_queue_holds_up_no_redrive_to_others_and_gets_its_own_in_order() 
     node.until("a", |full| full.available == 0 && full.totals.sent == 7).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_exchange_brings_dead_letters_to_those_that_take_them() {
     let node = node().await;
     node.create_queue("full", &[("length_max", "1")]).await;
@@ -109,7 +109,7 @@ async fn an_exchange_brings_dead_letters_to_those_that_take_them() {
     node.until("free", |free| free.totals.sent == 3).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dead_letters_wait_for_a_queue_that_is_missing_and_hold_up_no_others() {
     let node = node().await;
     node.create_queue("jobs", &[("dead_letter", "later")]).await;
@@ -127,7 +127,7 @@ async fn dead_letters_wait_for_a_queue_that_is_missing_and_hold_up_no_others() {
     node.until("jobs", |jobs| jobs.moving == 0).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_waits_for_a_full_queue_goes_elsewhere_when_that_is_wanted() {
     let node = node().await;
     node.create_queue("full", &[("length_max", "1")]).await;

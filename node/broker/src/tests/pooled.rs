@@ -39,7 +39,7 @@ fn numbered(number: usize) -> Outgoing {
     Outgoing { body: number.to_string().into(), ..Outgoing::default() }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_at_the_same_time_are_few_commands_and_keep_their_order() {
     let node = node().await;
     node.queue_with(&[]).await;
@@ -88,7 +88,7 @@ async fn calls_at_the_same_time_are_few_commands_and_keep_their_order() {
     assert!(after - before < 10, "{CALLS} settlements became {} entries", after - before);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_is_refused_keeps_no_other_out() {
     let node = node().await;
     node.queue_with(&[("retention_ms", "60000")]).await;
@@ -112,7 +112,7 @@ async fn a_message_that_is_refused_keeps_no_other_out() {
     assert_eq!(described.available, 45);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_queue_takes_as_many_as_there_is_room_for() {
     let node = node().await;
     node.queue_with(&[("length_max", "20"), ("overflow", "reject")]).await;

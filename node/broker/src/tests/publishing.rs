@@ -35,7 +35,7 @@ fn slow_body() -> String {
     format!("{{\"l\": [{}]}}", vec!["1"; 80].join(","))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn messages_of_many_calls_keep_their_order_in_each_queue() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -71,7 +71,7 @@ async fn messages_of_many_calls_keep_their_order_in_each_queue() {
     assert_eq!(b, expected.collect::<Vec<_>>());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_that_fail_hold_up_no_other() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -95,7 +95,7 @@ async fn calls_that_fail_hold_up_no_other() {
     assert_eq!(bodies(&node, "a").await, ["0", "1", "3", "5", "7", "8"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_that_is_given_up_lets_the_next_one_begin() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -109,7 +109,7 @@ async fn a_call_that_is_given_up_lets_the_next_one_begin() {
     assert_eq!(bodies(&node, "a").await, ["3"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_whose_turn_does_not_come_in_time_did_nothing() {
     let node = node().await;
     queue(&node, "a", &[]).await;
@@ -129,7 +129,7 @@ async fn a_call_whose_turn_does_not_come_in_time_did_nothing() {
     assert_eq!(bodies(&node, "a").await, ["1", "3"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_waits_for_memory_that_earlier_ones_have() {
     let mut options = Options::default();
     options.produce.in_flight_bytes_max = 1 << 20;
@@ -159,7 +159,7 @@ async fn a_call_waits_for_memory_that_earlier_ones_have() {
     assert!(!throttled.is_empty(), "{alone:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn filters_that_take_too_long_end_with_the_call() {
     let node = node().await;
     exchange(&node, "x", ExchangeKind::Fanout).await;
@@ -171,7 +171,17 @@ async fn filters_that_take_too_long_end_with_the_call() {
     }
     let slow = || vec![publication("", &slow_body())];
     let publish = Publish { timeout: Duration::from_millis(5), ..call("x", slow()) };
-    let results = node.broker.publish(publish).await.expect("one answer for each message");
+    // Evaluation takes no time on the paused clock, so each yield is charged a millisecond.
+    let clock = async {
+        loop {
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
+    };
+    let results = tokio::select! {
+        biased;
+        results = node.broker.publish(publish) => results.expect("one answer for each message"),
+        () = clock => unreachable!("the loop has no end"),
+    };
     let error = results[0].as_ref().expect_err("late");
     // It was not sent anywhere.
     assert!(error.detail.starts_with("exchange \"x\""), "{error}");

@@ -18,7 +18,7 @@ use crate::{Code, Kind, Options, Routing};
 const LONG: Duration = Duration::from_secs(60);
 const AT_ONCE: Duration = Duration::ZERO;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_written_is_read_with_its_offsets() {
     let node = node().await;
     node.create("t", 1, Overrides::default()).await;
@@ -38,7 +38,7 @@ async fn what_was_written_is_read_with_its_offsets() {
     assert_eq!(&read[2].2[..], &large[..]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reader_at_the_end_is_answered_when_something_comes() {
     let node = node().await;
     node.create("t", 4, Overrides::default()).await;
@@ -46,9 +46,7 @@ async fn a_reader_at_the_end_is_answered_when_something_comes() {
     let wanted = [(0, 0), (1, 0), (2, 0), (3, 0)];
     let wait = node.fetch("t", &wanted, LONG);
     let write = async {
-        while node.figure("broker_fetch_waiting") < 2 {
-            tokio::task::yield_now().await;
-        }
+        eventually("both fetches wait", || node.figure("broker_fetch_waiting") >= 2).await;
         node.produce("t", 2, vec![record(b"x")]).await.expect("it is written");
     };
     let (answers, ()) = tokio::join!(wait, write);
@@ -58,7 +56,7 @@ async fn a_reader_at_the_end_is_answered_when_something_comes() {
     assert_eq!(node.figure("broker_fetch_waiting"), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_offset_out_of_range_names_the_range_and_spoils_nothing_else() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
@@ -73,7 +71,7 @@ async fn an_offset_out_of_range_names_the_range_and_spoils_nothing_else() {
     assert!(error.detail.contains("t/0: offset 2 is out of range: the log has 0 to 1"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn append_time_is_what_readers_get_where_the_topic_says_so() {
     let node = node().await;
     let timestamp_type = Some(TimestampType::Append);
@@ -88,7 +86,7 @@ async fn append_time_is_what_readers_get_where_the_topic_says_so() {
     assert!(at.contains(&done.append_time_ms), "{}", done.append_time_ms);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn offsets_are_found_and_records_deleted() {
     let node = node().await;
     node.create("t", 1, Overrides::default()).await;
@@ -125,7 +123,7 @@ async fn offsets_are_found_and_records_deleted() {
     assert_eq!(below.code, Code::OFFSET_OUT_OF_RANGE);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_reads_by_turns_within_its_credit() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
@@ -172,7 +170,7 @@ async fn a_stream_reads_by_turns_within_its_credit() {
     assert!(output.next().await.is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_readers_hold_counts_until_they_have_let_go() {
     let mut options = Options::default();
     options.fetch.response_bytes_max = 1 << 20;
@@ -187,7 +185,7 @@ async fn what_readers_hold_counts_until_they_have_let_go() {
     assert!(node.fetch("t", &[(0, 0)], AT_ONCE).await.remove(0).is_ok());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn damaged_records_are_not_served_and_the_replica_is_condemned() {
     let mut options = Options::default();
     options.route.retry_ms = 10;
@@ -202,7 +200,7 @@ async fn damaged_records_are_not_served_and_the_replica_is_condemned() {
     assert!(shard.has_failed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn damage_in_what_was_not_applied_before_a_crash_costs_the_replica_and_not_the_node() {
     let node = node_with(Options::default()).await;
     node.create("t", 1, Overrides::default()).await;
@@ -231,7 +229,7 @@ async fn damage_in_what_was_not_applied_before_a_crash_costs_the_replica_and_not
     assert!(lost());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_row_of_the_catalog_does_not_keep_the_node_from_starting() {
     let node = node_with(Options::default()).await;
     node.create("t", 1, Overrides::default()).await;

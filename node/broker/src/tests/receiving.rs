@@ -80,7 +80,7 @@ fn tight() -> Options {
     options
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_answer_has_a_size_and_what_is_beyond_it_is_as_if_it_had_not_been_leased() {
     let node = node_with(tight()).await;
     node.queue_set(&[("attempts_max", "2"), ("dead_letter", "")]).await;
@@ -103,7 +103,7 @@ async fn an_answer_has_a_size_and_what_is_beyond_it_is_as_if_it_had_not_been_lea
     assert_eq!(got.len(), 20);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_first_message_comes_whatever_its_size() {
     let node = node_with(tight()).await;
     node.queue_set(&[]).await;
@@ -118,7 +118,7 @@ async fn the_first_message_comes_whatever_its_size() {
     assert_eq!(sizes, [10, 100_000, 100_000]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_peek_goes_on_where_its_page_was_full() {
     let node = node_with(tight()).await;
     node.queue_set(&[]).await;
@@ -135,7 +135,7 @@ async fn a_peek_goes_on_where_its_page_was_full() {
     assert_eq!(seen.len(), 10);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_receive_that_fails_has_leased_nothing() {
     let mut options = Options::default();
     options.fetch.response_bytes_max = 1 << 20;
@@ -154,7 +154,7 @@ async fn a_receive_that_fails_has_leased_nothing() {
     assert_eq!(counted, [(1, 0), (1, 0)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_behind_much_that_can_not_be_delivered_is_found_at_once() {
     let node = node().await;
     node.queue_set(&[("fifo", "true")]).await;
@@ -167,7 +167,7 @@ async fn what_is_behind_much_that_can_not_be_delivered_is_found_at_once() {
     assert_eq!(other[0].group, "b");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_desk_that_can_serve_nobody_comes_to_rest() {
     let cases: [&[(&str, &str)]; 5] = [
         &[("fifo", "true")],
@@ -196,7 +196,7 @@ async fn a_desk_that_can_serve_nobody_comes_to_rest() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_stops_takes_commands_of_those_that_end_in_order() {
     let node = node().await;
     node.queue_set(&[]).await;
@@ -215,14 +215,14 @@ async fn a_node_that_stops_takes_commands_of_those_that_end_in_order() {
     assert_eq!(error.code, Code::STOPPING);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_stops_waits_for_nobody_for_long() {
     let node = node().await;
     let _open = node.broker.open();
     node.server.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_consumer_says_that_it_is_there_more_often_than_it_has_to() {
     let node = node().await;
     node.queue_set(&[("auto_delete", "true"), ("consumer_timeout_ms", "600")]).await;
@@ -247,7 +247,7 @@ impl TestNode {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_somebody_waits_for_is_stored_and_leased_by_one_entry() {
     let node = node().await;
     node.queue_set(&[]).await;
@@ -264,7 +264,7 @@ async fn a_message_that_somebody_waits_for_is_stored_and_leased_by_one_entry() {
     node.rests(false).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_next_of_a_group_comes_with_the_settlement_that_it_waits_for() {
     let node = node().await;
     node.queue_set(&[("fifo", "true")]).await;
@@ -288,7 +288,7 @@ async fn the_next_of_a_group_comes_with_the_settlement_that_it_waits_for() {
     assert_eq!((sizes, node.commands()), (vec![2], before + 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn whoever_gives_up_waiting_gets_nothing_that_comes_later() {
     let node = node().await;
     node.queue_set(&[]).await;

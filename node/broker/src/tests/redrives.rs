@@ -71,7 +71,7 @@ async fn two_queues() -> TestNode {
     node
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn filters_choose_dry_runs_count_and_headers_change() {
     let node = two_queues().await;
     let headers = vec![Header::new("color", "red"), Header::new("color", "blue")];
@@ -121,7 +121,7 @@ async fn filters_choose_dry_runs_count_and_headers_change() {
     assert!(listed[0].changed_ms >= listed[0].started_ms && listed[0].started_ms > 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_redrive_keeps_its_rate_is_alone_and_can_be_cancelled() {
     let node = two_queues().await;
     node.send("dead", (0..50).map(|number| message(&number.to_string())).collect()).await;
@@ -147,7 +147,7 @@ async fn a_redrive_keeps_its_rate_is_alone_and_can_be_cancelled() {
     assert_eq!((few.status, few.progress.moved), (Status::Completed, 3));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn whoever_follows_hears_of_it() {
     let node = two_queues().await;
     node.send("dead", (0..450).map(|number| message(&number.to_string())).collect()).await;
@@ -178,7 +178,7 @@ async fn whoever_follows_hears_of_it() {
 }
 
 /// More than fits one batch of the target is moved as several.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_messages_are_moved_too() {
     let node = two_queues().await;
     // 128 of them are 1 MiB, but for what is around them.
@@ -195,7 +195,7 @@ async fn large_messages_are_moved_too() {
     assert_eq!((task.progress.moved, task.progress.stranded), (1, 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_redrive_goes_on_after_its_node_has_failed() {
     let mut node = two_queues().await;
     node.send("dead", (0..12).map(|number| message(&number.to_string())).collect()).await;
@@ -219,7 +219,7 @@ async fn a_redrive_goes_on_after_its_node_has_failed() {
     assert!(node.receive("jobs", 9, 0).await.is_empty(), "some were moved twice");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_redrive_whose_target_goes_says_so() {
     let node = two_queues().await;
     node.create_queue("other", &[]).await;
@@ -232,7 +232,7 @@ async fn a_redrive_whose_target_goes_says_so() {
     assert!(task.failure.as_deref().is_some_and(|why| why.contains("other")), "{task:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_redriven_is_refused() {
     let node = two_queues().await;
     let code = |error: Error| (error.kind, error.code);

@@ -50,7 +50,7 @@ fn reply(reply_to: &str) -> Reply {
 
 const LONG: Duration = Duration::from_secs(60);
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reply_reaches_its_caller_and_another_one_nobody() {
     let node = node().await;
     // Bodies are ids there: the second request is another one nevertheless.
@@ -79,7 +79,7 @@ async fn a_reply_reaches_its_caller_and_another_one_nobody() {
     assert_eq!(node.server.rooms.queues.callers(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_nobody_answers_ends_and_is_worked_on_by_nobody() {
     let node = node().await;
     node.create_queue(QUEUE, &[]).await;
@@ -103,7 +103,7 @@ async fn a_request_that_nobody_answers_ends_and_is_worked_on_by_nobody() {
     assert_eq!((error.kind, error.code), (Kind::NotFound, Code::UNKNOWN_QUEUE));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn as_many_wait_as_may() {
     let mut options = Options::default();
     options.requests.waiting_max = 1;
@@ -126,7 +126,7 @@ async fn as_many_wait_as_may() {
     assert_eq!(error.code, Code::NO_REPLY);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_caller_that_goes_is_not_waited_for() {
     let node = node().await;
     node.create_queue(QUEUE, &[]).await;
@@ -143,7 +143,7 @@ async fn a_caller_that_goes_is_not_waited_for() {
     assert!(settled.expect("it is settled")[0].is_ok());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_asked_by_somebody_who_has_gone_is_delivered_to_nobody() {
     let node = node().await;
     for (queue, fifo) in [(QUEUE, "false"), ("orders", "true")] {
@@ -160,7 +160,7 @@ async fn what_was_asked_by_somebody_who_has_gone_is_delivered_to_nobody() {
 }
 
 /// Its caller still waits, or doesn't any more.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_redrive_brings_no_requests_of_those_who_have_gone() {
     let node = node().await;
     node.create_queue("dead", &[]).await;
@@ -184,7 +184,7 @@ async fn a_redrive_brings_no_requests_of_those_who_have_gone() {
     node.until("dead", |dead| dead.available == 1).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn replies_go_to_queues_as_well_and_nowhere_else() {
     let node = node().await;
     node.create_queue("answers", &[]).await;

@@ -166,7 +166,7 @@ impl TestNode {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topics_that_match_are_merged_and_others_are_not() {
     let node = node().await;
     for topic in ["orders.eu", "orders.us", "orders.eu.late", "payments.eu"] {
@@ -188,7 +188,7 @@ async fn topics_that_match_are_merged_and_others_are_not() {
     assert_eq!(amqp.take(2).await, ["orders.eu@1=new", "payments.eu@1=new"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topics_join_from_their_first_record_and_leave() {
     let node = node().await;
     node.topic("a.1").await;
@@ -207,7 +207,7 @@ async fn topics_join_from_their_first_record_and_leave() {
     assert_eq!(listener.take(1).await, ["a.2@0=again"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_what_matches_comes_and_the_position_goes_on_over_the_rest() {
     let node = node().await;
     node.topic("t").await;
@@ -234,7 +234,7 @@ async fn only_what_matches_comes_and_the_position_goes_on_over_the_rest() {
     assert_eq!(open, []);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn policies_and_bodies_are_understood() {
     let node = node().await;
     node.topic("t").await;
@@ -255,7 +255,7 @@ async fn policies_and_bodies_are_understood() {
     assert_eq!(taken, ["t@0={}", r#"t@1={"price": 101}"#, r#"t@1={"price": 101}"#]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_looks_at_so_many_records_and_the_next_one_goes_on_in_the_batch() {
     let mut options = Options::default();
     options.subscribe.examined_records = 7;
@@ -272,7 +272,7 @@ async fn a_request_looks_at_so_many_records_and_the_next_one_goes_on_in_the_batc
     listener.reach("t", 100).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_credit_nothing_comes_and_with_a_little_no_more() {
     let node = node().await;
     node.topic("t").await;
@@ -293,7 +293,7 @@ async fn without_credit_nothing_comes_and_with_a_little_no_more() {
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_ephemeral_one_goes_on_where_its_client_says() {
     let node = node().await;
     node.topic("t").await;
@@ -317,7 +317,7 @@ async fn an_ephemeral_one_goes_on_where_its_client_says() {
     assert_eq!(late.at("t", 0), Some(4), "nothing is that new");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_durable_one_begins_when_it_is_created_and_goes_on_where_it_was() {
     let node = node().await;
     node.topic("t").await;
@@ -342,6 +342,7 @@ async fn a_durable_one_begins_when_it_is_created_and_goes_on_where_it_was() {
             if lag["t/0"] == (4, 4) && lag["later/0"] == (1, 1) {
                 break;
             }
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     tokio::select! {
@@ -356,7 +357,7 @@ async fn a_durable_one_begins_when_it_is_created_and_goes_on_where_it_was() {
     assert_eq!(listener.take(5).await.len(), 5);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn positions_go_on_over_what_does_not_match_and_over_what_was_deleted() {
     let node = node().await;
     node.topic("t").await;
@@ -391,7 +392,7 @@ async fn positions_go_on_over_what_does_not_match_and_over_what_was_deleted() {
     assert_eq!(listener.take(1).await, ["t@5=f"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_consumer_at_a_time_unless_it_is_taken_over() {
     let node = node().await;
     node.topic("t").await;
@@ -421,7 +422,7 @@ async fn one_consumer_at_a_time_unless_it_is_taken_over() {
     assert_eq!(node.figure("broker_subscriptions_open"), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_deleted_one_ends_and_nothing_of_it_stays() {
     let node = node().await;
     node.topic("t").await;
@@ -449,7 +450,7 @@ async fn a_deleted_one_ends_and_nothing_of_it_stays() {
     assert_eq!(unknown.kind, Kind::NotFound);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_makes_no_sense_is_refused_with_its_place() {
     let mut options = Options::default();
     options.subscribe.partitions_max = 2;

@@ -20,7 +20,7 @@ use kontiki_shards::wire::{Request, Response, Select, SelectPart, SelectedPart};
 use kontiki_shards::{ProposeOptions, batch};
 
 /// A copy of the catalog that was damaged is made anew, and lacks for a while what was there.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_copy_of_the_catalog_that_is_behind_ends_nothing() {
     let node = node().await;
     for topic in ["t.a", "t.b"] {
@@ -56,7 +56,7 @@ async fn a_copy_of_the_catalog_that_is_behind_ends_nothing() {
 
 /// A leader whose copy of the catalog is behind, or was lost, has partitions of which that says
 /// nothing. Whoever asks for their records must not ask again and again.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_that_the_catalog_does_not_know_is_refused() {
     let node = node().await;
     node.topic("t").await;
@@ -104,7 +104,7 @@ async fn ended(listener: &mut Listener) -> Error {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_taken_over_does_not_undo_a_replay() {
     let node = node().await;
     node.topic("t").await;
@@ -134,7 +134,7 @@ async fn what_was_taken_over_does_not_undo_a_replay() {
     assert_eq!(node.lag("d").await["t/0"], (3, 3));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_knows_that_it_was_taken_over_commits_nothing() {
     let node = node().await;
     node.topic("t").await;
@@ -153,7 +153,7 @@ async fn who_knows_that_it_was_taken_over_commits_nothing() {
 
 /// A client that has come from another node, or a topic that bore the name before, may have had
 /// more.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_not_delivered_is_not_acknowledged() {
     let node = node().await;
     node.topic("t").await;
@@ -190,7 +190,7 @@ async fn write_zeros(node: &TestNode, sizes: &[usize]) {
     results.pop().expect("one result").expect("it is written");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_selected_out_of_a_compressed_batch_is_bounded() {
     const KIB: usize = 1_024;
     let node = node().await;
@@ -226,7 +226,7 @@ async fn what_is_selected_out_of_a_compressed_batch_is_bounded() {
     assert_eq!(found, wanted);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn compressed_batches_are_given_out_in_bounded_parts() {
     const KIB: usize = 1_024;
     let mut options = Options::default();
