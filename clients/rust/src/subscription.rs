@@ -420,8 +420,11 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_node_that_broke_may_not_have_committed_is_not_said_to_be() {
+        // Bound but not listening: connections are refused, and no other process can take the port.
+        let refusing = tokio::net::TcpSocket::new_v4().unwrap();
+        refusing.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let options = Options {
-            bootstrap: vec!["127.0.0.1:1".to_owned()],
+            bootstrap: vec![refusing.local_addr().unwrap().to_string()],
             retry_timeout_ms: 100,
             ..Options::default()
         };

@@ -14,6 +14,7 @@ use kontiki_client::{
     Client, Compression, Connect, Connecting, ConsumerOptions, Delivery, Error, NewRecord, Options,
     OutOfRange, Position, Producer, ProducerOptions,
 };
+use tokio::net::TcpSocket;
 use tonic::transport::Endpoint;
 
 fn client(cluster: &Cluster) -> Client {
@@ -28,14 +29,25 @@ fn client(cluster: &Cluster) -> Client {
     Client::new(options).unwrap()
 }
 
+/// Bound but not listening: connections are refused, and no other process can take the port.
+fn refusing_socket() -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket
+}
+
 /// Connects to nobody until it is told to.
-#[derive(Debug, Default)]
-struct Closed(AtomicBool);
+#[derive(Debug)]
+struct Closed {
+    open: AtomicBool,
+    refusing: TcpSocket,
+}
 
 impl Connect for Closed {
     fn connect(&self, endpoint: Endpoint) -> Connecting {
-        let open = self.0.load(Ordering::SeqCst);
-        let endpoint = if open { endpoint } else { Endpoint::from_static("http://127.0.0.1:1") };
+        let open = self.open.load(Ordering::SeqCst);
+        let refusing = format!("http://{}", self.refusing.local_addr().unwrap());
+        let endpoint = if open { endpoint } else { Endpoint::from_shared(refusing).unwrap() };
         Box::pin(async move { endpoint.connect().await })
     }
 }
@@ -43,7 +55,7 @@ impl Connect for Closed {
 #[tokio::test]
 async fn that_nobody_answers_is_said_while_the_call_is_tried() {
     let cluster = Cluster::start().await;
-    let closed = Arc::new(Closed::default());
+    let closed = Arc::new(Closed { open: AtomicBool::new(false), refusing: refusing_socket() });
     let options = Options { bootstrap: cluster.bootstrap(), ..Options::default() };
     let client = Client::with_connect(options, closed.clone()).unwrap();
     let mut trouble = client.trouble();
@@ -55,7 +67,7 @@ async fn that_nobody_answers_is_said_while_the_call_is_tried() {
     assert_eq!(said.kind, ErrorKind::Unavailable);
     assert!(said.message.contains("can't be reached"), "{said}");
     assert!(!asking.is_finished(), "it is still tried");
-    closed.0.store(true, Ordering::SeqCst);
+    closed.open.store(true, Ordering::SeqCst);
     asking.await.unwrap().unwrap();
     assert!(trouble.wait_for(Option::is_none).await.unwrap().is_none());
 }
@@ -181,7 +193,8 @@ async fn what_cant_be_delivered_is_given_up_and_says_what_is_known() {
     let cluster = Cluster::start().await;
     let refusals = vec![Fault::Refuse(ErrorKind::Unavailable, 1031); 1_000_000];
     cluster.script(&refusals);
-    let impatient = ProducerOptions { delivery_timeout_ms: 200, ..options() };
+    // The timeout also covers connecting, and the last record has to be stored within it.
+    let impatient = ProducerOptions { delivery_timeout_ms: 5_000, ..options() };
     let producer = client(&cluster).producer(impatient).await.unwrap();
     let error = send(&producer, 0..1).await.pop().unwrap().await.unwrap_err();
     assert_eq!((error.kind, error.code), (ErrorKind::Unavailable, 1031));
@@ -300,9 +313,8 @@ async fn an_offset_that_is_not_there() {
 
 #[tokio::test]
 async fn nodes_that_cant_be_reached_are_said_to_be_unavailable() {
-    let unused = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = unused.local_addr().unwrap().to_string();
-    drop(unused);
+    let refusing = refusing_socket();
+    let address = refusing.local_addr().unwrap().to_string();
     let bootstrap = vec![address.clone()];
     let options = Options { bootstrap, retry_timeout_ms: 50, ..Options::default() };
     let error = Client::new(options).unwrap().metadata(&["t"]).await.unwrap_err();

@@ -88,14 +88,17 @@ async fn a_close_says_where_it_had_come_to_unless_it_is_outdated() {
 /// A partition that nobody reports is never read again.
 #[tokio::test]
 async fn a_reader_that_cannot_connect_reports_what_was_closed_meanwhile() {
-    // Nobody listens at port 1.
-    let options = crate::Options::bootstrap(&["127.0.0.1:1"]);
+    // Bound but not listening: connections are refused, and no other process can take the port.
+    let refusing = tokio::net::TcpSocket::new_v4().unwrap();
+    refusing.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = refusing.local_addr().unwrap().to_string();
+    let options = crate::Options::bootstrap(&[address.as_str()]);
     let (orders, receiver) = mpsc::channel(ORDERS_MAX);
     let (events, mut told) = mpsc::channel(ORDERS_MAX);
     let (items, _items) = mpsc::channel(1);
     let reader = Reader {
         client: Client::new(options).unwrap(),
-        address: Arc::from("127.0.0.1:1"),
+        address: Arc::from(address),
         id: 0,
         options: ConsumerOptions::default(),
         orders: receiver,

@@ -2,7 +2,7 @@
 
 use kontiki_proto::node::ReadRequest;
 use kontiki_proto::node::peer_client::PeerClient;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tonic::transport::Endpoint;
 
 use super::may_have_arrived;
@@ -15,9 +15,10 @@ async fn failure_at(port: u16) -> tonic::Status {
 
 #[tokio::test]
 async fn who_was_never_connected_has_not_served() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let port = listener.local_addr().expect("it has one").port();
-    drop(listener);
+    // Bound but not listening: connections are refused, and no other process can take the port.
+    let refusing = TcpSocket::new_v4().expect("a socket");
+    refusing.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let port = refusing.local_addr().expect("it has one").port();
     assert!(!may_have_arrived(&failure_at(port).await));
 }
 
