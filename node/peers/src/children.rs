@@ -162,6 +162,11 @@ mod tests {
     fn processes_and_their_folder_go_together() {
         let mut children = Children::in_folder(&std::env::temp_dir(), "go").expect("a folder");
         sleeper(&mut children);
+        // A process that is still in exec may show no resident memory.
+        while !children.last_words("one").contains("hello") {
+            children.check().expect("it runs");
+            std::thread::yield_now();
+        }
         let (folder, pids) = (children.folder().to_owned(), children.pids());
         assert!(Cost::of_trees(&pids).rss_bytes > 0);
         children.check().expect("it runs");

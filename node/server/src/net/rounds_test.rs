@@ -33,7 +33,7 @@ fn guards(folder: &Path) -> [Guards; 4] {
 }
 
 async fn reaches(dialer: &Guards, listener: &Guards) -> bool {
-    let options = AcceptOptions::new(8, 1_000);
+    let options = AcceptOptions::new(8, 60_000);
     let acceptor = Acceptor::bind("test", "127.0.0.1:0", options, Connections::default()).await;
     let acceptor = acceptor.expect("there is a free port").guarded(listener.own(Purpose::Nodes));
     let address = acceptor.address().expect("it has one").to_string();

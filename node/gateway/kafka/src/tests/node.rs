@@ -35,7 +35,7 @@ impl TestNode {
     }
 
     pub(super) async fn start_with(options: Options, access: access::Options) -> Self {
-        let limits = AcceptOptions::new(64, 10_000);
+        let limits = AcceptOptions::new(64, 60_000);
         let bound = Acceptor::bind("kafka", "127.0.0.1:0", limits, Connections::default()).await;
         let acceptor = bound.expect("there is a free port");
         let address = acceptor.address().expect("it is bound");

@@ -74,7 +74,8 @@ async fn who_is_not_ready_says_why() {
 
 #[tokio::test]
 async fn slow_and_endless_headers_are_cut_off() {
-    let limits = Limits { header_timeout: Duration::from_millis(50), ..LIMITS };
+    // The valid request at the end is subject to the same timeout.
+    let limits = Limits { header_timeout: Duration::from_secs(5), ..LIMITS };
     let node = node(limits).await;
     // The connection is closed by the server: the read ends by itself.
     let answer = send(node.address, "GET / HTTP/1.1\r\nHost: k\r\n").await;
