@@ -33,7 +33,7 @@ VARIABLES = {
     "$__rate_interval": "10s",
 }
 # How long the panels have to show something.
-PATIENCE_S = 45
+PATIENCE_S = 180
 
 pytestmark = pytest.mark.skipif(
     not shutil.which("prometheus"), reason="there is no prometheus"

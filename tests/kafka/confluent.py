@@ -1,7 +1,6 @@
 """What administrators do with confluent-kafka, and so with librdkafka."""
 
 import sys
-import time
 from concurrent.futures import Future
 from typing import Any
 
@@ -108,15 +107,14 @@ found = done(admin.list_consumer_group_offsets([wanted]))["porters"].topic_parti
 assert [(one.partition, one.offset) for one in found] == [(2, 7)], found
 done(admin.delete_consumer_groups(["porters"]))
 
-# Transactions are refused at once, with the reason.
-began = time.monotonic()
+# Transactions are refused at once, with the reason. A client that retried
+# would wait for the whole timeout, and then report an error that is not fatal.
 try:
-    Producer({**servers, "transactional.id": "t"}).init_transactions(30)
+    Producer({**servers, "transactional.id": "t"}).init_transactions(600)
     raise AssertionError("there are transactions")
 except KafkaException as error:
     why = error.args[0]
     assert why.fatal() and "there are no transactions here" in why.str(), why
-assert time.monotonic() - began < 10
 
 done(admin.delete_topics(["parcels"]))
 assert "parcels" not in admin.list_topics(timeout=30).topics

@@ -20,7 +20,8 @@ OPTIONS = {
     "auto_offset_reset": "earliest",
     "auto_commit_interval_ms": 200,
 }
-CLASSIC = {**OPTIONS, "session_timeout_ms": 6000, "heartbeat_interval_ms": 500}
+# A live member whose session expires on a loaded machine causes records to be reread.
+CLASSIC = {**OPTIONS, "session_timeout_ms": 15_000, "heartbeat_interval_ms": 500}
 
 
 def kafka_python(name: str) -> None:

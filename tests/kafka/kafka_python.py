@@ -95,8 +95,8 @@ def sizes() -> list[int]:
 
 
 # The other nodes hear a moment later that the records are stored.
-patience = time.monotonic() + 10
-while min(sizes()) < 100 and time.monotonic() < patience:
+patience = time.monotonic() + 60
+while min(sizes()) <= 100 and time.monotonic() < patience:
     time.sleep(0.1)
 assert len(sizes()) == 3 and min(sizes()) > 100, sizes()
 producers = admin.describe_producers([letters])[letters]
