@@ -6,7 +6,6 @@ mod cost_test;
 mod errors_test;
 mod policy_test;
 mod random_test;
-mod speed_test;
 
 use crate::{Filter, Message, Meta, Scope};
 

@@ -1,10 +1,31 @@
-//! How long an evaluation takes; run it with `--ignored --nocapture`. It asserts nothing: speed
-//! is for people to read.
+//! Prints how long filters take to evaluate and to compile: `cargo bench -p kontiki-filter`.
+
+#![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;
 use std::time::Instant;
 
-use crate::{Filter, Message, Scope};
+use kontiki_filter::{Filter, Message, Meta, Scope};
+
+const META: Meta<'static> = Meta {
+    topic: "orders",
+    partition: 3,
+    offset: 42,
+    timestamp_ms: 1_700_000_000_000,
+    priority: 7,
+    attempts: 1,
+};
+
+fn main() {
+    // `cargo test --all-targets` runs this program too, without the flag.
+    if !std::env::args().any(|argument| argument == "--bench") {
+        return;
+    }
+    typical_evaluations();
+    expensive_evaluations();
+    compilations();
+    regular_expressions();
+}
 
 fn body_of_1_kib() -> String {
     let line = |n: u32| format!("{{\"sku\":\"item-{n:04}\",\"count\":{n},\"price\":{n}.25}}");
@@ -15,15 +36,16 @@ fn body_of_1_kib() -> String {
 
 fn measure(name: &str, filter: &Filter, body: &str, is_parsed_before: bool) {
     const TIMES: u32 = 200_000;
-    let headers = super::order_headers();
-    let shared = Message::new(&headers, Some(b"k-1"), body.as_bytes(), super::META);
+    let headers =
+        [("kind", "order.placed"), ("shop", "west"), ("shop", "north"), ("price", "210.75")];
+    let shared = Message::new(&headers, Some(b"k-1"), body.as_bytes(), META);
     let mut matches = 0_u32;
     let start = Instant::now();
     for _ in 0..TIMES {
         let outcome = if is_parsed_before {
             black_box(filter).evaluate(black_box(&shared))
         } else {
-            let each = Message::new(&headers, Some(b"k-1"), body.as_bytes(), super::META);
+            let each = Message::new(&headers, Some(b"k-1"), body.as_bytes(), META);
             black_box(filter).evaluate(black_box(&each))
         };
         matches += u32::from(outcome == Ok(true));
@@ -32,9 +54,7 @@ fn measure(name: &str, filter: &Filter, body: &str, is_parsed_before: bool) {
     println!("{name}: {ns} ns each, {matches} of {TIMES} match");
 }
 
-#[test]
-#[ignore = "it measures"]
-fn nanoseconds_of_an_evaluation() {
+fn typical_evaluations() {
     let body = body_of_1_kib();
     println!("the body has {} bytes", body.len());
     for text in [
@@ -64,6 +84,9 @@ fn nanoseconds_of_an_evaluation() {
     let filter = Filter::policy(text, Scope::Body).unwrap();
     measure(&format!("{text}, parsing"), &filter, &body, false);
     measure(&format!("{text}, parsed before"), &filter, &body, true);
+}
+
+fn expensive_evaluations() {
     let numbers = (0..40_000).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
     let body = format!("{{\"l\":[{numbers}],\"s\":\"{}\"}}", "aaab".repeat(5_000));
     for text in [
@@ -80,12 +103,15 @@ fn nanoseconds_of_an_evaluation() {
             println!("{text} is refused");
             continue;
         };
-        let message = Message::new(&[("", ""); 0], None, body.as_bytes(), super::META);
+        let message = Message::new(&[("", ""); 0], None, body.as_bytes(), META);
         let _ = Filter::cel("body == 1").unwrap().evaluate(&message);
         let start = Instant::now();
         let outcome = filter.evaluate(&message);
         println!("{text}: {:?} after {:?}", outcome, start.elapsed());
     }
+}
+
+fn compilations() {
     for (name, text) in [
         ("short", "headers.kind == 'order.placed' && body.total > 3.0".to_owned()),
         ("500 conditions", format!("true{}", " && key == 'a'".repeat(500))),
@@ -108,9 +134,7 @@ fn nanoseconds_of_an_evaluation() {
     }
 }
 
-#[test]
-#[ignore = "it measures"]
-fn nanoseconds_of_patterns() {
+fn regular_expressions() {
     // No two stretches of it are alike, so that no automaton can remember it.
     let letters = std::iter::successors(Some(1_u32), |n| {
         Some(n.wrapping_mul(1_664_525).wrapping_add(1_013_904_223))
