@@ -10,7 +10,10 @@ use serde_json::Value;
 
 use crate::command_line::kontiki;
 
-const RELEASES: [&str; 1] = ["e62d41a"];
+const RELEASES: [&str; 2] = ["e62d41a", "2a7ad36"];
+/// Releases whose data is read here. Later data needs clients of Kafka, AMQP and SQS, so
+/// `tests/released/open_data.py` reads it.
+const RELEASES_READ_HERE: [&str; 1] = ["e62d41a"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release)
@@ -97,7 +100,7 @@ fn read(cluster: &Cluster) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_stored_is_read_as_before() {
-    for release in RELEASES {
+    for release in RELEASES_READ_HERE {
         let data = Some(folder(release).join("data.tar.gz"));
         let cluster = Cluster::launch("released", 3, Launch { data, ..Launch::default() }).await;
         let read = read(&cluster).join("\n") + "\n";

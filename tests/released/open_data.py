@@ -1,0 +1,153 @@
+"""Opens the data of released versions with the program at $KONTIKI_BIN.
+
+Usage: open_data.py stored|power-cut|backup
+
+Exits with 0 if everything is read as the release read it. Otherwise it prints the
+differences, and the last line gives the reason. See tests/it/released/README.md.
+"""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import traceback
+from pathlib import Path
+
+import _access
+import _amqp
+import _aws
+import _kafka
+import _native
+from _cluster import TIMEOUT_S, Cluster, Failure
+from _rows import differences
+
+RELEASES = ["2a7ad36"]
+FIXTURES = Path(__file__).resolve().parents[1] / "it" / "released"
+WAYS = ["stored", "power-cut", "backup"]
+DIFFERENCES_SHOWN_MAX = 30
+
+# A backup has no secrets and no later writes, and a restore changes SQS message ids.
+NOT_IN_BACKUP = re.compile(r"(secret|last)\.|sqs\.old\..*[0-9]\.MessageId ")
+
+# In the order of expected.txt.
+STEPS = [
+    _native.read_topics,
+    _native.read_queues,
+    _native.read_names,
+    _access.read_users,
+    _native.read_bindings,
+    _native.read_messages,
+    _kafka.read_records,
+    _kafka.read_groups,
+    _kafka.read_settings,
+    _amqp.read_definitions,
+    _aws.read_queues,
+    _aws.read_subscriptions,
+    # Steps that change the data must follow those that list it.
+    _access.use_logins,
+    _native.read_last_writes,
+    _kafka.resume_group,
+    _amqp.receive_stored,
+    _amqp.use_bindings,
+    _amqp.use_policy,
+    _aws.receive_stored,
+    _aws.use_filters,
+]
+
+
+class Interrupt(BaseException):
+    """Not an Exception, because client libraries catch those and retry."""
+
+
+def interrupt(number: int, _frame: object) -> None:
+    if number == signal.SIGALRM:
+        raise Interrupt(f"timed out after {TIMEOUT_S} s")
+    raise Interrupt(f"received {signal.Signals(number).name}")
+
+
+def unpack(fixtures: Path, way: str, folder: Path) -> None:
+    archive = fixtures / ("backup.tar.gz" if way == "backup" else "data.tar.gz")
+    subprocess.run(["tar", "-xzf", archive, "-C", folder], check=True)
+    if way == "power-cut":
+        # The writes beyond the synced length then exist only in the journals.
+        for line in (fixtures / "synced.txt").read_text().splitlines():
+            log, length = line.split()
+            os.truncate(folder / "data" / log, int(length))
+
+
+def read_rows(cluster: Cluster) -> list[str]:
+    rows: list[str] = []
+    for step in STEPS:
+        signal.alarm(TIMEOUT_S)
+        try:
+            rows += step(cluster)
+        except (Exception, Interrupt) as error:
+            if not isinstance(error, Failure):
+                traceback.print_exc(file=sys.stdout)
+            reason = str(error) if isinstance(error, Failure) else repr(error)
+            raise Failure(f"{step.__module__}.{step.__name__}: {reason}") from error
+        finally:
+            signal.alarm(0)
+    return rows
+
+
+def expected_rows(fixtures: Path, way: str) -> list[str]:
+    rows = (fixtures / "expected.txt").read_text(encoding="utf-8").splitlines()
+    return [row for row in rows if way != "backup" or not NOT_IN_BACKUP.match(row)]
+
+
+def check(fixtures: Path, way: str, folder: Path) -> str:
+    """Returns a summary, or raises Failure."""
+    unpack(fixtures, way, folder)
+    cluster = Cluster(folder, fixtures, is_restored=way == "backup")
+    backup = str(folder / "backup")
+    if cluster.is_restored:
+        cluster.output("backup", "verify", backup)
+    with cluster.running():
+        if cluster.is_restored:
+            cluster.output("backup", "restore", backup)
+        rows = read_rows(cluster)
+        receipt = (fixtures / "receipt").read_text().strip()
+        ack = cluster.run("queue", "ack", "held", receipt, "--even-if-ended")
+    if path := os.environ.get("KONTIKI_RELEASED_WRITE"):
+        Path(path).write_text("\n".join(rows) + "\n", encoding="utf-8")
+
+    expected = expected_rows(fixtures, way)
+    problems = []
+    if lines := differences(expected, rows):
+        for line in lines[:DIFFERENCES_SHOWN_MAX]:
+            print(line)
+        problems.append(
+            f"{len(lines)} rows are missing (-) or unexpected (+), first: {lines[0]}"
+        )
+    if ack.returncode != 0:
+        problems.append(f"the old receipt was refused: {ack.stderr}")
+    if problems:
+        raise Failure("; ".join(problems))
+    return f"{len(expected)} rows are as expected, and the old receipt was accepted"
+
+
+def main() -> int:
+    if len(sys.argv) != 2 or sys.argv[1] not in WAYS or "KONTIKI_BIN" not in os.environ:
+        print(f"usage: KONTIKI_BIN=PROGRAM open_data.py {'|'.join(WAYS)}")
+        return 2
+    way = sys.argv[1]
+    # As exceptions, these signals also stop the cluster and remove its folder.
+    for number in signal.SIGALRM, signal.SIGINT, signal.SIGTERM:
+        signal.signal(number, interrupt)
+    for release in RELEASES:
+        try:
+            with tempfile.TemporaryDirectory(prefix="kontiki-released.") as folder:
+                summary = check(FIXTURES / release, way, Path(folder))
+        except (Failure, Interrupt, OSError, subprocess.SubprocessError) as error:
+            # On one line, because callers show the last line as the reason.
+            print(f"{release} {way}: {' '.join(str(error).split())}")
+            return 1
+        print(f"{release} {way}: {summary}")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
