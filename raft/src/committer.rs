@@ -9,6 +9,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::BoxFuture;
 use kontiki_storage::engine::Engine;
 use kontiki_storage::payload::Payloads;
 use kontiki_storage::{Error, WriteBatch};
@@ -152,7 +153,12 @@ impl Committer {
     }
 
     /// The loop.
-    pub async fn run(mut self) {
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
+        Box::pin(self.commit_until_stopped())
+    }
+
+    async fn commit_until_stopped(mut self) {
         while let Some(first) = self.receiver.recv().await {
             let group = self.gather(first);
             let last = group.stop;

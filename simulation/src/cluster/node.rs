@@ -13,7 +13,6 @@ use kontiki_gateway::line::Line;
 use kontiki_raft::Dialer;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads};
-use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Server};
 
 use super::clock::NodeClock;
@@ -136,7 +135,7 @@ impl Node {
         let (broker, committer) =
             Broker::start(self.start(life)).await.map_err(|e| e.to_string())?;
         tokio::spawn(committer.run());
-        let peers = Routes::new(broker.raft_service()).add_service(broker.peer_service());
+        let peers = kontiki_grpc::peer_routes(&broker);
         let grpc = kontiki_grpc::Options {
             keepalive_interval_ms: 2_000,
             keepalive_timeout_ms: 1_000,

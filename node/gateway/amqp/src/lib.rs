@@ -32,6 +32,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::accept::Acceptor;
 use tokio::sync::watch;
@@ -72,33 +73,36 @@ impl Gateway {
 
 /// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
 /// then until every connection has ended.
-pub async fn serve(
+pub fn serve<'a>(
     broker: Broker,
-    options: &Options,
-    listener: Option<&str>,
+    options: &'a Options,
+    listener: Option<&'a str>,
     acceptor: Acceptor,
     registry: Registry,
     mut stop: watch::Receiver<bool>,
-) {
-    let gateway = Gateway::new(broker, options, listener, registry);
-    let mut upkeep = Box::pin(gateway.registry.hosts.run(&gateway.broker));
-    let mut accepted = pin!(acceptor.into_stream());
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            Some(accepted) = accepted.next() => {
-                if let Ok(connection) = accepted {
-                    let line = connection.line().clone();
-                    connections.spawn(serve_connection(Arc::clone(&gateway), connection, line));
+) -> BoxFuture<'a, ()> {
+    // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
+    Box::pin(async move {
+        let gateway = Gateway::new(broker, options, listener, registry);
+        let mut upkeep = Box::pin(gateway.registry.hosts.run(&gateway.broker));
+        let mut accepted = pin!(acceptor.into_stream());
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                Some(accepted) = accepted.next() => {
+                    if let Ok(connection) = accepted {
+                        let line = connection.line().clone();
+                        connections.spawn(serve_connection(Arc::clone(&gateway), connection, line));
+                    }
                 }
+                // What has ended is forgotten.
+                Some(_) = connections.join_next() => {}
+                () = &mut upkeep => break,
+                // Without a sender there is nobody left to serve for.
+                _ = stop.wait_for(|stop| *stop) => break,
             }
-            // What has ended is forgotten.
-            Some(_) = connections.join_next() => {}
-            () = &mut upkeep => break,
-            // Without a sender there is nobody left to serve for.
-            _ = stop.wait_for(|stop| *stop) => break,
         }
-    }
-    drop(upkeep);
-    while connections.join_next().await.is_some() {}
+        drop(upkeep);
+        while connections.join_next().await.is_some() {}
+    })
 }

@@ -38,6 +38,7 @@ mod pubsub;
 mod queue;
 mod reflection;
 mod requests;
+mod routes;
 mod size;
 mod topics;
 
@@ -45,25 +46,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kontiki_broker::{Broker, Error, Listener, Protocol, Session};
+use futures_util::future::BoxFuture;
+use kontiki_broker::{Error, Session};
+use kontiki_gateway::accept::Acceptor;
 use kontiki_proto::v1;
-use kontiki_proto::v1::access_server::AccessServer;
-use kontiki_proto::v1::backup_server::BackupServer;
-use kontiki_proto::v1::cluster_server::ClusterServer;
-use kontiki_proto::v1::exchanges_server::ExchangesServer;
-use kontiki_proto::v1::groups_server::GroupsServer;
-use kontiki_proto::v1::log_server::LogServer;
-use kontiki_proto::v1::pub_sub_server::PubSubServer;
-use kontiki_proto::v1::queue_server::QueueServer;
-use kontiki_proto::v1::requests_server::RequestsServer;
-use kontiki_proto::v1::topics_server::TopicsServer;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
-use self::gate::{Entrance, Gate};
-use self::held::{Costs, Metered};
 pub use self::options::Options;
+pub use self::routes::{peer_routes, routes};
 
 /// What the answers of all verbs need. Cheap to clone.
 #[derive(Clone)]
@@ -103,44 +96,24 @@ pub fn configure(server: Server, options: &Options) -> Server {
         .tcp_nodelay(true)
 }
 
-/// All services: `kontiki.v1`, health, reflection; for clients of a listener with a name, or of the
-/// node's own.
-#[must_use]
-pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Routes {
-    let ready = {
-        let broker = broker.clone();
-        Arc::new(move || broker.is_ready().is_ok())
+/// Serves until `stop` is true, and then until every connection has ended.
+///
+/// # Errors
+/// The transport error of tonic.
+pub fn serve(
+    mut server: Server,
+    acceptor: Acceptor,
+    routes: Routes,
+    mut stop: watch::Receiver<bool>,
+) -> BoxFuture<'static, Result<(), String>> {
+    let stopped = async move {
+        // Without a sender there is nobody left to serve for.
+        let _ = stop.wait_for(|stop| *stop).await;
     };
-    let stopped = {
-        let broker = broker.clone();
-        Arc::new(move || {
-            let broker = broker.clone();
-            Box::pin(async move { broker.stopped().await }) as health::Stopped
-        })
-    };
-    let watched = Duration::from_millis(options.health_watch_ms);
-    let (memory, costs) = (broker.memory(), Arc::new(Costs::new()));
-    let listener = Listener { protocol: Protocol::Grpc, name: listener.map(Arc::from) };
-    let gate = Entrance::new(broker, listener, options);
-    let (most, admin_most) = (options.message_bytes_max, options.admin_message_bytes_max);
-    /// A service behind the gate, with requests up to a size.
-    macro_rules! behind {
-        ($server:ident, $most:expr) => {{
-            let most = $most;
-            let serve = move |service| $server::from_arc(service).max_decoding_message_size(most);
-            Metered::new(Gate::new(&gate, serve), &memory, &costs, most)
-        }};
-    }
-    let routes = Routes::new(behind!(LogServer, most))
-        .add_service(behind!(QueueServer, most))
-        .add_service(behind!(ExchangesServer, most))
-        .add_service(behind!(RequestsServer, most))
-        .add_service(behind!(TopicsServer, admin_most))
-        .add_service(behind!(PubSubServer, admin_most))
-        .add_service(behind!(GroupsServer, admin_most))
-        .add_service(behind!(ClusterServer, admin_most))
-        .add_service(behind!(AccessServer, admin_most))
-        .add_service(behind!(BackupServer, most))
-        .add_service(health::service(ready, stopped, watched));
-    reflection::add(routes, &gate).prepare()
+    // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
+    Box::pin(async move {
+        let router = server.add_routes(routes);
+        let served = router.serve_with_incoming_shutdown(acceptor.into_stream(), stopped).await;
+        served.map_err(|error| error.to_string())
+    })
 }

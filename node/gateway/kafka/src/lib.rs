@@ -45,6 +45,7 @@ mod topic_id;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use kontiki_broker::{Broker, Listener, Protocol, Session};
 use kontiki_gateway::accept::Acceptor;
 use tokio::sync::watch;
@@ -77,31 +78,34 @@ impl Gateway {
 
 /// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
 /// then until every connection has ended.
-pub async fn serve(
+pub fn serve<'a>(
     broker: Broker,
-    options: &Options,
-    listener: Option<&str>,
+    options: &'a Options,
+    listener: Option<&'a str>,
     acceptor: Acceptor,
     mut stop: watch::Receiver<bool>,
-) {
-    let listener = Listener { protocol: Protocol::Kafka, name: listener.map(Arc::from) };
-    let (options, cluster) = (Arc::new(options.clone()), OnceLock::new());
-    let gateway = Arc::new(Gateway { broker, listener, options, cluster });
-    let accepted = acceptor.into_stream();
-    tokio::pin!(accepted);
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            Some(accepted) = accepted.next() => {
-                if let Ok(connection) = accepted {
-                    connections.spawn(connection::serve(Arc::clone(&gateway), connection));
+) -> BoxFuture<'a, ()> {
+    // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
+    Box::pin(async move {
+        let listener = Listener { protocol: Protocol::Kafka, name: listener.map(Arc::from) };
+        let (options, cluster) = (Arc::new(options.clone()), OnceLock::new());
+        let gateway = Arc::new(Gateway { broker, listener, options, cluster });
+        let accepted = acceptor.into_stream();
+        tokio::pin!(accepted);
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                Some(accepted) = accepted.next() => {
+                    if let Ok(connection) = accepted {
+                        connections.spawn(connection::serve(Arc::clone(&gateway), connection));
+                    }
                 }
+                // What has ended is forgotten.
+                Some(_) = connections.join_next() => {}
+                // Without a sender there is nobody left to serve for.
+                _ = stop.wait_for(|stop| *stop) => break,
             }
-            // What has ended is forgotten.
-            Some(_) = connections.join_next() => {}
-            // Without a sender there is nobody left to serve for.
-            _ = stop.wait_for(|stop| *stop) => break,
         }
-    }
-    while connections.join_next().await.is_some() {}
+        while connections.join_next().await.is_some() {}
+    })
 }

@@ -40,6 +40,7 @@ mod wire;
 use std::sync::Arc;
 
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::accept::Acceptor;
 use tokio::sync::watch;
@@ -50,31 +51,34 @@ pub use self::options::{Auth, Options};
 
 /// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
 /// then until every connection has ended.
-pub async fn serve(
+pub fn serve<'a>(
     broker: Broker,
-    options: &Options,
-    listener: Option<&str>,
+    options: &'a Options,
+    listener: Option<&'a str>,
     acceptor: Acceptor,
     mut stop: watch::Receiver<bool>,
-) {
-    let listener = Listener { protocol: Protocol::Sqs, name: listener.map(Arc::from) };
-    let gateway = Arc::new(Gateway::new(broker, listener, options.clone()));
-    let accepted = acceptor.into_stream();
-    tokio::pin!(accepted);
-    let mut connections = JoinSet::new();
-    let stopped = stop.clone();
-    loop {
-        tokio::select! {
-            Some(accepted) = accepted.next() => {
-                if let Ok(connection) = accepted {
-                    let gateway = Arc::clone(&gateway);
-                    connections.spawn(connection::serve(gateway, connection, stopped.clone()));
+) -> BoxFuture<'a, ()> {
+    // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
+    Box::pin(async move {
+        let listener = Listener { protocol: Protocol::Sqs, name: listener.map(Arc::from) };
+        let gateway = Arc::new(Gateway::new(broker, listener, options.clone()));
+        let accepted = acceptor.into_stream();
+        tokio::pin!(accepted);
+        let mut connections = JoinSet::new();
+        let stopped = stop.clone();
+        loop {
+            tokio::select! {
+                Some(accepted) = accepted.next() => {
+                    if let Ok(connection) = accepted {
+                        let gateway = Arc::clone(&gateway);
+                        connections.spawn(connection::serve(gateway, connection, stopped.clone()));
+                    }
                 }
+                Some(_) = connections.join_next() => {}
+                // Without a sender there is nobody left to serve for.
+                _ = stop.wait_for(|stop| *stop) => break,
             }
-            Some(_) = connections.join_next() => {}
-            // Without a sender there is nobody left to serve for.
-            _ = stop.wait_for(|stop| *stop) => break,
         }
-    }
-    while connections.join_next().await.is_some() {}
+        while connections.join_next().await.is_some() {}
+    })
 }

@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tonic::service::Routes;
 use tonic::transport::Server;
 
 use crate::config::{ClientOptions, PageOptions, PeerOptions};
 use crate::telemetry;
-use kontiki_gateway::accept::Acceptor;
 
 /// The limits of the pages.
 pub fn for_pages(options: &PageOptions) -> kontiki_pages::Limits {
@@ -34,23 +31,4 @@ pub fn for_peers(options: &PeerOptions) -> Server {
         .http2_max_pending_accept_reset_streams(Some(options.resets_max))
         .http2_keepalive_interval(Some(Duration::from_millis(options.keepalive_ms)))
         .http2_keepalive_timeout(Some(Duration::from_millis(options.keepalive_timeout_ms)))
-}
-
-/// Serves until `stop` is true, and then until every connection has ended.
-///
-/// # Errors
-/// What tonic says; it has no reason to.
-pub async fn serve(
-    mut server: Server,
-    acceptor: Acceptor,
-    routes: Routes,
-    mut stop: watch::Receiver<bool>,
-) -> Result<(), String> {
-    let stopped = async move {
-        // Without a sender there is nobody left to serve for.
-        let _ = stop.wait_for(|stop| *stop).await;
-    };
-    let serving =
-        server.add_routes(routes).serve_with_incoming_shutdown(acceptor.into_stream(), stopped);
-    serving.await.map_err(|error| error.to_string())
 }

@@ -11,7 +11,6 @@ use kontiki_pages::Pages;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tonic::service::Routes;
 
 use super::bind::{ForClients, Listeners};
 use super::folder::Folder;
@@ -103,10 +102,10 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
         .map_err(|error| Failure::new(Exit::Failed, anyhow!("no thread to commit: {error}")))?;
     tasks.spawn(async move { ("the committer", committed.await) });
 
-    let peer_routes = Routes::new(broker.raft_service()).add_service(broker.peer_service());
+    let peer_routes = kontiki_grpc::peer_routes(&broker);
     let server = &config.server;
     let peers = listeners::for_peers(&server.peer);
-    let peers = listeners::serve(peers, listeners.peer, peer_routes, stopped.clone());
+    let peers = kontiki_grpc::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
     let registry = Registry::default();
     let ports: Arc<[Port]> = listeners.clients.iter().map(port).collect();
@@ -151,7 +150,7 @@ async fn for_clients(
         ListenProtocol::Grpc => {
             let clients = listeners::for_clients(&config.server.client, &config.grpc);
             let routes = kontiki_grpc::routes(broker, &config.grpc, name);
-            listeners::serve(clients, acceptor, routes, stop).await?;
+            kontiki_grpc::serve(clients, acceptor, routes, stop).await?;
         }
         ListenProtocol::Kafka => {
             kontiki_kafka::serve(broker, &config.kafka, name, acceptor, stop).await;

@@ -1,0 +1,91 @@
+//! The gRPC services of each kind of listener.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_broker::{Broker, Listener, Protocol};
+use kontiki_proto::v1::access_server::AccessServer;
+use kontiki_proto::v1::backup_server::BackupServer;
+use kontiki_proto::v1::cluster_server::ClusterServer;
+use kontiki_proto::v1::exchanges_server::ExchangesServer;
+use kontiki_proto::v1::groups_server::GroupsServer;
+use kontiki_proto::v1::log_server::LogServer;
+use kontiki_proto::v1::pub_sub_server::PubSubServer;
+use kontiki_proto::v1::queue_server::QueueServer;
+use kontiki_proto::v1::requests_server::RequestsServer;
+use kontiki_proto::v1::topics_server::TopicsServer;
+use tonic::service::Routes;
+
+use crate::gate::{Entrance, Gate};
+use crate::held::{Costs, Metered};
+use crate::{Options, health, reflection};
+
+/// State that all services of one listener share.
+struct Layers {
+    broker: Broker,
+    gate: Arc<Entrance>,
+    costs: Arc<Costs>,
+}
+
+/// A service behind authentication and memory accounting, with a limit on the request size.
+macro_rules! service {
+    ($layers:expr, $server:ident, $bytes_max:expr) => {{
+        let bytes_max = $bytes_max;
+        let serve = move |service| $server::from_arc(service).max_decoding_message_size(bytes_max);
+        let gate = Gate::new(&$layers.gate, serve);
+        Metered::new(gate, &$layers.broker.memory(), &$layers.costs, bytes_max)
+    }};
+}
+
+/// All services: `kontiki.v1`, health, reflection; for clients of a listener with a name, or of the
+/// node's own.
+// Inline, so that tonic's generic code for the administrative services is instantiated in the
+// caller's crate, which the development profile does not optimize.
+#[inline]
+#[must_use]
+pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Routes {
+    let listener = Listener { protocol: Protocol::Grpc, name: listener.map(Arc::from) };
+    let gate = Entrance::new(broker.clone(), listener, options);
+    let layers = Layers { broker, gate, costs: Arc::new(Costs::new()) };
+    let admin_bytes_max = options.admin_message_bytes_max;
+    let routes = data_routes(&layers, options)
+        .add_service(service!(layers, TopicsServer, admin_bytes_max))
+        .add_service(service!(layers, GroupsServer, admin_bytes_max))
+        .add_service(service!(layers, ClusterServer, admin_bytes_max))
+        .add_service(service!(layers, AccessServer, admin_bytes_max))
+        .add_service(service!(layers, BackupServer, options.message_bytes_max));
+    add_standard_services(routes, &layers, options).prepare()
+}
+
+/// The services that carry messages.
+fn data_routes(layers: &Layers, options: &Options) -> Routes {
+    let bytes_max = options.message_bytes_max;
+    Routes::new(service!(layers, LogServer, bytes_max))
+        .add_service(service!(layers, QueueServer, bytes_max))
+        .add_service(service!(layers, ExchangesServer, bytes_max))
+        .add_service(service!(layers, RequestsServer, bytes_max))
+        .add_service(service!(layers, PubSubServer, options.admin_message_bytes_max))
+}
+
+/// Health and reflection.
+fn add_standard_services(routes: Routes, layers: &Layers, options: &Options) -> Routes {
+    let ready = {
+        let broker = layers.broker.clone();
+        Arc::new(move || broker.is_ready().is_ok())
+    };
+    let stopped = {
+        let broker = layers.broker.clone();
+        Arc::new(move || {
+            let broker = broker.clone();
+            Box::pin(async move { broker.stopped().await }) as health::Stopped
+        })
+    };
+    let watched = Duration::from_millis(options.health_watch_ms);
+    reflection::add(routes.add_service(health::service(ready, stopped, watched)), &layers.gate)
+}
+
+/// The services for other nodes.
+#[must_use]
+pub fn peer_routes(broker: &Broker) -> Routes {
+    Routes::new(broker.raft_service()).add_service(broker.peer_service())
+}
