@@ -23,7 +23,11 @@ const FILES: [&str; 12] = [
 /// Set, the code is written instead of compared.
 const WRITE: &str = "KONTIKI_WRITE_PROTO";
 
-fn generate(into: &Path) {
+/// Top-level messages and enums of `kontiki.v1` that were released without `#[non_exhaustive]`.
+/// The list is frozen: every later type gets the attribute, so that it can be extended.
+const RELEASED_TYPES: &str = include_str!("released_types.txt");
+
+fn generate(into: &Path, released_types: &str) {
     let root = env!("CARGO_MANIFEST_DIR");
     let mut compiler = protox::Compiler::new([root]).expect("the folder is there");
     compiler.include_source_info(true).include_imports(true);
@@ -31,7 +35,15 @@ fn generate(into: &Path) {
     let descriptors = compiler.file_descriptor_set();
     std::fs::write(into.join("kontiki.descriptors"), descriptors.encode_to_vec())
         .expect("a file can be written");
-    tonic_prost_build::configure()
+    let mut builder = tonic_prost_build::configure();
+    for file in descriptors.file.iter().filter(|file| file.package() == "kontiki.v1") {
+        let messages = file.message_type.iter().map(|message| message.name());
+        let names = messages.chain(file.enum_type.iter().map(|enumeration| enumeration.name()));
+        for name in names.filter(|name| !released_types.lines().any(|line| line == *name)) {
+            builder = builder.type_attribute(format!(".kontiki.v1.{name}"), "#[non_exhaustive]");
+        }
+    }
+    builder
         .bytes(".")
         .build_transport(false)
         .codec_path("crate::codec::Codec")
@@ -44,11 +56,11 @@ fn generate(into: &Path) {
 fn the_generated_code_is_that_of_the_contracts() {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("generated");
     if std::env::var_os(WRITE).is_some() {
-        generate(&kept);
+        generate(&kept, RELEASED_TYPES);
         return;
     }
     let fresh = tempfile::tempdir().expect("a folder can be made");
-    generate(fresh.path());
+    generate(fresh.path(), RELEASED_TYPES);
     for file in ["kontiki.v1.rs", "kontiki.node.v1.rs", "kontiki.descriptors"] {
         let read = |folder: &Path| std::fs::read(folder.join(file)).expect("it is there");
         assert!(
@@ -56,4 +68,18 @@ fn the_generated_code_is_that_of_the_contracts() {
             "proto/generated/{file} is old: run this test once with {WRITE}=1, and commit it"
         );
     }
+}
+
+#[test]
+fn a_new_message_is_non_exhaustive() {
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
+    generate(folder.path(), &RELEASED_TYPES.replace("\nLeaderHint\n", "\n"));
+    let code = std::fs::read_to_string(folder.path().join("kontiki.v1.rs")).expect("generated");
+    let is_non_exhaustive = |name: &str| {
+        let (before, _) = code.split_once(&format!("pub struct {name} {{")).expect("generated");
+        let mut attributes = before.lines().rev().take_while(|line| line.starts_with("#["));
+        attributes.any(|line| line == "#[non_exhaustive]")
+    };
+    assert!(is_non_exhaustive("LeaderHint"));
+    assert!(!is_non_exhaustive("ProduceRequest"));
 }

@@ -1,11 +1,53 @@
-//! Programs that were written against released versions of the client: they compile, so what they
-//! use of it is still there and still means the same. `released` has a folder for each release.
+//! Programs written against released versions of the client still compile. `released` has a folder
+//! for each release; its files never change.
+//!
+//! A compile error here means that a change breaks users' programs. CONTRIBUTING.md explains how to
+//! extend the API without that.
 
 #![allow(dead_code)]
 
+/// A struct literal that names every field, with its type.
+macro_rules! literal {
+    ($($path:ident)::+ { $($field:ident: $type:ty),* $(,)? }) => {
+        const _: fn($($type),*) -> $($path)::+ = |$($field),*| $($path)::+ { $($field),* };
+    };
+}
+
+/// A `match` without a wildcard arm, with the types of the variants' values.
+macro_rules! exhaustive {
+    ($type:ty { $($variant:ident $(($value:ty))?),* $(,)? }) => {
+        const _: fn($type) = |value| {
+            type Enum = $type;
+            match value {
+                $(Enum::$variant { .. } => { $(let _: fn($value) -> Enum = Enum::$variant;)? })*
+            }
+        };
+    };
+}
+
+/// The public fields of a struct that users cannot construct.
+macro_rules! fields {
+    ($struct:ty { $($field:ident: $type:ty),* $(,)? }) => {
+        $(const _: fn($struct) -> $type = |value| value.$field;)*
+    };
+}
+
+/// The variants of a `#[non_exhaustive]` enum.
+macro_rules! variants {
+    ($type:ident { $($variant:ident($value:ty)),* $(,)? }) => {
+        $(const _: fn($value) -> $type = $type::$variant;)*
+    };
+}
+
 #[path = "released/e62d41a/consume.rs"]
 mod consume;
+#[rustfmt::skip]
+#[path = "released/2a7ad36/messages.rs"]
+mod messages;
 #[path = "released/e62d41a/produce.rs"]
 mod produce;
+#[rustfmt::skip]
+#[path = "released/2a7ad36/types.rs"]
+mod types;
 #[path = "released/e62d41a/worker.rs"]
 mod worker;

@@ -14,12 +14,14 @@
 //! | [`errors`] | every number of an error is in the manual |
 //! | [`links`] | links between the pages of the manual lead somewhere |
 //! | [`contract`] | the public gRPC contract only grows |
+//! | [`client`] | new public types of the Rust client can be extended later |
 //! | [`arrows`] | which crate may know which |
 //!
 //! It is no second compiler and no second clippy: what they can check is not checked here.
 
 pub mod arrows;
 pub mod circles;
+pub mod client;
 pub mod code;
 pub mod contract;
 pub mod errors;

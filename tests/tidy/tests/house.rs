@@ -1,7 +1,9 @@
 //! The house rules, on this repository.
 
 use kontiki_tidy::repository::Repository;
-use kontiki_tidy::{arrows, circles, code, contract, errors, form, links, options, report, size};
+use kontiki_tidy::{
+    arrows, circles, client, code, contract, errors, form, links, options, report, size,
+};
 
 #[test]
 fn files_have_a_readable_form() {
@@ -61,6 +63,12 @@ fn crates_know_only_whom_they_may() {
     let manifests: Vec<_> = repository.named("Cargo.toml").collect();
     report(arrows::wrong_arrows(&manifests));
     assert_eq!(arrows::stale_arrows(&manifests), Vec::<String>::new());
+}
+
+#[test]
+fn new_types_of_the_client_are_non_exhaustive() {
+    let released = include_str!("../../../clients/rust/tests/released/2a7ad36/types.rs");
+    report(client::exhaustive_types(&Repository::read().sources, released));
 }
 
 #[test]
