@@ -39,7 +39,7 @@ impl ChildArgs {
 }
 
 /// How a process ended.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Ended {
     /// It has run what it was told to, or died of it.
     Finished(Box<Finished>),

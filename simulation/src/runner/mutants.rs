@@ -1,9 +1,16 @@
 //! `mutants`: is each deliberate bug noticed? A seed that fails in the same way without the bug has
 //! noticed something else, and doesn't count.
+//!
+//! Each bug is first replayed with its seed from `mutant-seeds.txt`. Any change to the code can
+//! change the run of a seed, so a bug that its seed no longer detects is searched for.
 
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use clap::Args;
 
 use super::child::{ChildArgs, Children, Ended};
@@ -13,6 +20,9 @@ use super::parallel::{Heard, Stop, in_parallel};
 use super::scene::Variant;
 use super::{Verdict, terminal};
 use crate::report::Finished;
+
+/// One line for each bug: its name, and a seed that detects it with the bug's default profile.
+const KNOWN_SEEDS: &str = include_str!("../../mutant-seeds.txt");
 
 /// Which deliberate bugs, and how long they may stay unnoticed.
 #[derive(Debug, Clone, Args)]
@@ -30,6 +40,13 @@ pub struct MutantsArgs {
     /// Only this one; may be repeated.
     #[arg(long, value_name = "NAME", value_parser = mutant_parser())]
     pub mutant: Vec<String>,
+    /// Search from the first seed, without replaying the known seeds. Implied by --profile.
+    #[arg(long)]
+    pub search: bool,
+    /// Write the known seeds, with those found by this run, to a file:
+    /// simulation/mutant-seeds.txt.
+    #[arg(long, value_name = "FILE", conflicts_with = "profile")]
+    pub save: Option<PathBuf>,
     /// Their processes.
     #[command(flatten)]
     pub children: ChildArgs,
@@ -47,16 +64,28 @@ pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
     }
     let width = mutants.iter().map(String::len).max().unwrap_or_default();
     let mut verdict = Verdict::Passed;
-    for mutant in mutants {
-        let (seeds, noticed) = search(args, &children, &mutant)?;
-        let how = match &noticed {
-            Some(finished) => noticed_by(finished, seeds),
-            None => format!("NOT NOTICED in {seeds} seeds"),
+    let mut known = known_seeds();
+    let use_known = !args.search && args.profile.is_none();
+    let mut replayed =
+        if use_known { replay(args, &children, &mutants, &known) } else { BTreeMap::new() };
+    for mutant in &mutants {
+        let (seeds, noticed) = match replayed.remove(mutant.as_str()) {
+            Some(finished) => (1, Some(finished)),
+            None => search(args, &children, mutant)?,
         };
-        terminal::say(&format!("{mutant:width$}  {how}"));
-        if noticed.is_none() {
+        let Some(finished) = noticed else {
+            terminal::say(&format!("{mutant:width$}  NOT NOTICED in {seeds} seeds"));
             verdict = Verdict::Failed;
-        }
+            continue;
+        };
+        terminal::say(&format!("{mutant:width$}  {}", noticed_by(&finished, seeds)));
+        known.insert(mutant, finished.seed);
+    }
+    if let Some(path) = &args.save {
+        std::fs::write(path, format_seeds(&known))
+            .with_context(|| format!("cannot write {}", path.display()))?;
+    } else if use_known && known != known_seeds() {
+        terminal::say("note: some known seeds are outdated; update them with `make mutant-seeds`");
     }
     Ok(verdict)
 }
@@ -64,6 +93,57 @@ pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
 fn noticed_by(finished: &Finished, seeds: u64) -> String {
     let way = finished.failure().unwrap_or_default();
     format!("noticed after {seeds} seeds, by {way} (seed {})", finished.seed)
+}
+
+fn known_seeds() -> BTreeMap<&'static str, u64> {
+    let parse = |line: &'static str| {
+        let (name, seed) = line.split_once(' ')?;
+        Some((name, seed.parse().ok()?))
+    };
+    KNOWN_SEEDS.lines().filter(|line| !line.starts_with('#')).filter_map(parse).collect()
+}
+
+fn format_seeds(seeds: &BTreeMap<&str, u64>) -> String {
+    let mut text = String::from(
+        "# A seed that detects each deliberate bug. Written by `make mutant-seeds`.\n",
+    );
+    for (name, seed) in seeds {
+        writeln!(text, "{name} {seed}").expect("writing to a string cannot fail");
+    }
+    text
+}
+
+/// Runs each bug with its known seed, and returns the runs that detected their bug.
+fn replay<'a>(
+    args: &MutantsArgs,
+    children: &Children,
+    mutants: &'a [String],
+    known: &BTreeMap<&str, u64>,
+) -> BTreeMap<&'a str, Finished> {
+    let jobs: Vec<(&str, u64)> = mutants
+        .iter()
+        .filter_map(|name| Some((name.as_str(), *known.get(name.as_str())?)))
+        .collect();
+    // Bugs with the same profile and seed share the run without a bug.
+    let key = |(name, seed): (&str, u64)| (names::profile_of(name), seed);
+    let controls: BTreeMap<_, _> = jobs.iter().map(|job| (key(*job), OnceLock::new())).collect();
+    let work = |(name, seed): (&'a str, u64), stop: &Stop| {
+        let run = |mutant: Option<&str>| {
+            let (profile, mutant) = (names::profile_of(name).to_owned(), mutant.map(str::to_owned));
+            let scene = Variant { profile, mutant, ..Variant::default() }.scene(seed);
+            children.run(&OneArgs { scene, ..OneArgs::default() }, stop)
+        };
+        let control = || controls[&key((name, seed))].get_or_init(|| run(None)).clone();
+        (name, Trial::judge(run(Some(name)), control))
+    };
+    let mut noticed = BTreeMap::new();
+    in_parallel(args.children.jobs(), jobs.iter().copied(), work, |heard| {
+        if let Heard::Done((name, Trial::Noticed(finished))) = heard {
+            noticed.insert(name, *finished);
+        }
+        ControlFlow::Continue(())
+    });
+    noticed
 }
 
 /// What a seed says of a deliberate bug.
@@ -79,6 +159,16 @@ enum Trial {
 }
 
 impl Trial {
+    /// Judges a run with the bug. `control` runs the same seed without it, if that is needed.
+    fn judge(with: Ended, control: impl FnOnce() -> Ended) -> Self {
+        match with {
+            Ended::Finished(with) if with.failure().is_some() => Self::of(with, control()),
+            Ended::Finished(_) => Self::Silent,
+            Ended::Stopped => Self::Stopped,
+            Ended::Unable(why) => Self::Unable(why),
+        }
+    }
+
     /// Of a run that failed with the bug, and the same one without it.
     fn of(with: Box<Finished>, without: Ended) -> Self {
         match without {
@@ -109,12 +199,7 @@ fn search(
             let scene = variant.scene(seed);
             children.run(&OneArgs { scene, ..OneArgs::default() }, stop)
         };
-        match run(&variant) {
-            Ended::Finished(with) if with.failure().is_some() => Trial::of(with, run(&without)),
-            Ended::Finished(_) => Trial::Silent,
-            Ended::Stopped => Trial::Stopped,
-            Ended::Unable(why) => Trial::Unable(why),
-        }
+        Trial::judge(run(&variant), || run(&without))
     };
     in_parallel(args.children.jobs(), 0..args.seeds, work, |heard| {
         match heard {
@@ -142,6 +227,15 @@ mod tests {
     fn ended(died: Option<&str>) -> Box<Finished> {
         let died = died.map(str::to_owned);
         Box::new(Finished { died, ..Finished::default() })
+    }
+
+    #[test]
+    fn every_bug_has_a_known_seed() {
+        let mut names = names::mutants();
+        names.sort_unstable();
+        let known = known_seeds();
+        assert_eq!(known.keys().copied().collect::<Vec<_>>(), names, "run `make mutant-seeds`");
+        assert_eq!(format_seeds(&known), KNOWN_SEEDS);
     }
 
     #[test]
