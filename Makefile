@@ -3,16 +3,16 @@
 # Needs: a Rust toolchain (rustup reads rust-toolchain.toml). What else is missing is installed by
 # name with apt-get by scripts/prepare, which says so.
 
-# Build products live outside of the clone, so that a second clone doesn't compile everything again.
+# Build products live outside of the clone, so that a second clone reuses the compiled dependencies.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/kontiki/target
 
-# With RocksDB compiled once. One profile for everything, so that each crate is compiled once.
-CARGO := scripts/cargo
-RELEASE := --release --locked
-KONTIKI := $(CARGO_TARGET_DIR)/release/kontiki
-export KONTIKI_BIN := $(KONTIKI)
+# The build that `make run`, `make demo` and `make sim` use: dev or release.
+BUILD ?= dev
+# Links to the programs that were built last.
+BIN := $(CARGO_TARGET_DIR)/bin
+RELEASE := KONTIKI_BIN=$(CARGO_TARGET_DIR)/release/kontiki
 
-# Where `make run` and `make demo` keep their data.
+# Where `make run` keeps its data.
 DATA ?= data
 NODES ?= 3
 
@@ -20,52 +20,71 @@ NODES ?= 3
 SEEDS ?= 300
 PROFILE ?= swarm
 MINUTES ?=
-SIM := $(CARGO_TARGET_DIR)/release/kontiki-sim
+
+# `make check` covers the crates that differ from this commit.
+BASE ?= HEAD
 
 .PHONY: help
 help: ## What there is
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-7s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: prepare
 prepare: ## Install the system packages that the build needs
-	@scripts/prepare
-
-.PHONY: build
-build: prepare ## Compile the binary
-	@scripts/build
+	@scripts/prepare $(BUILD)
 
 .PHONY: run
-run: build ## A cluster of three nodes on this machine, data in ./data
-	$(KONTIKI) dev --nodes $(NODES) --data-dir $(DATA)
+run: prepare ## A cluster of three nodes on this machine, data in ./data; BUILD=release for full speed
+	@scripts/build $(BUILD)
+	$(BIN)/kontiki dev --nodes $(NODES) --data-dir $(DATA)
+
+.PHONY: build
+build: ## Compile the fully optimized binary
+	@scripts/prepare release
+	@scripts/build release
 
 .PHONY: package
 package: build ## A .deb and a tarball of the compiled program
-	@scripts/package
+	@$(RELEASE) scripts/package
 
 .PHONY: image
 image: ## A container image, compiled in a container
 	@scripts/image
 
+.PHONY: check
+check: ## Format, lints and unit tests of the changed crates; BASE=HEAD
+	@scripts/prepare test
+	@scripts/check $(BASE)
+
 .PHONY: test
-test: ## Format, lints, unit tests, integration tests with real processes, examples
+test: ## Format, lints, unit tests, real processes, other clients, simulation
 	@scripts/prepare test
 	@scripts/test
+
+.PHONY: test-all
+test-all: ## The same, then the release build, long simulation runs and cargo-deny
+	@scripts/prepare test
+	@scripts/test all
 
 .PHONY: lint
 lint: ## Format and lints only
 	@scripts/prepare test
-	$(CARGO) fmt --all --check
-	$(CARGO) clippy $(RELEASE) --workspace --features kontiki-peers/clients,kontiki/kafka-bench --all-targets -- -D warnings
+	@scripts/lint
 
 .PHONY: bench
 bench: build ## A short version of each benchmark, one table; SAVE=yes puts it into docs/performance.md
-	@scripts/bench $(if $(SAVE),--save)
+	@$(RELEASE) scripts/bench $(if $(SAVE),--save)
 
 .PHONY: demo
-demo: build ## A file through a cluster while its leader is killed; both ends compared
-	@scripts/demo
+demo: prepare ## A file through a cluster while its leader is killed; both ends compared
+	@scripts/build $(BUILD)
+	@KONTIKI_BIN=$(BIN)/kontiki scripts/demo
 
 .PHONY: sim
 sim: prepare ## Hundreds of seeds of a simulated cluster; SEEDS=300 PROFILE=swarm, or MINUTES=10
-	$(CARGO) build $(RELEASE) -p kontiki-simulation
-	$(SIM) run $(if $(MINUTES),--minutes $(MINUTES),--seeds $(SEEDS)) --profile $(PROFILE)
+	@scripts/build $(BUILD) kontiki-sim
+	$(BIN)/kontiki-sim run $(if $(MINUTES),--minutes $(MINUTES),--seeds $(SEEDS)) --profile $(PROFILE)
+
+.PHONY: mutant-seeds
+mutant-seeds: prepare ## Update the seeds that detect the simulation's deliberate bugs
+	@scripts/build $(BUILD) kontiki-sim
+	$(BIN)/kontiki-sim mutants --seeds 200 --save simulation/mutant-seeds.txt

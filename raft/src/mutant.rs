@@ -1,5 +1,5 @@
 //! Deliberate bugs, for the simulation to find: it proves that its checks can fail. Compiled with
-//! the feature `mutants` only, which no server has; and none is there before it is [armed](arm).
+//! the feature `mutants` only, which no release build has; each is inactive until [armed](arm).
 
 #[cfg(not(feature = "mutants"))]
 pub(crate) use self::absent::{is, wall_clock_ms};

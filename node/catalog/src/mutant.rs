@@ -1,6 +1,6 @@
 //! Deliberate bugs of queues, exchanges, subscriptions and groups, for the simulation to find: it
 //! proves that its checks can fail.
-//! Compiled with the feature `mutants` only, which no server has; and none is there before it is
+//! Compiled with the feature `mutants` only, which no release build has; each is inactive until
 //! armed. All replicas have the same bug, so that only what clients see can show it.
 
 /// A deliberate bug.

@@ -281,7 +281,7 @@ fn configuration(command: ConfigCommand, output: Output) -> Result<(), Failure> 
 fn version(output: Output) -> String {
     let features = kontiki_domain::catalog::FeatureRange::THIS_RELEASE;
     let version = env!("CARGO_PKG_VERSION");
-    let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
+    let profile = crate::profile::NAME;
     let (oldest, newest) = (features.oldest, features.newest);
     let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
     match output {

@@ -7,6 +7,7 @@ mod commands;
 mod dev;
 mod exit;
 mod net;
+mod profile;
 mod server;
 mod telemetry;
 

@@ -39,5 +39,3 @@ pub use options::{InvalidOption, Options};
 mod engine_test;
 #[cfg(test)]
 mod power_cut_test;
-#[cfg(test)]
-mod small_disk_test;

@@ -20,8 +20,8 @@ use tonic::{Code, Status};
 
 use crate::wait;
 
-/// How long one call to one node may take: a stopped process doesn't refuse, it is silent.
-const CALL: Duration = Duration::from_secs(5);
+/// Timeout of a call that is then retried at another node: a stopped process never responds.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Larger than anything that a node answers.
 const MESSAGE_BYTES_MAX: usize = 80 << 20;
 
@@ -99,6 +99,7 @@ pub struct Api {
     /// Where the node is.
     pub address: SocketAddrV4,
     channel: Channel,
+    timeout: Duration,
 }
 
 impl Api {
@@ -108,9 +109,13 @@ impl Api {
     /// Never: the address is a valid one.
     #[must_use]
     pub fn to(address: SocketAddrV4) -> Self {
+        Self::with_timeout(address, wait::PATIENCE)
+    }
+
+    fn with_timeout(address: SocketAddrV4, timeout: Duration) -> Self {
         let endpoint = Endpoint::try_from(format!("http://{address}")).expect("a valid address");
-        let endpoint = endpoint.connect_timeout(Duration::from_secs(2)).timeout(CALL);
-        Self { address, channel: endpoint.connect_lazy() }
+        let endpoint = endpoint.connect_timeout(timeout).timeout(timeout);
+        Self { address, channel: endpoint.connect_lazy(), timeout }
     }
 
     /// `kontiki.v1.Log`.
@@ -148,7 +153,8 @@ impl Api {
     ) -> Result<v1::ProduceResult, CallError> {
         let request = v1::ProduceRequest {
             acks: v1::Acks::Quorum.into(),
-            timeout_ms: 4_000,
+            // Shorter than the call's, so that the node reports why it failed.
+            timeout_ms: u32::try_from(self.timeout.as_millis() * 4 / 5).expect("at most a minute"),
             partitions: vec![records],
             ..Default::default()
         };
@@ -218,7 +224,8 @@ impl AnyNode {
     /// # Panics
     /// Where there are none.
     pub fn of(addresses: impl IntoIterator<Item = SocketAddrV4>) -> Self {
-        let nodes: Vec<Api> = addresses.into_iter().map(Api::to).collect();
+        let connect = |address| Api::with_timeout(address, FAILOVER_TIMEOUT);
+        let nodes: Vec<Api> = addresses.into_iter().map(connect).collect();
         assert!(!nodes.is_empty(), "no addresses");
         Self { nodes: Arc::new(nodes), turn: Arc::default() }
     }

@@ -4,16 +4,20 @@ use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 
 use kontiki_proto::v1;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::api::{AnyNode, Api, CallError};
 use crate::process::{Node, NodeSpec};
 use crate::scratch::Scratch;
 use crate::wait;
 
-/// One cluster at a time in one process: a machine with several would be slow enough to be taken
-/// for a broken one.
-static TURN: Mutex<()> = Mutex::const_new(());
+/// Limits the clusters that run at once under `cargo test`, as `.config/nextest.toml` does for
+/// nextest.
+static CLUSTERS: Semaphore = Semaphore::const_new(3);
+
+/// An election needs a stall of both timeouts together, and the first election takes that long too.
+const STABLE_LEADERS: &str =
+    "[raft]\nelection_timeout_ms_min = 2000\nelection_timeout_ms_max = 2200\n";
 
 /// How the nodes of a cluster are started.
 #[derive(Debug, Clone, Default)]
@@ -33,9 +37,9 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     launch: Launch,
     members: String,
-    // Before the turn, so that the files are gone when the next cluster starts.
+    // Before the permit, so that the files are gone when the next cluster starts.
     scratch: Scratch,
-    _turn: MutexGuard<'static, ()>,
+    _permit: SemaphorePermit<'static>,
 }
 
 impl Cluster {
@@ -44,12 +48,19 @@ impl Cluster {
         Self::launch(name, 3, Launch::default()).await
     }
 
+    /// Three nodes, ready, for tests that stop none of them. A stall of the machine does not cause
+    /// an election, which would fail calls that are not retried.
+    pub async fn stable(name: &str) -> Self {
+        let config = Some(STABLE_LEADERS.to_owned());
+        Self::launch(name, 3, Launch { config, ..Launch::default() }).await
+    }
+
     /// Starts this many nodes and waits until they serve.
     ///
     /// # Panics
     /// Where they don't in a minute.
     pub async fn launch(name: &str, count: u32, launch: Launch) -> Self {
-        let turn = TURN.lock().await;
+        let permit = CLUSTERS.acquire().await.expect("the semaphore is never closed");
         let scratch = Scratch::new(name);
         if let Some(archive) = &launch.data {
             scratch.unpack(archive);
@@ -64,7 +75,7 @@ impl Cluster {
             .into_iter()
             .map(|spec| Node::new(spec, &members, launch.config.as_deref()))
             .collect();
-        let mut cluster = Self { nodes, launch, members, scratch, _turn: turn };
+        let mut cluster = Self { nodes, launch, members, scratch, _permit: permit };
         cluster.nodes.iter_mut().for_each(Node::start);
         cluster.ready().await;
         cluster

@@ -1,15 +1,16 @@
 //! One HTTP request, for the nodes' own pages (`/readyz`, `/livez`, `/metrics`).
 
 use std::net::SocketAddrV4;
-use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::wait::PATIENCE;
+
 /// Status and body of a page.
 ///
 /// # Errors
-/// In words, where there was no answer in two seconds or none that is HTTP.
+/// In words, where there was no answer within [`PATIENCE`] or none that is HTTP.
 pub async fn get(address: SocketAddrV4, path: &str) -> Result<(u16, String), String> {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;
@@ -20,9 +21,9 @@ pub async fn get(address: SocketAddrV4, path: &str) -> Result<(u16, String), Str
         stream.read_to_end(&mut answer).await?;
         Ok::<_, std::io::Error>(answer)
     };
-    let answer = tokio::time::timeout(Duration::from_secs(2), exchange)
+    let answer = tokio::time::timeout(PATIENCE, exchange)
         .await
-        .map_err(|_| format!("http://{address}{path}: no answer in 2 s"))?
+        .map_err(|_| format!("http://{address}{path}: no answer in {PATIENCE:?}"))?
         .map_err(|e| format!("http://{address}{path}: {e}"))?;
     let text = String::from_utf8_lossy(&answer);
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));

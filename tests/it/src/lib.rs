@@ -12,11 +12,11 @@
 //! | [`writer`] | an idempotent producer that never gives up |
 //! | [`reader`] | a partition from its first record to its last |
 //! | [`requests`], [`raw`] | a call of every method there is |
+//! | [`scene`] | a cluster with running writers, and the final comparison |
 //! | [`wait`] | conditions instead of sleeps |
 //! | [`s3`] | a store for backups |
 //!
-//! The binary is only started, never linked: RocksDB is not compiled for these tests. It is
-//! found at `KONTIKI_BIN`, else beside the test's own executable in the target folder.
+//! [`process::binary`] says which executable the tests start.
 
 pub mod api;
 pub mod cluster;
@@ -30,6 +30,7 @@ pub mod raw;
 pub mod reader;
 pub mod requests;
 pub mod s3;
+pub mod scene;
 pub mod scratch;
 pub mod wait;
 pub mod writer;

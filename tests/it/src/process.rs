@@ -11,23 +11,26 @@ use rustix::process::{Pid, Resource, Rlimit, Signal};
 
 use crate::{http, ports, wait};
 
-/// Where the binary is.
+/// The `kontiki` executable under test.
+///
+/// This package builds its own copy, so cargo brings it up to date before every test run.
+/// `KONTIKI_TEST_BINARY` selects another one, such as the release build.
 ///
 /// # Panics
-/// Where there is none, with what to do.
+/// If the file does not exist.
 #[must_use]
 pub fn binary() -> PathBuf {
-    if let Some(path) = std::env::var_os("KONTIKI_BIN") {
-        let path = PathBuf::from(path);
-        assert!(path.is_file(), "KONTIKI_BIN={} is no file: run `make build`", path.display());
-        return path;
-    }
-    let own = std::env::current_exe().expect("a test knows its own executable");
-    // <target>/<profile>/deps/<test>: the binary is one folder up.
-    let mut places = own.ancestors().skip(1).take(3).map(|dir| dir.join("kontiki"));
-    places.find(|path| path.is_file()).unwrap_or_else(|| {
-        panic!("there is no kontiki binary near {}: run `make build`", own.display())
-    })
+    let path = std::env::var_os("KONTIKI_TEST_BINARY").map_or_else(own_binary, PathBuf::from);
+    assert!(path.is_file(), "the executable under test, {}, does not exist", path.display());
+    path
+}
+
+/// `CARGO_BIN_EXE_*` is not set when a library is compiled, so the path is derived from that of the
+/// test, `<profile>/deps/<test>`.
+fn own_binary() -> PathBuf {
+    let test = std::env::current_exe().expect("a test knows its own executable");
+    let profile = test.ancestors().nth(2).expect("a test is inside the target directory");
+    profile.join("kontiki-under-test")
 }
 
 /// What stays the same of a node through all of its lives.
@@ -125,7 +128,7 @@ impl Node {
         let log = log.expect("the log can be opened");
         let mut command = match self.spec.disk_bytes {
             None => Command::new(binary()),
-            Some(bytes) => on_small_disk(bytes, &self.spec.data),
+            Some(bytes) => on_small_disk(bytes, &self.spec.data, &binary()),
         };
         command.args(&self.arguments);
         command.stdin(Stdio::null());
@@ -269,22 +272,21 @@ impl Drop for Node {
     }
 }
 
-/// The binary on a file system in memory of its own, mounted where its data goes, in a mount
+/// A program on a file system in memory of its own, mounted where its data goes, in a mount
 /// namespace that ends with the process. Needs no rights where users may make namespaces.
-fn on_small_disk(bytes: u64, data: &Path) -> Command {
+#[must_use]
+pub fn on_small_disk(bytes: u64, data: &Path, program: &Path) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--user", "--map-root-user", "--mount", "--propagation", "private"]);
     let script = "mount -t tmpfs -o size=\"$1\" kontiki \"$2\" && shift 2 && exec \"$@\"";
-    command.args(["sh", "-c", script, "sh", &bytes.to_string()]).arg(data).arg(binary());
+    command.args(["sh", "-c", script, "sh", &bytes.to_string()]).arg(data).arg(program);
     command
 }
 
 /// Whether [`NodeSpec::disk_bytes`] can be had on this machine.
 #[must_use]
 pub fn has_small_disks() -> bool {
-    let mut command = Command::new("unshare");
-    command.args(["--user", "--map-root-user", "--mount", "--propagation", "private"]);
-    command.args(["sh", "-c", "mount -t tmpfs -o size=1m kontiki /mnt"]);
+    let mut command = on_small_disk(1 << 20, &std::env::temp_dir(), Path::new("true"));
     command.stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
 }

@@ -181,13 +181,20 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-storage",
         ],
     ),
-    ("kontiki-it", &["kontiki-client", "kontiki-proto", "kontiki-records"]),
+    (
+        "kontiki-features",
+        &["kontiki", "kontiki-broker", "kontiki-raft", "kontiki-simulation", "kontiki-storage"],
+    ),
+    ("kontiki-it", &["kontiki", "kontiki-client", "kontiki-proto", "kontiki-records"]),
     ("kontiki-tidy", &["kontiki-proto"]),
 ];
 
 /// What a crate's tests may use on top.
-pub const FOR_TESTS: &[(&str, &[&str])] =
-    &[("kontiki-kafka", &["kontiki-domain"]), ("kontiki-sqs", &["kontiki-domain"])];
+pub const FOR_TESTS: &[(&str, &[&str])] = &[
+    ("kontiki-kafka", &["kontiki-domain"]),
+    ("kontiki-sqs", &["kontiki-domain"]),
+    ("kontiki-it", &["kontiki-storage", "kontiki-storage-rocks"]),
+];
 
 /// Crates of others that only one of ours may name.
 pub const WALLS: &[(&str, &str)] = &[

@@ -65,6 +65,11 @@ pub const REFUSED: &[Refused] = &[
     Refused { code: "thread_rng", reason: "randomness is handed in, with its seed", allowed: &[] },
     Refused { code: "rand::rng", reason: "randomness is handed in, with its seed", allowed: &[] },
     Refused {
+        code: "mutant::arm",
+        reason: "only the simulation enables deliberate bugs; development builds contain them",
+        allowed: &["simulation"],
+    },
+    Refused {
         code: "openraft",
         reason: "only kontiki-raft names the consensus library",
         allowed: &["raft"],

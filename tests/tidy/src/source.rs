@@ -78,10 +78,10 @@ impl Source {
     }
 }
 
-/// Whether all of a file is tests: those in a folder `tests`, and the siblings that a module puts
-/// its tests in.
+/// Whether all of a file is tests: those in a folder `tests` or `benches`, and the siblings that a
+/// module puts its tests in.
 fn is_test_file(path: &Path) -> bool {
-    let in_tests = path.components().any(|part| part.as_os_str() == "tests");
+    let in_tests = path.iter().any(|part| part == "tests" || part == "benches");
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     in_tests || stem == "tests" || stem.ends_with("_test") || stem.ends_with("_tests")
 }

@@ -110,6 +110,9 @@ enum Workload {
 /// # Errors
 /// The cluster doesn't start, or the disk can't be written.
 pub async fn run(mut args: BenchArgs, tls: bool, json: bool) -> anyhow::Result<()> {
+    if crate::profile::IS_DEVELOPMENT {
+        eprintln!("warning: {}", crate::profile::DEVELOPMENT_NOTICE);
+    }
     args.connections = match (args.users, tls) {
         (true, _) => Connections::Users,
         (false, true) => Connections::Tls,

@@ -26,6 +26,7 @@ use crate::cli::SettingArgs;
 use crate::commands;
 use crate::config::{Config, OFF};
 use crate::exit::{Exit, Failure};
+use crate::profile;
 
 /// A cluster of several nodes on this machine, for development.
 #[derive(Debug, clap::Args)]
@@ -191,6 +192,9 @@ async fn cluster(
         say(format!("export KONTIKI_TLS_CA={}\n", path.display()));
     }
     say("\n");
+    if profile::IS_DEVELOPMENT {
+        say(format!("{}\n", profile::DEVELOPMENT_NOTICE));
+    }
     say("waiting until they serve; Ctrl-C stops them all\n");
 
     let mut pids: Vec<(u16, u32)> = running.iter().map(|node| (node.id, node.pid)).collect();

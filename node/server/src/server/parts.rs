@@ -226,6 +226,7 @@ pub fn announce(config: &Config, path: &Path) {
     let node = &config.node;
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
+        build = crate::profile::NAME,
         node = node.id,
         data = %path.display(),
         client = node.client_listen,

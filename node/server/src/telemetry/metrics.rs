@@ -20,7 +20,7 @@ pub struct Metrics(Arc<Mutex<Registry>>);
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("kontiki");
-        let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
+        let profile = crate::profile::NAME;
         let build = Info::new([("version", env!("CARGO_PKG_VERSION")), ("profile", profile)]);
         registry.register("build", "The release that runs", build);
         registry.register_collector(Box::new(ProcessCollector));

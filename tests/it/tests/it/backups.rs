@@ -10,7 +10,7 @@ use kontiki_it::s3::{BUCKET, SECRET, Store};
 use kontiki_it::{Cluster, Launch, process, read_all, wait};
 use serde_json::Value;
 
-use crate::scene::{Scene, TOPIC};
+use kontiki_it::scene::{Scene, TOPIC};
 
 const QUEUES: [&str; 3] = ["jobs", "dead", "copies"];
 

@@ -25,7 +25,7 @@ pub fn succeeded(output: &Output) -> String {
 }
 
 /// Bytes that repeat nowhere near, the same in every run (xorshift).
-fn noise(bytes: usize) -> Vec<u8> {
+pub fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x2545_f491_4f6c_dd1d_u64;
     let mut noise = Vec::with_capacity(bytes + 8);
     while noise.len() < bytes {
@@ -76,7 +76,7 @@ async fn a_file_goes_through_while_the_leader_is_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lines_and_failures() {
     use std::io::Write as _;
-    let cluster = Cluster::of_three("lines").await;
+    let cluster = Cluster::stable("lines").await;
     succeeded(&kontiki(&cluster, &["topic", "create", "letters"]).output().expect("it starts"));
     let mut produce = kontiki(&cluster, &["produce", "letters", "--key-separator", ":"]);
     let mut child = produce.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("it starts");

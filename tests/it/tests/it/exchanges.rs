@@ -171,7 +171,7 @@ async fn what_is_published_is_in_every_queue_once_while_a_node_dies() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_published_over_a_stream_keeps_its_order_in_each_queue() {
-    let mut cluster = Cluster::of_three("publish-stream").await;
+    let mut cluster = Cluster::stable("publish-stream").await;
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
     let client = Client::new(Options::bootstrap(&addresses)).unwrap();

@@ -96,6 +96,16 @@ async fn everything_is_read_although_a_consumer_and_the_coordinator_are_killed()
     cluster.create_topic(TOPIC, PARTITIONS).await;
     let mut consumers: Vec<Consumer> =
         (0..3).map(|number| Consumer::start(&cluster, number)).collect();
+    let watcher = client(&cluster, 1);
+    // Otherwise the first consumer could read everything before the others have joined.
+    wait::until("three members with partitions", || async {
+        let request = v1::DescribeGroupRequest { group: GROUP.to_owned(), after: None };
+        let described = watcher.admin().describe_group(request).await;
+        let members = described.map_err(|error| error.to_string())?.members;
+        let assigned = members.iter().filter(|member| !member.partitions.is_empty()).count();
+        if assigned == 3 { Ok(()) } else { Err(format!("{members:?}")) }
+    })
+    .await;
     let writer = tokio::spawn(write(client(&cluster, 0), 0..12_000));
     let read = |consumers: &[Consumer]| -> BTreeSet<u32> {
         consumers.iter().flat_map(Consumer::numbers).collect()
@@ -105,7 +115,6 @@ async fn everything_is_read_although_a_consumer_and_the_coordinator_are_killed()
         if counts.iter().all(|count| *count > 0) { Ok(()) } else { Err(format!("{counts:?}")) }
     })
     .await;
-    let watcher = client(&cluster, 1);
     let mut committed = offsets(&watcher).await;
     consumers[0].kill();
     let victim = coordinator(&cluster).await;
@@ -190,7 +199,7 @@ async fn partitions_move_in_a_moment_and_a_new_coordinator_moves_none() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_line_shows_and_resets_groups() {
-    let cluster = Cluster::of_three("groups-command-line").await;
+    let cluster = Cluster::stable("groups-command-line").await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     write(client(&cluster, 0), 0..120).await;
     let addresses = addresses(&cluster).join(",");

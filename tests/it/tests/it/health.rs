@@ -14,16 +14,16 @@ async fn the_last_of_three_nodes_says_so_everywhere() {
     cluster.node(1).kill();
     cluster.node(2).kill();
     let pages = cluster.node(3).spec.http;
-    let why = wait::until("an honest answer", || async {
+    // The node notices each shard and each peer separately.
+    let no_quorum = "shards 0, 1, 2, 3 and 4 have no quorum";
+    let parts = [no_quorum, "node 1 (", "node 2 (", "(for "];
+    wait::until("a complete report", || async {
         match http::get(pages, "/readyz").await {
-            Ok((503, body)) => Ok(body),
+            Ok((503, body)) if parts.iter().all(|part| body.contains(part)) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })
     .await;
-    for part in ["shards 0, 1, 2, 3 and 4 have no quorum", "node 1 (", "node 2 (", "(for "] {
-        assert!(why.contains(part), "{part}: {why}");
-    }
     let (_, page) = http::get(pages, "/metrics").await.expect("it answers");
     let figure = |name: &str| http::metric(&page, name);
     assert_eq!(figure("kontiki_cluster_shards_without_quorum"), Some(5.0));
@@ -43,7 +43,7 @@ async fn the_last_of_three_nodes_says_so_everywhere() {
     let log = cluster.node(3).spec.log.clone();
     let told = || {
         let log = std::fs::read_to_string(&log).expect("it is there");
-        log.lines().filter(|line| line.contains("have no quorum")).count()
+        log.lines().filter(|line| line.contains(no_quorum)).count()
     };
     wait::until("a line in the log", || async { if told() > 0 { Ok(()) } else { Err("none") } })
         .await;

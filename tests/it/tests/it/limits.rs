@@ -7,9 +7,10 @@ use kontiki_client::{Client, NewRecord, Options, ProducerOptions, Security, v1};
 use kontiki_it::raw::{Answer, call};
 use kontiki_it::scratch::Scratch;
 use kontiki_it::{Cluster, Launch, http, requests, wait};
-use sha2::{Digest as _, Sha256};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
+
+use crate::command_line::noise;
 
 const PASSWORD: &str = "correct horse";
 const PATIENCE_MS: u64 = 60_000;
@@ -103,23 +104,22 @@ async fn one_connection_too_many_is_told_when_to_come_back() {
 async fn too_many_bytes_take_their_time_and_those_of_others_do_not() {
     let limits = v1::Quota { bytes_per_s: 256 << 10, ..Default::default() };
     let (cluster, _secrets) = node("bytes", limits).await;
-    let produce = async |user: &str| {
+    let produce = async |user: &str, records: u32| {
         let client = client(&cluster, user, PATIENCE_MS);
         let producer = client.producer(ProducerOptions::default()).await.expect("they may write");
         let begun = Instant::now();
-        for number in 0..24_u32 {
-            // What can be compressed is less than it seems.
-            let part = |part: u32| Sha256::digest([number, part].map(u32::to_be_bytes).concat());
-            let value: Vec<u8> = (0..1_024).flat_map(part).collect();
-            let sent = producer.send(NewRecord::new("t", value)).await;
+        for value in noise(records as usize * (32 << 10)).chunks(32 << 10) {
+            let sent = producer.send(NewRecord::new("t", value.to_vec())).await;
             // Flushing tells whether it is stored.
             drop(sent.expect("there is room"));
         }
         producer.flush().await.expect("they are stored");
         begun.elapsed()
     };
-    let (busy, calm) = tokio::join!(produce("busy"), produce("calm"));
+    // At the limit, 32 MiB would take more than two minutes.
+    let calm = tokio::time::timeout(wait::PATIENCE, produce("calm", 1_024));
+    let (busy, calm) = tokio::join!(produce("busy", 24), calm);
     // A second's worth is there at once.
     assert!(busy >= Duration::from_secs(2), "768 KiB took {busy:?}");
-    assert!(calm < busy, "{calm:?} and {busy:?}");
+    calm.expect("a user without a limit is not throttled");
 }

@@ -1,4 +1,5 @@
-//! Clusters of real processes under real faults. One binary, because each would have to be linked.
+//! Clusters of real processes under real faults. Those that a host may be unable to run
+//! are in `../host`.
 //!
 //! | module | what it does to a cluster |
 //! |---|---|
@@ -10,7 +11,7 @@
 //! | `redrives` | kills the nodes that move messages |
 //! | `requests` | nothing: who asks and who replies are on different nodes |
 //! | `survive` | kills, stops and restarts its nodes while it is written to |
-//! | `disk` | loses, fills and damages the disks of its nodes |
+//! | `disk` | loses and damages the disks of its nodes |
 //! | `access` | nothing: it is asked by those who may, and by those who may not |
 //! | `limits` | wants more of it than one user may have |
 //! | `listeners` | nothing: its clients come by two addresses |
@@ -21,7 +22,7 @@
 //! | `backups` | copies it into a store, and another one is what it was |
 //! | `command_line` | a file through it with the binary's own commands |
 //! | `released` | gives it what earlier releases stored |
-//! | `crowd` | holds ten thousand connections, and reads nothing |
+//! | `crowd` | opens streams, and reads nothing |
 //!
 //! Every one that writes counts the records that it sent, got acknowledged and read, and compares
 //! them one by one.
@@ -46,7 +47,6 @@ mod records;
 mod redrives;
 mod released;
 mod requests;
-mod scene;
 mod strangers;
 mod subscriptions;
 mod survive;

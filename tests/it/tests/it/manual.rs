@@ -6,7 +6,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use kontiki_it::{Cluster, Launch, process};
+use kontiki_it::scratch::Scratch;
+use kontiki_it::{Cluster, process};
 
 const PAGES: [&str; 9] = [
     "README.md",
@@ -50,11 +51,12 @@ fn receipt(output: &str) -> Option<&str> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_command_of_the_manual_works() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let folder = process::binary().parent().expect("it is in a folder").display().to_string();
-    let path = format!("{folder}:{}", std::env::var("PATH").expect("there is a PATH"));
+    let bin = Scratch::new("bin");
+    std::os::unix::fs::symlink(process::binary(), bin.path().join("kontiki")).unwrap();
+    let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap());
     for page in PAGES {
         let text = std::fs::read_to_string(root.join(page)).expect("the page is there");
-        let cluster = Cluster::launch("manual", 3, Launch::default()).await;
+        let cluster = Cluster::stable("manual").await;
         let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
         let blocks = blocks(&text);
         assert!(!blocks.is_empty(), "{page} has no commands");

@@ -1,11 +1,11 @@
 //! Nodes come and go while an idempotent producer writes.
 
 use kontiki_it::api::CallError;
-use kontiki_it::{Launch, wait};
+use kontiki_it::{Cluster, Launch, wait};
 use kontiki_proto::v1::{self, NodeState};
 
 use crate::command_line::{kontiki, succeeded};
-use crate::scene::Scene;
+use kontiki_it::scene::Scene;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_added_and_another_removed() {
@@ -25,6 +25,9 @@ async fn a_node_is_added_and_another_removed() {
     assert!(answer.shards_to_move > 0, "node {leaving} had replicas");
     scene.progress().await;
 
+    // Only the other nodes are asked from here on: a removed node stops receiving the catalog.
+    let index = scene.cluster.nodes.iter().position(|node| node.spec.id == leaving).unwrap();
+    let mut removed = scene.cluster.nodes.remove(index);
     let gone =
         |node: &v1::NodeDescription| node.node_id == leaving && node.state() != NodeState::Removed;
     wait::until_within(wait::PATIENCE * 2, "a node without shards", || async {
@@ -40,15 +43,14 @@ async fn a_node_is_added_and_another_removed() {
     })
     .await;
     // Its disk is not needed any more.
-    scene.cluster.node(leaving).kill();
-    scene.cluster.nodes.retain(|node| node.spec.id != leaving);
+    removed.kill();
     scene.progress().await;
 
     let described = scene.cluster.describe().await;
     let replicas = described.nodes.iter().find(|node| node.node_id == added);
     assert!(replicas.is_some_and(|node| node.replicas > 0), "the new node carries shards");
     // Every replica that is left has all of it: each leads once.
-    let (shard, _) = scene.cluster.leader(crate::scene::TOPIC, 0).await;
+    let (shard, _) = scene.cluster.leader(kontiki_it::scene::TOPIC, 0).await;
     scene.cluster.lead(shard, added).await;
     scene.progress().await;
     scene.check("a node added, another removed").await;
@@ -56,8 +58,8 @@ async fn a_node_is_added_and_another_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_three_nodes_stay() {
-    let scene = Scene::set("too-few").await;
-    let api = scene.cluster.any().current();
+    let mut scene = Scene::on(Cluster::stable("too-few").await).await;
+    let api = scene.cluster.api(1);
     let request = v1::RemoveNodeRequest { node_id: 1 };
     let refused =
         api.cluster().remove_node(request).await.expect_err("three replicas, three nodes");

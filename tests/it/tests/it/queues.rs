@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kontiki_client::{Admin, Client, Error, Options, SenderOptions, Verdict, WorkerOptions, v1};
 use kontiki_it::{Cluster, wait};
@@ -11,6 +11,8 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
 const QUEUE: &str = "jobs";
+/// The longest wait for a message that is expected.
+const WAIT_MS: u32 = 20_000;
 
 /// One client for each node, and one for all of them.
 fn clients(cluster: &Cluster) -> (Vec<Client>, Client) {
@@ -72,10 +74,10 @@ async fn describe(admin: &Admin, queue: &str) -> v1::DescribeQueueResponse {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
-    let cluster = Cluster::of_three("queue-any-node").await;
+    let cluster = Cluster::stable("queue-any-node").await;
     let (each, _) = clients(&cluster);
     let [one, two, three] = [each[0].admin(), each[1].admin(), each[2].admin()];
-    create(&one, QUEUE, &[("lease_ms", "1500"), ("priority_max", "3")]).await;
+    create(&one, QUEUE, &[("lease_ms", "600000"), ("priority_max", "3")]).await;
     let header = v1::Header { name: "color".to_owned(), value: Some("red".into()) };
     let first = v1::OutgoingMessage {
         key: Some("k".into()),
@@ -85,7 +87,7 @@ async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
     let sent = send(&two, QUEUE, vec![first, message("second")]).await.unwrap();
     assert_eq!(sent.len(), 2);
 
-    let received = receive(&three, QUEUE, 10, 5_000).await;
+    let received = receive(&three, QUEUE, 10, WAIT_MS).await;
     assert_eq!(bodies(&received), ["first", "second"]);
     assert_eq!(received[0].message_id, sent[0].message_id);
     assert_eq!(received[0].key.as_deref(), Some(b"k".as_slice()));
@@ -96,8 +98,10 @@ async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
     assert_eq!((counts.available, counts.leased, counts.sent_total), (0, 2, 2));
 
     assert_eq!(acknowledge(&one, QUEUE, &received[..1]).await, [None]);
-    // The other lease ends by itself.
-    let again = receive(&two, QUEUE, 10, 10_000).await;
+    // The other lease expires. It is shortened only now, so that it outlasts the checks above.
+    let (queue, receipts) = (QUEUE.to_owned(), receipts(&received[1..]));
+    one.extend(v1::ExtendRequest { queue, receipts, lease_ms: 500 }).await.unwrap();
+    let again = receive(&two, QUEUE, 10, WAIT_MS).await;
     assert_eq!(bodies(&again), ["second"]);
     assert_eq!((again[0].deliveries, again[0].failures), (2, 1));
     let late = acknowledge(&three, QUEUE, &received).await;
@@ -107,8 +111,8 @@ async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
     assert_eq!((counts.available, counts.leased, counts.bytes), (0, 0, 0));
 
     let urgent = v1::OutgoingMessage { priority: 3, ..message("urgent") };
-    let delayed = v1::OutgoingMessage { delay_ms: Some(700), ..message("delayed") };
-    send(&one, QUEUE, vec![message("plain"), urgent, delayed]).await.unwrap();
+    let later = v1::OutgoingMessage { delay_ms: Some(600_000), ..message("later") };
+    send(&one, QUEUE, vec![message("plain"), urgent, later]).await.unwrap();
     let before = receive(&one, QUEUE, 10, 0).await;
     assert_eq!(bodies(&before), ["urgent", "plain"]);
     let peek = v1::PeekRequest { queue: QUEUE.to_owned(), ..Default::default() };
@@ -116,12 +120,23 @@ async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
     let standings: Vec<_> = peeked.messages.iter().map(|one| one.standing()).collect();
     use v1::peek_response::Standing;
     assert_eq!(standings, [Standing::Leased, Standing::Leased, Standing::Scheduled]);
-    assert_eq!(bodies(&receive(&one, QUEUE, 10, 5_000).await), ["delayed"]);
+    let delayed = v1::OutgoingMessage { delay_ms: Some(700), ..message("delayed") };
+    let start = Instant::now();
+    send(&one, QUEUE, vec![delayed]).await.unwrap();
+    assert_eq!(bodies(&receive(&one, QUEUE, 10, WAIT_MS).await), ["delayed"]);
+    assert!(start.elapsed() >= Duration::from_millis(600), "{:?}", start.elapsed());
+
+    // The queue's own lease expires as well.
+    create(&one, "short", &[("lease_ms", "500")]).await;
+    send(&one, "short", vec![message("twice")]).await.unwrap();
+    for deliveries in [1, 2] {
+        assert_eq!(receive(&three, "short", 1, WAIT_MS).await[0].deliveries, deliveries);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_fails_is_moved_and_what_repeats_is_noticed() {
-    let cluster = Cluster::of_three("queue-moved").await;
+    let cluster = Cluster::stable("queue-moved").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
     // More than there are shards: some two are on one.
@@ -149,7 +164,7 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
         assert!(second[0].duplicate && !first[0].duplicate);
         assert_eq!(second[0].message_id, first[0].message_id);
         for _ in 0..2 {
-            let received = receive(&admin, &queue, 1, 5_000).await;
+            let received = receive(&admin, &queue, 1, WAIT_MS).await;
             let receipts = receipts(&received);
             let release = v1::ReleaseRequest {
                 queue: queue.clone(),
@@ -161,7 +176,7 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
             };
             admin.release(release).await.unwrap();
         }
-        let moved = receive(&admin, &dead, 10, 10_000).await;
+        let moved = receive(&admin, &dead, 10, WAIT_MS).await;
         assert_eq!(bodies(&moved), ["poison"]);
         let told: BTreeMap<String, String> = (moved[0].headers.iter())
             .map(|one| {
@@ -202,7 +217,7 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
             let told = admin.redrive(redrive(filter, dry_run), |_| {}).await.unwrap();
             assert_eq!((told.examined, told.moved, told.stranded), (1, moves, 0), "{filter}");
         }
-        let back = receive(&admin, &queue, 1, 10_000).await;
+        let back = receive(&admin, &queue, 1, WAIT_MS).await;
         assert_eq!(bodies(&back), ["poison"]);
         let error = admin.redrive(redrive("headers.", false), |_| {}).await.unwrap_err();
         assert_eq!(error.kind, v1::ErrorKind::Invalid);
@@ -212,7 +227,7 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_has_as_many_messages_as_it_allows_and_gives_back_what_it_leaves() {
-    let mut cluster = Cluster::of_three("queue-stream").await;
+    let mut cluster = Cluster::stable("queue-stream").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
     create(&admin, QUEUE, &[]).await;
@@ -249,7 +264,7 @@ async fn a_stream_has_as_many_messages_as_it_allows_and_gives_back_what_it_leave
     drop((stream, requests));
     let mut again = Vec::new();
     while again.len() < 2 {
-        again.extend(receive(&admin, QUEUE, 5, 10_000).await);
+        again.extend(receive(&admin, QUEUE, 5, WAIT_MS).await);
     }
     let failures: Vec<u32> = again.iter().map(|message| message.failures).collect();
     assert_eq!((bodies(&again), failures), (vec!["b".to_owned(), "c".to_owned()], vec![1, 1]));
@@ -257,7 +272,7 @@ async fn a_stream_has_as_many_messages_as_it_allows_and_gives_back_what_it_leave
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_sent_over_a_stream_keeps_its_order_and_what_is_refused_is_alone() {
-    let mut cluster = Cluster::of_three("queue-send-stream").await;
+    let mut cluster = Cluster::stable("queue-send-stream").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
     create(&admin, QUEUE, &[]).await;
@@ -285,7 +300,7 @@ async fn what_is_sent_over_a_stream_keeps_its_order_and_what_is_refused_is_alone
     }
     let mut got = Vec::new();
     while got.len() < 299 {
-        got.extend(receive(&admin, QUEUE, 300, 10_000).await);
+        got.extend(receive(&admin, QUEUE, 300, WAIT_MS).await);
     }
     let sent: Vec<String> = (0..300).filter(|one| *one != 150).map(|one| one.to_string()).collect();
     assert_eq!(bodies(&got), sent);
@@ -299,7 +314,7 @@ async fn what_is_sent_over_a_stream_keeps_its_order_and_what_is_refused_is_alone
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_cannot_be_is_refused_and_loses_nothing() {
-    let cluster = Cluster::of_three("queue-refused").await;
+    let cluster = Cluster::stable("queue-refused").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
     create(&admin, QUEUE, &[("length_max", "2")]).await;
@@ -446,7 +461,7 @@ async fn workers_survive_the_death_of_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receive_is_repeated_at_any_node() {
-    let cluster = Cluster::of_three("queue-attempts").await;
+    let cluster = Cluster::stable("queue-attempts").await;
     let (each, client) = clients(&cluster);
     create(&client.admin(), QUEUE, &[]).await;
     send(&client.admin(), QUEUE, vec![message("a"), message("b")]).await.unwrap();

@@ -62,7 +62,7 @@ fn peculiar() -> Vec<v1::Record> {
 
 /// A cluster with the topic, and its nodes.
 async fn scene(name: &str) -> (Cluster, Vec<Api>) {
-    let cluster = Cluster::of_three(name).await;
+    let cluster = Cluster::stable(name).await;
     cluster.create_topic(TOPIC, 1).await;
     cluster.leader(TOPIC, 0).await;
     let nodes = cluster.addresses().into_iter().map(Api::to).collect();
@@ -194,7 +194,7 @@ async fn a_fetch_waits_and_a_stream_follows() {
     let (_cluster, nodes) = scene("following").await;
     let waiting = {
         let node = nodes[1].clone();
-        tokio::spawn(async move { node.fetch(TOPIC, 0, 0, 4_000).await })
+        tokio::spawn(async move { node.fetch(TOPIC, 0, 0, 50_000).await })
     };
     let (ask, asked) = tokio::sync::mpsc::channel(8);
     let request = |request| v1::FetchStreamRequest { request: Some(request), format: 0 };

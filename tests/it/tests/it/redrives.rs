@@ -1,6 +1,7 @@
 //! Redrives go on while the nodes die that lead their queue, and move everything once.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use kontiki_client::{Admin, Client, Options, v1};
 use kontiki_it::{Cluster, wait};
@@ -53,13 +54,15 @@ async fn a_redrive_survives_the_leaders_of_its_queue() {
     assert_eq!(number, 1);
     let error = admin.start_redrive(redrive(0)).await.unwrap_err();
     assert_eq!((error.kind, error.code), (v1::ErrorKind::Conflict, 155), "{error}");
-    for _ in 0..2 {
+    for round in 0..2 {
         let (_, leader) = cluster.leader(DEAD, 0).await;
         cluster.node(leader).kill();
         let moved = last(&admin).await.progress.unwrap().moved;
+        assert!(round > 0 || moved < MESSAGES as u64, "it finished before any leader was killed");
         wait::until("it goes on", || async {
             let task = last(&admin).await;
-            let further = task.progress.unwrap().moved > moved;
+            // On a slow machine it may have finished during the previous restart.
+            let further = task.progress.unwrap().moved > moved.min(MESSAGES as u64 - 1);
             further.then_some(()).ok_or_else(|| format!("{task:?}"))
         })
         .await;
@@ -100,7 +103,7 @@ async fn a_redrive_survives_the_leaders_of_its_queue() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_redrive_ends_when_it_is_cancelled_or_its_call_ends() {
-    let cluster = Cluster::of_three("redrives-cancelled").await;
+    let cluster = Cluster::stable("redrives-cancelled").await;
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let one = Client::new(Options::bootstrap(&[&addresses[0]])).unwrap().admin();
     let two = Client::new(Options::bootstrap(&[&addresses[1]])).unwrap().admin();
@@ -114,6 +117,7 @@ async fn a_redrive_ends_when_it_is_cancelled_or_its_call_ends() {
     let send = v1::SendRequest { queue: DEAD.to_owned(), messages, ..Default::default() };
     one.send(send).await.unwrap();
 
+    let start = Instant::now();
     let number = one.start_redrive(redrive(1)).await.unwrap().redrive;
     let cancel = v1::CancelRedriveRequest { queue: DEAD.to_owned(), redrive: number };
     let cancelled = two.cancel_redrive(cancel).await.unwrap();
@@ -144,5 +148,7 @@ async fn a_redrive_ends_when_it_is_cancelled_or_its_call_ends() {
     ended(number).await;
     let counts = v1::DescribeQueueRequest { queue: DEAD.to_owned() };
     let counts = one.describe_queue(counts).await.unwrap();
-    assert!(counts.available > 40, "{counts:?}");
+    // One message per second, and one more at the start of each of the two redrives.
+    let moved_max = start.elapsed().as_secs() + 3;
+    assert!(counts.available + moved_max >= MESSAGES as u64, "{counts:?}");
 }

@@ -28,7 +28,7 @@ fn question(body: &str, timeout_ms: u32) -> v1::RequestRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replies_find_the_node_on_which_their_caller_waits() {
-    let cluster = Cluster::of_three("requests").await;
+    let cluster = Cluster::stable("requests").await;
     let nodes = [client(&cluster, 1), client(&cluster, 2), client(&cluster, 3)];
     create(&nodes[0], QUEUE).await;
     let (stop, stopped) = watch::channel(false);
@@ -62,12 +62,12 @@ async fn replies_find_the_node_on_which_their_caller_waits() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_not_answered_in_time_is_over() {
-    let cluster = Cluster::of_three("requests-late").await;
+    let cluster = Cluster::stable("requests-late").await;
     let (one, two) = (client(&cluster, 1), client(&cluster, 2));
     create(&one, QUEUE).await;
     create(&one, "answers").await;
 
-    let error = one.request(question("nobody is there", 500)).await.unwrap_err();
+    let error = one.request(question("nobody is there", 3_000)).await.unwrap_err();
     assert_eq!((error.kind, error.code), (v1::ErrorKind::Unknown, 1041), "{error}");
     let receive = |queue: &str, wait_ms| v1::ReceiveRequest {
         queue: queue.to_owned(),
@@ -78,11 +78,12 @@ async fn what_is_not_answered_in_time_is_over() {
     let left = two.admin().receive(receive(QUEUE, 0)).await.unwrap().messages;
     assert!(left.is_empty(), "a request was delivered after its caller had gone");
 
+    // The request must be received before it expires.
     let asking = {
         let one = one.clone();
-        tokio::spawn(async move { one.request(question("too late", 1_500)).await })
+        tokio::spawn(async move { one.request(question("too late", 10_000)).await })
     };
-    let received = two.admin().receive(receive(QUEUE, 5_000)).await.unwrap().messages;
+    let received = two.admin().receive(receive(QUEUE, 20_000)).await.unwrap().messages;
     let error = asking.await.unwrap().unwrap_err();
     assert_eq!(error.code, 1041, "{error}");
     let error = two.respond(&received[0], Response::new("late")).await.unwrap_err();
@@ -99,13 +100,13 @@ async fn what_is_not_answered_in_time_is_over() {
         v1::SendRequest { queue: QUEUE.to_owned(), messages: vec![message], ..Default::default() };
     one.admin().send(send).await.unwrap();
     let received = loop {
-        let messages = two.admin().receive(receive(QUEUE, 5_000)).await.unwrap().messages;
+        let messages = two.admin().receive(receive(QUEUE, 20_000)).await.unwrap().messages;
         if let Some(found) = messages.into_iter().find(|one| one.headers.len() == 2) {
             break found;
         }
     };
     two.respond(&received, Response::new("later")).await.unwrap();
-    let answers = one.admin().receive(receive("answers", 5_000)).await.unwrap().messages;
+    let answers = one.admin().receive(receive("answers", 20_000)).await.unwrap().messages;
     assert_eq!(answers[0].body, "later");
     assert_eq!(answers[0].headers, [header("kontiki.correlation-id", "17")]);
     for wrong in ["answers", "node:1:xyz"] {

@@ -4,22 +4,22 @@
 use std::future::Future;
 
 use bytes::Bytes;
+use kontiki_it::Cluster;
 use kontiki_it::api::{Api, CallError, part};
-use kontiki_it::{Cluster, Launch};
 use kontiki_proto::v1::{self, ErrorKind, partition_records::Data};
 use kontiki_records::{BatchBuilder, Compression, Limits};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::scene::Scene;
+use kontiki_it::scene::Scene;
 
 const TOPIC: &str = "victim";
 
 /// Runs a part of the bad input against a cluster that is written to.
 async fn against<F: Future<Output = ()>>(name: &str, attack: impl FnOnce(Api) -> F) {
-    let mut scene = Scene::on(Cluster::launch(name, 3, Launch::default()).await).await;
+    let mut scene = Scene::on(Cluster::stable(name).await).await;
     scene.cluster.create_topic(TOPIC, 1).await;
-    attack(scene.cluster.any().current()).await;
+    attack(scene.cluster.api(1)).await;
     scene.progress().await;
     for node in &mut scene.cluster.nodes {
         assert!(node.is_running(), "node {} has lived through it", node.spec.id);

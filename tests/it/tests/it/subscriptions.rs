@@ -9,6 +9,8 @@ use kontiki_client::{
     Client, NewRecord, Options, ProducerOptions, SubscribeOptions, Subscription, v1,
 };
 use kontiki_it::{Cluster, process, wait};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use v1::content_filter::Filter;
 use v1::start_at::At;
 
@@ -42,6 +44,23 @@ async fn write(client: &Client, topics: &[&str], numbers: std::ops::Range<u64>) 
         producer.send(record).await.unwrap().await.unwrap();
     }
     producer.close().await.unwrap();
+}
+
+/// Like [`write`], in the background, while the caller kills a node. The last numbers, some for
+/// each partition, wait for the signal: only a stream to a live node can deliver them.
+fn write_across_kill(
+    client: &Client,
+    topics: &'static [&str],
+    numbers: std::ops::Range<u64>,
+) -> (oneshot::Sender<()>, JoinHandle<()>) {
+    let (killed, after_kill) = oneshot::channel();
+    let (client, split) = (client.clone(), numbers.end - 24);
+    let writer = tokio::spawn(async move {
+        write(&client, topics, numbers.start..split).await;
+        after_kill.await.unwrap();
+        write(&client, topics, split..numbers.end).await;
+    });
+    (killed, writer)
 }
 
 /// How often each number has come.
@@ -81,22 +100,20 @@ async fn an_open_subscription_survives_the_nodes_and_misses_nothing() {
         ..SubscribeOptions::default()
     };
     let mut subscription = clients[1].subscribe(options).await.unwrap();
-    let names = ["events.a", "events.b", "other", "events.a"];
+    let names = &["events.a", "events.b", "other", "events.a"];
     let mut counts = Counts::new();
     for round in 0..3_u32 {
         let from = u64::from(round) * 200;
         let (_, leader) = cluster.leader("events.a", 0).await;
         // Once the leader, and in the end every node.
         let victim = if round == 0 { leader } else { round };
-        let writer = {
-            let client = clients[0].clone();
-            tokio::spawn(async move { write(&client, &names, from..from + 200).await })
-        };
+        let (killed, writer) = write_across_kill(&clients[0], names, from..from + 200);
         let is_wanted =
             |n: &u64| n.is_multiple_of(3) && names[usize::try_from(n % 4).unwrap()] != "other";
         let wanted: Vec<u64> = (from..from + 200).filter(is_wanted).collect();
         take(&mut subscription, &mut counts, &wanted[..wanted.len() / 4]).await;
         cluster.node(victim).kill();
+        killed.send(()).unwrap();
         take(&mut subscription, &mut counts, &wanted).await;
         writer.await.unwrap();
         cluster.node(victim).start();
@@ -118,9 +135,9 @@ async fn an_open_subscription_survives_the_nodes_and_misses_nothing() {
 async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
     let mut cluster = Cluster::of_three("subscribe-durable").await;
     let clients = clients(&cluster);
-    let names = ["orders.a", "orders.b"];
-    topics(&clients[0], &names).await;
-    write(&clients[0], &names, 0..20).await;
+    let names = &["orders.a", "orders.b"];
+    topics(&clients[0], names).await;
+    write(&clients[0], names, 0..20).await;
     let create = v1::CreateSubscriptionRequest {
         subscription: "audit".to_owned(),
         pattern: "orders.#".to_owned(),
@@ -147,14 +164,12 @@ async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
 
     // Its node dies: another one takes over what was not acknowledged, and nothing is missing.
     let mut subscription = clients[1].subscribe(named()).await.unwrap();
-    let writer = {
-        let client = clients[0].clone();
-        tokio::spawn(async move { write(&client, &names, 20..220).await })
-    };
+    let (killed, writer) = write_across_kill(&clients[0], names, 20..220);
     let all: Vec<u64> = (0..220).collect();
     take(&mut subscription, &mut counts, &all[..60]).await;
     let node = list(&clients[2]).await.durable[0].attached.clone().unwrap().node_id;
     cluster.node(node).kill();
+    killed.send(()).unwrap();
     take(&mut subscription, &mut counts, &all).await;
     writer.await.unwrap();
     assert_eq!(counts.len(), 220);
@@ -182,7 +197,7 @@ async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_line_subscribes() {
-    let cluster = Cluster::of_three("subscribe-command-line").await;
+    let cluster = Cluster::stable("subscribe-command-line").await;
     let client = clients(&cluster).remove(0);
     topics(&client, &["t.a", "t.b"]).await;
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::scene::{Scene, TOPIC};
+use kontiki_it::scene::{Scene, TOPIC};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_is_killed() {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_it::{Cluster, Launch, Ledger, Writer, WriterOptions, read_all};
+use crate::{Cluster, Launch, Ledger, Writer, WriterOptions, read_all};
 
 /// A cluster with a topic of one partition and writers that have begun.
 pub struct Scene {

@@ -4,46 +4,29 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kontiki_it::process;
+use kontiki_it::scratch::Scratch;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
-
-use crate::reserve::FILE;
-use crate::{Options, RocksEngine};
+use kontiki_storage_rocks::{Options, RocksEngine};
 
 const RESERVE: u64 = 24 << 20;
+/// The file in which the engine holds its reserve.
+const FILE: &str = "reserve.space";
 
-/// Where the small disk is.
-const PLACE: &str = "KONTIKI_SMALL_DISK";
+/// The mount point, set for the child process that runs [`on_a_small_disk`].
+pub const MOUNT_POINT: &str = "KONTIKI_SMALL_DISK";
 
-fn namespace(script: &str, place: &Path) -> Command {
-    let mut command = Command::new("unshare");
-    command.args(["--user", "--map-root-user", "--mount", "--propagation", "private"]);
-    command.args(["sh", "-c", &format!("mount -t tmpfs -o size=256m kontiki \"$0\" && {script}")]);
-    command.arg(place);
-    command
-}
-
-#[test]
-fn a_store_goes_on_and_opens_on_a_full_disk() {
-    let place = tempfile::tempdir().unwrap();
-    let mut probe = namespace("true", place.path());
-    let can = probe.stdout(Stdio::null()).stderr(Stdio::null()).status();
-    if !can.is_ok_and(|status| status.success()) {
-        println!("NOT RUN: this machine lets nobody mount a file system in a namespace");
-        return;
-    }
-    let mut test = namespace("exec \"$@\"", place.path());
-    test.arg(std::env::current_exe().unwrap());
-    test.args(["--exact", "small_disk_test::on_a_small_disk", "--ignored", "--nocapture"]);
-    let output = test.env(PLACE, place.path()).output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && text.contains("1 passed"), "{text}\n{errors}");
+pub fn a_store_goes_on_and_opens_on_a_full_disk() {
+    let scratch = Scratch::new("engine-full");
+    let test = std::env::current_exe().unwrap();
+    let mut child = process::on_small_disk(256 << 20, scratch.path(), &test);
+    let output = child.env(MOUNT_POINT, scratch.path()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 fn options() -> Options {
@@ -84,10 +67,7 @@ fn fill(place: &Path, name: &str) -> PathBuf {
     path
 }
 
-#[test]
-#[ignore = "the test above runs it, with a small disk"]
-fn on_a_small_disk() {
-    let Some(place) = std::env::var_os(PLACE).map(PathBuf::from) else { return };
+pub fn on_a_small_disk(place: &Path) {
     let dir = place.join("rows");
     let held = || fs::metadata(dir.join(FILE)).map_or(0, |file| file.len());
     let engine = RocksEngine::open(&dir, options()).unwrap();
@@ -95,7 +75,7 @@ fn on_a_small_disk() {
     assert_eq!(held(), RESERVE);
     put(&engine, 0..1_000);
 
-    let first = fill(&place, "first");
+    let first = fill(place, "first");
     assert!(engine.maintain_reserve() > 0, "some is released");
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -112,21 +92,21 @@ fn on_a_small_disk() {
     assert!(held() > 0, "a part was enough");
     drop(engine);
 
-    let second = fill(&place, "second");
+    let second = fill(place, "second");
     let engine = RocksEngine::open(&dir, options()).unwrap();
     assert_eq!((count(&engine, Family::Log), count(&engine, Family::State)), (3_500, 3_500));
     put(&engine, 3_500..3_600);
 
     // The reserve is used up, and another program has even that: it opens when there is space.
     drop(engine);
-    let third = fill(&place, "third");
+    let third = fill(place, "third");
     let refused = RocksEngine::open(&dir, options()).err();
     assert!(matches!(refused, Some(Error::Full { limit, .. }) if limit > 0), "{refused:?}");
     fs::remove_file(third).unwrap();
     let engine = RocksEngine::open(&dir, options()).unwrap();
 
     // Writes wait, reads go on.
-    let third = fill(&place, "third");
+    let third = fill(place, "third");
     assert_eq!((held(), engine.maintain_reserve()), (0, 0));
     std::thread::scope(|scope| {
         let waits = scope.spawn(|| put(&engine, 3_600..3_700));

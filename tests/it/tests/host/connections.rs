@@ -1,0 +1,33 @@
+//! Idle connections do not disturb other clients.
+
+use kontiki_it::scene::Scene;
+use kontiki_it::wait;
+use tokio::net::TcpStream;
+
+/// Connections to one node.
+const CONNECTIONS: usize = 10_000;
+/// Both sides need a descriptor for each connection; the nodes inherit the limit.
+pub const OPEN_FILES_MIN: u64 = CONNECTIONS as u64 + 2_000;
+
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+pub async fn ten_thousand_idle_connections() {
+    let mut scene = Scene::set("idle").await;
+    let leader = scene.leader().await;
+    let node = scene.cluster.node(leader);
+    let before = node.resident_bytes();
+    let mut held = Vec::with_capacity(CONNECTIONS);
+    for _ in 0..CONNECTIONS {
+        // A node may close what it can't carry, but it may not stop to answer.
+        let connected = TcpStream::connect(node.spec.client);
+        let connected = tokio::time::timeout(wait::PATIENCE, connected).await;
+        held.push(connected.expect("it answers").expect("it listens"));
+    }
+    let after = node.resident_bytes();
+    node.ready().await;
+    scene.progress().await;
+    scene.progress().await;
+    let kib = after.saturating_sub(before) / 1024 / held.len() as u64;
+    println!("{} idle connections, {kib} KiB of memory each", held.len());
+    drop(held);
+    scene.check("idle connections").await;
+}

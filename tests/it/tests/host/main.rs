@@ -1,0 +1,64 @@
+//! Tests that need something of the host: user namespaces, or many file descriptors.
+//!
+//! A test whose requirement is not met is reported as ignored. With `CI=true` it fails instead.
+
+// Every function of this crate is part of a test.
+#![allow(clippy::unwrap_used)]
+
+mod connections;
+mod engine;
+mod full_disks;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use kontiki_it::process;
+use libtest_mimic::{Arguments, Trial};
+
+/// `Err` explains what the host lacks.
+type Requirement = Result<(), String>;
+
+fn trial(name: &str, requirement: &Requirement, test: fn()) -> Trial {
+    let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
+    let is_skipped = requirement.is_err() && !is_ci;
+    if let (true, Err(missing)) = (is_skipped, requirement) {
+        eprintln!("{name} is skipped: {missing}");
+    }
+    let requirement = requirement.clone();
+    let run = move || {
+        requirement?;
+        test();
+        Ok(())
+    };
+    Trial::test(name, run).with_ignored_flag(is_skipped)
+}
+
+fn user_namespaces() -> Requirement {
+    let missing = "cannot mount a tmpfs with `unshare --user --mount`: enable user namespaces";
+    process::has_small_disks().then_some(()).ok_or_else(|| missing.to_owned())
+}
+
+fn open_files(needed: u64) -> Requirement {
+    let limit = process::raise_open_files();
+    let missing = || format!("the limit of open files is {limit}: raise `ulimit -Hn` to {needed}");
+    (limit >= needed).then_some(()).ok_or_else(missing)
+}
+
+fn main() -> ExitCode {
+    if let Some(mount_point) = std::env::var_os(engine::MOUNT_POINT) {
+        engine::on_a_small_disk(Path::new(&mount_point));
+        return ExitCode::SUCCESS;
+    }
+    let (namespaces, files) = (user_namespaces(), open_files(connections::OPEN_FILES_MIN));
+    let trials = vec![
+        trial("disks_are_full", &namespaces, full_disks::disks_are_full),
+        trial("a_leader_has_a_full_disk", &namespaces, full_disks::a_leader_has_a_full_disk),
+        trial(
+            "a_store_goes_on_and_opens_on_a_full_disk",
+            &namespaces,
+            engine::a_store_goes_on_and_opens_on_a_full_disk,
+        ),
+        trial("ten_thousand_idle_connections", &files, connections::ten_thousand_idle_connections),
+    ];
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+}
