@@ -90,6 +90,10 @@ pub fn on_a_small_disk(place: &Path) {
         done.store(true, Ordering::Relaxed);
     });
     assert!(held() > 0, "a part was enough");
+    // The part that is left depends on the timing of flushes, so the next step starts with all.
+    fs::remove_file(first).unwrap();
+    engine.maintain_reserve();
+    assert_eq!(held(), RESERVE);
     drop(engine);
 
     let second = fill(place, "second");
@@ -113,7 +117,7 @@ pub fn on_a_small_disk(place: &Path) {
         std::thread::park_timeout(Duration::from_millis(200));
         assert!(!waits.is_finished());
         assert_eq!(count(&engine, Family::State), 3_600);
-        [first, second, third].iter().for_each(|file| fs::remove_file(file).unwrap());
+        [second, third].iter().for_each(|file| fs::remove_file(file).unwrap());
         waits.join().unwrap();
     });
     assert_eq!(count(&engine, Family::Log), 3_700);
