@@ -95,7 +95,7 @@ pub fn serve<'a>(
                         connections.spawn(serve_connection(Arc::clone(&gateway), connection, line));
                     }
                 }
-                // What has ended is forgotten.
+                // Finished connections stay in the set until they are joined.
                 Some(_) = connections.join_next() => {}
                 () = &mut upkeep => break,
                 // Without a sender there is nobody left to serve for.

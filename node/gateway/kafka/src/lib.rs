@@ -100,7 +100,7 @@ pub fn serve<'a>(
                         connections.spawn(connection::serve(Arc::clone(&gateway), connection));
                     }
                 }
-                // What has ended is forgotten.
+                // Finished connections stay in the set until they are joined.
                 Some(_) = connections.join_next() => {}
                 // Without a sender there is nobody left to serve for.
                 _ = stop.wait_for(|stop| *stop) => break,

@@ -41,7 +41,7 @@ pub async fn disks_are_full() {
     let kinds = [ErrorKind::Unavailable, ErrorKind::Throttled];
     assert!(kinds.contains(&refused.kind), "not done, and may be later: {refused}");
     assert!(refused.message.contains("disk"), "it says what is full: {refused}");
-    // What is there can be read.
+    // Stored records remain readable.
     let (_, end) = any.ask("offsets", |api| async move { api.offsets(TOPIC, 0).await }).await;
     assert!(end >= scene.ledger.acknowledged_count(0));
     any.ask("a fetch", |api| async move { api.fetch(TOPIC, 0, 0, 0).await }).await;
