@@ -51,7 +51,7 @@ impl FeatureLevel {
     /// From this level on, nodes sync small writes in a journal, which older releases would ignore.
     pub const JOURNAL: Self = Self(7);
     /// The newest level that this release speaks.
-    pub const NEWEST: Self = Self::DEDUPLICATION_HEADER;
+    pub const NEWEST: Self = Self(8);
 }
 
 impl fmt::Display for FeatureLevel {
