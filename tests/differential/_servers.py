@@ -1,0 +1,109 @@
+"""Starts RabbitMQ and Kontiki on loopback ports, with data in a temporary folder."""
+
+import os
+import random
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+HOST = "127.0.0.1"
+START_TIMEOUT_S = 120
+# Erlang's distribution stays on loopback, and starts no port mapper that outlives it.
+ERLANG_FLAGS = (
+    "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false +sbwt none"
+)
+
+
+def free_ports(count):
+    """Returns the first of `count` consecutive free ports below the ephemeral range."""
+    for first in random.SystemRandom().sample(range(12_000, 20_000), 100):
+        try:
+            with ExitStack() as stack:
+                for port in range(first, first + count):
+                    stack.enter_context(socket.socket()).bind((HOST, port))
+        except OSError:
+            continue
+        return first
+    raise SystemExit(f"found no {count} consecutive free ports")
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, port)) == 0
+
+
+@contextmanager
+def process(command, log: Path, is_ready, environment=None):
+    with log.open("w") as output:
+        child = subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            env={**os.environ, **(environment or {})},
+        )
+    try:
+        deadline = time.monotonic() + START_TIMEOUT_S
+        while not is_ready():
+            if child.poll() is not None or time.monotonic() > deadline:
+                raise SystemExit(f"{command[0]} did not start:\n{log.read_text()}")
+            time.sleep(0.1)
+        yield
+    finally:
+        child.terminate()
+        child.wait()
+
+
+@contextmanager
+def rabbitmq(folder: Path) -> Iterator[int]:
+    """Yields the AMQP port of one node. `rabbitmq-server` and `epmd` are in PATH."""
+    first = free_ports(3)
+    amqp, distribution, mapper = first, first + 1, first + 2
+    (folder / "rabbitmq.conf").write_text(f"listeners.tcp.local = {HOST}:{amqp}\n")
+    (folder / "rabbitmq-env.conf").write_text("")
+    (folder / "enabled_plugins").write_text("[].\n")
+    environment = {
+        "HOME": str(folder),
+        "ERL_EPMD_ADDRESS": HOST,
+        "ERL_EPMD_PORT": str(mapper),
+        "RABBITMQ_NODENAME": f"differential{os.getpid()}@localhost",
+        "RABBITMQ_DIST_PORT": str(distribution),
+        "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
+        "RABBITMQ_CONF_ENV_FILE": str(folder / "rabbitmq-env.conf"),
+        "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
+        "RABBITMQ_MNESIA_BASE": str(folder / "mnesia"),
+        "RABBITMQ_LOG_BASE": str(folder / "log"),
+        "RABBITMQ_PID_FILE": str(folder / "pid"),
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
+        # The script then replaces itself with the server, which gets our signal.
+        "RUNNING_UNDER_SYSTEMD": "true",
+    }
+    epmd = ["epmd", "-address", HOST, "-port", str(mapper)]
+    with (
+        process(epmd, folder / "epmd.log", lambda: listens(mapper)),
+        process(
+            ["rabbitmq-server"],
+            folder / "rabbitmq.log",
+            lambda: listens(amqp),
+            environment,
+        ),
+    ):
+        yield amqp
+
+
+@contextmanager
+def kontiki(folder: Path) -> Iterator[int]:
+    """Yields the AMQP port of the first of three nodes of the program $KONTIKI_BIN."""
+    log = folder / "kontiki.log"
+    command = [os.environ["KONTIKI_BIN"], "dev", "--nodes", "3"]
+    command += ["--data-dir", str(folder / "data"), "--base-port", str(free_ports(30))]
+
+    def lines():
+        return [line.split() for line in log.read_text().splitlines() if line.strip()]
+
+    with process(command, log, lambda: any("ready" in line[0] for line in lines())):
+        addresses = next(line[1] for line in lines() if line[0] == "amqp")
+        yield int(addresses.split(",")[0].rsplit(":", 1)[1])
