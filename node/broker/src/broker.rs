@@ -254,6 +254,12 @@ impl Broker {
         })
     }
 
+    /// Whether this node has been removed from its cluster.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.cluster.is_removed()
+    }
+
     /// Resolves when the node is about to end: for streams that would go on for ever.
     pub async fn stopped(&self) {
         self.node().stopped().await;

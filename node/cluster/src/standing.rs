@@ -39,6 +39,12 @@ impl Cluster {
         self.0.standing.lock().expect("nothing panics under this lock")
     }
 
+    /// Whether this node has been removed from its cluster, and is not invited again.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        *self.standing() == Standing::Removed
+    }
+
     /// Looks whether the node is a member. Returns whether it has to join anew.
     pub(super) fn check_standing(&self) -> bool {
         let membership = self.identity().membership;

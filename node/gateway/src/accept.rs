@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt as _};
 use kontiki_broker::memory::{Memory, Purpose as Held, Share};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
+use crate::closing::{ClosableListener, CloseSignal};
 use crate::connection::{Connection, Wire};
 use crate::connections::{Connections, Counted};
 use crate::line::Line;
@@ -46,7 +47,7 @@ pub struct AcceptOptions {
 /// A listener with limits.
 #[derive(Debug)]
 pub struct Acceptor {
-    listener: TcpListener,
+    listener: ClosableListener,
     name: Arc<str>,
     options: AcceptOptions,
     room: Arc<Semaphore>,
@@ -91,8 +92,8 @@ impl Acceptor {
         options: AcceptOptions,
         connections: Connections,
     ) -> io::Result<Self> {
-        let listener = TcpListener::bind(address).await?;
-        tracing::debug!(listener = name, address = %listener.local_addr()?, "listening");
+        let listener = ClosableListener::bind(address).await?;
+        tracing::debug!(listener = name, address = %listener.address(), "listening");
         let room = Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS)));
         Ok(Self {
             listener,
@@ -117,6 +118,13 @@ impl Acceptor {
         Self { guard, ..self }
     }
 
+    /// The port and all of its connections are closed while `closed` is true.
+    #[must_use]
+    pub fn closed_while(mut self, closed: watch::Receiver<bool>) -> Self {
+        self.listener.close_while(closed);
+        self
+    }
+
     /// What a new connection takes.
     ///
     /// # Errors
@@ -132,7 +140,7 @@ impl Acceptor {
     /// # Errors
     /// The system has lost the socket.
     pub fn address(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+        Ok(self.listener.address())
     }
 
     /// Its certificates, if it speaks TLS.
@@ -142,9 +150,9 @@ impl Acceptor {
     }
 
     /// The next connection, about which nothing is known yet.
-    pub async fn accept(&self) -> Arrival {
+    pub async fn accept(&mut self) -> Arrival {
         loop {
-            let (stream, from) = match self.listener.accept().await {
+            let (stream, from, close) = match self.listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(listener = &*self.name, %error, "a connection was not taken");
@@ -179,15 +187,16 @@ impl Acceptor {
                     _counted: self.connections.opened(&self.name),
                     _room: room,
                     _memory: memory,
+                    close: Some(close),
                 },
             };
         }
     }
 
     /// All connections that have proved what they had to. It never ends, and has no errors.
-    pub fn into_stream(self) -> impl Stream<Item = io::Result<Connection>> + Send {
+    pub fn into_stream(mut self) -> impl Stream<Item = io::Result<Connection>> + Send {
         if self.guard.tls.is_none() && self.guard.secret.is_none() {
-            let next = async |acceptor: Self| {
+            let next = async |mut acceptor: Self| {
                 let connection = acceptor.accept().await.plain();
                 Some((Ok(connection), acceptor))
             };
@@ -224,6 +233,8 @@ pub(crate) struct Place {
     _counted: Counted,
     _room: OwnedSemaphorePermit,
     _memory: Option<Share>,
+    /// `None` once the listener has ended without closing its connections.
+    pub(crate) close: Option<CloseSignal>,
 }
 
 /// A connection whose other side has yet to prove what it has to.

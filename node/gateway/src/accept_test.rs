@@ -27,7 +27,7 @@ fn value(registry: &Registry, name: &str) -> u64 {
 
 #[tokio::test]
 async fn one_too_many_is_closed_and_the_next_is_taken_when_there_is_room() {
-    let (acceptor, registry) = acceptor(1, 60_000).await;
+    let (mut acceptor, registry) = acceptor(1, 60_000).await;
     let address = acceptor.address().unwrap();
     let first = TcpStream::connect(address).await.unwrap();
     let taken = acceptor.accept().await;
@@ -50,7 +50,7 @@ async fn one_too_many_is_closed_and_the_next_is_taken_when_there_is_room() {
 
 #[tokio::test(start_paused = true)]
 async fn who_says_nothing_is_closed_and_who_has_spoken_is_not() {
-    let (acceptor, _) = acceptor(2, 1_000).await;
+    let (mut acceptor, _) = acceptor(2, 1_000).await;
     let address = acceptor.address().unwrap();
     let _silent = TcpStream::connect(address).await.unwrap();
     let mut taken = acceptor.accept().await.plain();
@@ -71,7 +71,7 @@ async fn who_says_nothing_is_closed_and_who_has_spoken_is_not() {
 
 #[tokio::test]
 async fn connections_of_one_user_take_turns_with_small_portions() {
-    let (acceptor, _) = acceptor(1, 60_000).await;
+    let (mut acceptor, _) = acceptor(1, 60_000).await;
     let mut client = TcpStream::connect(acceptor.address().unwrap()).await.unwrap();
     let mut taken = acceptor.accept().await.plain();
     let quota = Quota { bytes_per_s: 1 << 20, ..Quota::default() };
@@ -85,4 +85,34 @@ async fn connections_of_one_user_take_turns_with_small_portions() {
     assert_eq!(taken.read(&mut read).await.unwrap(), 4 << 10);
     taken.read_exact(&mut read[4 << 10..]).await.expect("the rest follows");
     assert!(read == much, "it is what was sent");
+}
+
+#[tokio::test]
+async fn a_closed_listener_ends_its_connections_and_listens_again_later() {
+    let (closed, is_closed) = watch::channel(false);
+    let mut acceptor = acceptor(10, 60_000).await.0.closed_while(is_closed);
+    let address = acceptor.address().unwrap();
+    let _client = TcpStream::connect(address).await.unwrap();
+    let mut taken = acceptor.accept().await.plain();
+
+    closed.send_replace(true);
+    let mut byte = [0];
+    let read = tokio::select! {
+        _ = acceptor.accept() => panic!("the port is closed"),
+        read = taken.read(&mut byte) => read,
+    };
+    assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+    assert!(TcpStream::connect(address).await.is_err());
+
+    closed.send_replace(false);
+    let connect = async {
+        loop {
+            match TcpStream::connect(address).await {
+                Ok(client) => return client,
+                Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
+            }
+        }
+    };
+    let (arrival, client) = tokio::join!(acceptor.accept(), connect);
+    assert_eq!(arrival.from, client.local_addr().unwrap());
 }

@@ -46,13 +46,14 @@ pub struct Connection {
     silence: Option<Pin<Box<Sleep>>>,
     /// Its owner has taken too much: nothing is read or written until then.
     pause: Option<Pin<Box<Sleep>>>,
-    _place: Place,
+    place: Place,
+    is_closed: bool,
 }
 
 impl Connection {
     pub(crate) fn new(wire: Wire, line: Line, first_byte: Duration, place: Place) -> Self {
         let silence = Some(Box::pin(tokio::time::sleep(first_byte)));
-        Self { wire, line, silence, pause: None, _place: place }
+        Self { wire, line, silence, pause: None, place, is_closed: false }
     }
 
     /// What is known of it.
@@ -67,13 +68,21 @@ impl Connection {
         matches!(self.wire, Wire::Tls(_))
     }
 
-    /// Waits until it may go on.
-    fn poll_pause(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    /// Waits until it may go on. Fails once its listener has closed it.
+    fn poll_pause(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(close) = &mut self.place.close
+            && let Poll::Ready(signal) = Pin::new(close).poll(context)
+        {
+            (self.place.close, self.is_closed) = (None, signal.is_ok());
+        }
+        if self.is_closed {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         if let Some(pause) = &mut self.pause {
             std::task::ready!(pause.as_mut().poll(context));
             self.pause = None;
         }
-        Poll::Ready(())
+        Poll::Ready(Ok(()))
     }
 
     fn transferred(&mut self, bytes: usize) {
@@ -97,7 +106,7 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        std::task::ready!(self.poll_pause(context));
+        std::task::ready!(self.poll_pause(context))?;
         let before = buffer.filled().len();
         let read = match self.line.portion().filter(|portion| *portion < buffer.remaining()) {
             None => Pin::new(&mut self.wire).poll_read(context, buffer),
@@ -131,7 +140,7 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        std::task::ready!(self.poll_pause(context));
+        std::task::ready!(self.poll_pause(context))?;
         let portion = self.line.portion().unwrap_or(bytes.len()).min(bytes.len());
         let written = Pin::new(&mut self.wire).poll_write(context, &bytes[..portion]);
         let written = std::task::ready!(written);

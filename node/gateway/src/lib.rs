@@ -13,6 +13,7 @@
 pub mod accept;
 pub mod answers;
 pub mod authorization;
+mod closing;
 pub mod connection;
 pub mod connections;
 pub mod consumer;

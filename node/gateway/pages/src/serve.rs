@@ -24,7 +24,7 @@ pub struct Limits {
 
 /// Answers until `stop` is true or its sender is gone.
 pub async fn serve(
-    acceptor: Acceptor,
+    mut acceptor: Acceptor,
     pages: Pages,
     limits: Limits,
     mut stop: watch::Receiver<bool>,

@@ -25,6 +25,11 @@ use crate::telemetry::{Metrics, Telemetry};
 /// streams and of other nodes never would.
 const HANG_UP: Duration = Duration::from_secs(1);
 
+/// The interval between checks whether the node has been removed from its cluster.
+const REMOVAL_CHECK: Duration = Duration::from_millis(250);
+/// A removed node keeps its client ports for this long, so that `remove-node` can finish through it.
+const REMOVAL_GRACE: Duration = Duration::from_secs(2);
+
 /// The broker, once there is one; and whether the node is about to stop.
 #[derive(Clone, Default)]
 struct State {
@@ -109,7 +114,10 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     tasks.spawn(async move { ("the peer listener", peers.await) });
     let registry = Registry::default();
     let ports: Arc<[Port]> = listeners.clients.iter().map(port).collect();
-    for listener in listeners.clients {
+    let (closed, is_closed) = watch::channel(false);
+    background.spawn(close_while_removed(broker.clone(), closed));
+    for mut listener in listeners.clients {
+        listener.acceptor = listener.acceptor.closed_while(is_closed.clone());
         let (config, registry, ports) = (Arc::clone(&config), registry.clone(), Arc::clone(&ports));
         let clients =
             for_clients(config, broker.clone(), registry, ports, listener, stopped.clone());
@@ -129,9 +137,26 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     let within = Duration::from_millis(server.stop_timeout_ms);
     let ended = end(&broker, &state, &stop, &mut tasks, within, &mut signals).await;
     // Rows and payloads are closed before the lock is given back.
+    background.shutdown().await;
     drop((tasks, broker, state, storage));
     drop(folder);
     failed.map_or(ended, Err)
+}
+
+/// Closes the client ports of a removed node, so that its clients move to other nodes.
+async fn close_while_removed(broker: Broker, closed: watch::Sender<bool>) {
+    loop {
+        tokio::time::sleep(REMOVAL_CHECK).await;
+        if broker.is_removed() == *closed.borrow() {
+            continue;
+        }
+        if broker.is_removed() {
+            tokio::time::sleep(REMOVAL_GRACE).await;
+        }
+        let is_removed = broker.is_removed();
+        tracing::info!(open = !is_removed, "client ports changed with the node's membership");
+        closed.send_replace(is_removed);
+    }
 }
 
 /// Serves the clients of a listener until `stop` is true. The management API shows the connections

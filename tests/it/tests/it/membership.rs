@@ -42,6 +42,14 @@ async fn a_node_is_added_and_another_removed() {
         }
     })
     .await;
+    let address = removed.spec.client;
+    wait::until("the removed node's client port to close", || async {
+        match tokio::net::TcpStream::connect(address).await {
+            Ok(_) => Err("it is open".to_owned()),
+            Err(_) => Ok(()),
+        }
+    })
+    .await;
     // Its disk is not needed any more.
     removed.kill();
     scene.progress().await;

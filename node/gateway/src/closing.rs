@@ -1,0 +1,94 @@
+//! Closes a listener and its connections while the node must not serve clients.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{oneshot, watch};
+
+/// The pause between attempts to listen again.
+const BIND_RETRY: Duration = Duration::from_secs(1);
+
+/// Completes with `Ok` when its connection has to end.
+pub(crate) type CloseSignal = oneshot::Receiver<()>;
+
+/// A listening socket that can be closed and opened again.
+#[derive(Debug)]
+pub(crate) struct ClosableListener {
+    /// `None` while it is closed.
+    socket: Option<TcpListener>,
+    address: SocketAddr,
+    closed: watch::Receiver<bool>,
+    connections: Vec<oneshot::Sender<()>>,
+}
+
+impl ClosableListener {
+    pub(crate) async fn bind(address: &str) -> io::Result<Self> {
+        let socket = TcpListener::bind(address).await?;
+        let (address, closed) = (socket.local_addr()?, watch::channel(false).1);
+        Ok(Self { socket: Some(socket), address, closed, connections: Vec::new() })
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub(crate) fn close_while(&mut self, closed: watch::Receiver<bool>) {
+        self.closed = closed;
+    }
+
+    /// The next connection. Cancellation loses none.
+    pub(crate) async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr, CloseSignal)> {
+        loop {
+            let Some(socket) = &self.socket else {
+                self.reopen().await?;
+                continue;
+            };
+            tokio::select! {
+                biased;
+                () = becomes(&mut self.closed, true) => {}
+                accepted = socket.accept() => {
+                    let (stream, from) = accepted?;
+                    return Ok((stream, from, self.register()));
+                }
+            }
+            self.socket = None;
+            for connection in self.connections.drain(..) {
+                // It may have ended already.
+                let _ = connection.send(());
+            }
+        }
+    }
+
+    async fn reopen(&mut self) -> io::Result<()> {
+        becomes(&mut self.closed, false).await;
+        match TcpListener::bind(self.address).await {
+            Ok(socket) => {
+                self.socket = Some(socket);
+                Ok(())
+            }
+            Err(error) => {
+                tokio::time::sleep(BIND_RETRY).await;
+                Err(error)
+            }
+        }
+    }
+
+    fn register(&mut self) -> CloseSignal {
+        // Before the list grows, so that the cost is constant on average.
+        if self.connections.len() == self.connections.capacity() {
+            self.connections.retain(|connection| !connection.is_closed());
+            self.connections.reserve(self.connections.len());
+        }
+        let (sender, receiver) = oneshot::channel();
+        self.connections.push(sender);
+        receiver
+    }
+}
+
+async fn becomes(closed: &mut watch::Receiver<bool>, wanted: bool) {
+    if closed.wait_for(|closed| *closed == wanted).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
