@@ -275,6 +275,20 @@ pub struct BarrierRequest {
     pub shard: u32,
     #[prost(uint32, tag = "2")]
     pub timeout_ms: u32,
+    /// Requests a lease on the sender's copy of the catalog.
+    #[prost(message, optional, tag = "3")]
+    pub lease: ::core::option::Option<CatalogLease>,
+    /// Respond only when no node holds a lease on a copy that lacks the returned index.
+    #[prost(bool, tag = "4")]
+    pub wait_for_leases: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CatalogLease {
+    #[prost(uint32, tag = "1")]
+    pub node: u32,
+    /// The index up to which the node has applied the catalog.
+    #[prost(uint64, tag = "2")]
+    pub applied_index: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierResponse {

@@ -123,7 +123,9 @@ impl Client {
     /// Denied.
     pub fn may(&self, right: Right, kind: Kind, name: &str) -> Result<(), Error> {
         if self.allowed(right, kind, name) {
-            return Ok(());
+            // Operators need the cluster's health most when a node is cut off.
+            let is_diagnosis = (right, kind) == (Right::Describe, Kind::Cluster);
+            return if is_diagnosis { Ok(()) } else { self.require_current_rights() };
         }
         if self.door.as_ref().is_some_and(|door| !door.is_sure()) {
             return Err(Error::not_caught_up());
@@ -141,6 +143,34 @@ impl Client {
              allow`"
         );
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
+    }
+
+    /// Refuses if this node may have missed a change of the client's rights.
+    ///
+    /// # Errors
+    /// Unavailable.
+    pub fn require_current_rights(&self) -> Result<(), Error> {
+        match &self.door {
+            Some(door) if !door.is_sure() && !self.is_file_administrator(door) => {
+                Err(Error::not_caught_up())
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Completes when [`require_current_rights`](Self::require_current_rights) begins to fail.
+    pub async fn rights_unknown(&self) {
+        match &self.door {
+            Some(door) if !self.is_file_administrator(door) => {
+                door.node().catalog.lease_expired().await;
+            }
+            Some(_) | None => std::future::pending().await,
+        }
+    }
+
+    /// This user's rights do not come from the catalog.
+    fn is_file_administrator(&self, door: &Door) -> bool {
+        door.secrets().is_administrator(self.known.principal.name())
     }
 
     /// The same client for one request, with a right that a thing's own policy gives. A rule that

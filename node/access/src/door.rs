@@ -413,7 +413,7 @@ impl Door {
 
     /// Whether this node knows who there is and what they may do.
     pub(crate) fn is_sure(&self) -> bool {
-        self.0.node.catalog.has_caught_up()
+        self.0.node.catalog.is_current()
     }
 
     fn knows(&self, name: &str) -> bool {

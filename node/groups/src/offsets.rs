@@ -120,6 +120,8 @@ impl Groups {
         wanted: Option<Vec<(String, u32)>>,
         routing: Routing,
     ) -> Result<Vec<Position>, Error> {
+        // An old catalog would hide the offsets of new topics, and the consumer would skip records.
+        self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         let Some(wanted) = wanted else {
             let found = self.read_committed(group, None, routing).await?;
             let mut positions = self.named(found);

@@ -45,7 +45,7 @@ impl Queues {
     /// # Errors
     /// No such queue, or no catalog yet.
     pub fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
-        self.node.catalog.look(|catalog| {
+        self.node.catalog.look_up(|catalog| {
             let found = catalog.topic_named(name).and_then(QueueInfo::of);
             found.ok_or_else(|| find(catalog, name).err().unwrap_or_else(|| unknown(name)))
         })

@@ -111,7 +111,7 @@ impl Queues {
     /// # Errors
     /// There is none of that name.
     pub fn queue(&self, name: &str) -> Result<(Place, Arc<QueueSettings>), Error> {
-        self.node.catalog.look(|catalog| find(catalog, name))
+        self.node.catalog.look_up(|catalog| find(catalog, name))
     }
 
     /// What a queue is set to, as this node's catalog knows.

@@ -1,6 +1,6 @@
 //! This node's copy of the catalog, for whoever wants to look at it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use kontiki_domain::catalog::{Catalog, CatalogVersion};
@@ -10,16 +10,19 @@ use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_storage::key::Space;
 use kontiki_storage::{Error, View};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
+use crate::catalog_lease::RENEW_INTERVAL;
 use crate::error;
 
-/// The catalog as far as it has been applied here. It may be a moment old: what depends on it is
-/// checked again by the leader of the shard.
+/// The catalog as far as it has been applied here. It may be old: a shard's leader checks again
+/// that an object exists, and its absence counts only while [`is_current`](Self::is_current).
 pub struct CatalogCopy {
     held: RwLock<Held>,
     version: watch::Sender<CatalogVersion>,
-    /// It has been as new as the leader's, since the node started.
-    caught_up: AtomicBool,
+    created: Instant,
+    /// The end of the lease, in milliseconds since `created`; 0 before the first one.
+    lease_end_ms: AtomicU64,
 }
 
 struct Held {
@@ -69,7 +72,8 @@ impl CatalogCopy {
         let nothing = Space { shard: ShardId::CATALOG, generation: 0 };
         let held = Held { machine: ShardMachine::load(view, nothing)?, earlier: None };
         let version = watch::channel(CatalogVersion(0)).0;
-        Ok(Arc::new(Self { held: RwLock::new(held), version, caught_up: AtomicBool::new(false) }))
+        let (created, lease_end_ms) = (Instant::now(), AtomicU64::new(0));
+        Ok(Arc::new(Self { held: RwLock::new(held), version, created, lease_end_ms }))
     }
 
     fn held(&self) -> RwLockReadGuard<'_, Held> {
@@ -110,7 +114,7 @@ impl CatalogCopy {
 
     /// The node begins anew: what it knew is of the past.
     pub fn forget(&self) {
-        self.caught_up.store(false, Ordering::Relaxed);
+        self.lease_end_ms.store(0, Ordering::Release);
         let mut held = self.held_mut();
         if let Some(known) = held.machine.catalog() {
             held.machine = ShardMachine::Catalog(known.emptied());
@@ -118,16 +122,61 @@ impl CatalogCopy {
         held.earlier = None;
     }
 
-    /// The node is ready: it knows what the cluster does.
-    pub fn set_caught_up(&self) {
-        self.caught_up.store(true, Ordering::Relaxed);
+    fn elapsed_ms(&self, at: Instant) -> u64 {
+        u64::try_from(at.saturating_duration_since(self.created).as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Whether what isn't in it isn't there. Before the node was ready for the first time, it may
-    /// just not have heard of it.
+    pub(crate) fn extend_lease(&self, until: Instant) {
+        self.lease_end_ms.fetch_max(self.elapsed_ms(until), Ordering::AcqRel);
+    }
+
+    /// Whether the copy has every change that has been acknowledged so far. Check it before reading
+    /// the copy, and not from within [`look`](Self::look).
     #[must_use]
-    pub fn has_caught_up(&self) -> bool {
-        self.caught_up.load(Ordering::Relaxed) && self.look(|catalog| catalog.cluster().is_some())
+    pub fn is_current(&self) -> bool {
+        match self.lease_end_ms.load(Ordering::Acquire) {
+            0 => false,
+            end if self.elapsed_ms(Instant::now()) < end => true,
+            // The only node of a cluster takes part in every change.
+            _ => self.look(|catalog| catalog.nodes().count() == 1),
+        }
+    }
+
+    /// [`is_current`](Self::is_current) as a result.
+    ///
+    /// # Errors
+    /// Unavailable.
+    pub fn require_current(&self) -> Result<(), error::Error> {
+        if self.is_current() {
+            return Ok(());
+        }
+        let is_member = self.look(|catalog| catalog.cluster().is_some());
+        Err(if is_member { error::Error::not_caught_up() } else { error::Error::not_ready() })
+    }
+
+    /// Completes when the copy is no longer known to be current.
+    pub async fn lease_expired(&self) {
+        while self.is_current() {
+            tokio::time::sleep(RENEW_INTERVAL).await;
+        }
+    }
+
+    /// Looks up an object. "Not found" is reported only by a current copy.
+    ///
+    /// # Errors
+    /// Those of `find`, or unavailable.
+    pub fn look_up<T>(
+        &self,
+        find: impl Fn(&Catalog) -> Result<T, error::Error>,
+    ) -> Result<T, error::Error> {
+        match self.look(&find) {
+            Err(error) if error.kind == error::Kind::NotFound => {
+                self.require_current()?;
+                // The copy may have become current after the first look.
+                self.look(&find)
+            }
+            found => found,
+        }
     }
 
     /// What has been applied is in the engine.
@@ -146,7 +195,7 @@ impl CatalogCopy {
     /// # Errors
     /// No such topic or partition, or no catalog yet.
     pub fn place(&self, topic: &str, partition: u32) -> Result<Place, error::Error> {
-        self.look(|catalog| {
+        self.look_up(|catalog| {
             if catalog.cluster().is_none() {
                 return Err(error::Error::not_ready());
             }

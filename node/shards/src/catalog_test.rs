@@ -139,10 +139,10 @@ fn what_is_known_stays_while_a_replica_is_made_anew() {
     assert_eq!(exchanges(), all);
     assert!(!catalog.is_behind(), "its own state is shown");
 
-    catalog.set_caught_up();
-    assert!(catalog.has_caught_up());
+    catalog.extend_lease(tokio::time::Instant::now() + std::time::Duration::from_secs(3_600));
+    assert!(catalog.is_current());
     catalog.forget();
-    assert!(!catalog.has_caught_up());
+    assert!(!catalog.is_current());
     Replica::begin(&machines);
     assert!(catalog.look(|catalog| catalog.cluster().is_none()), "it begins anew");
 }

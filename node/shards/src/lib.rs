@@ -11,7 +11,7 @@
 //! * `route`: to the leader of a shard, in order, through its changes
 //! * `serve`: proposals and reads of other nodes
 //! * `machine`, `catalog`, `hub`: the replicas' state machines, and who hears of what they did
-//! * `spread`: the catalog on all nodes; `repeat`: asking again
+//! * `spread`, `catalog_lease`: keeping the catalog current on all nodes; `repeat`: asking again
 //! * [`memory`], `budget`, `reads`: what is held for clients; [`options`]: every limit
 //! * [`batch`]: record batches of the node's own making; [`filters`]: filters, compiled
 //! * [`Seen`]: which names a client gets to see; [`error`]: what callers are told
@@ -20,6 +20,7 @@ mod ask;
 pub mod batch;
 mod budget;
 mod catalog;
+mod catalog_lease;
 mod claim;
 pub mod error;
 pub mod filters;

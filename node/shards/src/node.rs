@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::budget::{Budget, Share};
 use crate::catalog::CatalogCopy;
+use crate::catalog_lease::LeaseTable;
 use crate::error::Error;
 use crate::hub::Hub;
 use crate::machine::{Machines, QueueEvents};
@@ -78,6 +79,7 @@ pub struct Node {
     pub raft: RaftNode,
     /// Its copy of the catalog.
     pub catalog: Arc<CatalogCopy>,
+    pub(crate) leases: LeaseTable,
     /// Who waits for changes of partitions.
     pub hub: Arc<Hub>,
     /// The way to the leader of each shard.
@@ -153,6 +155,7 @@ impl Node {
             id: node,
             raft,
             catalog,
+            leases: LeaseTable::new(),
             hub,
             router,
             payloads,
@@ -181,10 +184,10 @@ impl Node {
         self.rooms.get().and_then(Weak::upgrade)
     }
 
-    /// Knows who leads, and which shards lack a quorum. Ends never.
+    /// Tracks leaders and lost quorums, and renews the catalog lease. Never returns.
     pub async fn watch_shards(&self) {
         let leaders = self.router.watch_leaders(Duration::from_secs(1));
-        tokio::join!(leaders, self.router.watch_quorums());
+        tokio::join!(leaders, self.router.watch_quorums(), self.renew_catalog_lease());
     }
 
     /// Ends in order, when its leaderships have moved away: streams give back what they have,

@@ -247,9 +247,8 @@ impl Default for TimerOptions {
 pub struct TopicOptions {
     /// Partitions that one request creates or changes at a time. 1 ..= 4,096; default 64.
     pub partitions_at_once: usize,
-    /// How long a request that has changed the catalog waits for the copies on other nodes, so
-    /// that its caller finds the change on any of them. Nodes that can't be reached are not waited
-    /// for. 0 ..= 60,000; default 1,000.
+    /// How long a request that has changed the catalog waits for the copies on reachable nodes
+    /// below feature level 8, and a deletion for its shards. 0 ..= 60,000; default 1,000.
     pub visible_ms: u64,
     /// Producer ids that a node takes from the catalog at a time; those that are left when it
     /// stops are not used. 1 ..= 1,000,000; default 1,000.

@@ -11,7 +11,7 @@ use kontiki_proto::node::{
     BarrierRequest, BarrierResponse, Failure, ProposeRequest, ProposeResponse, ReadRequest,
     ReadResponse, propose_request,
 };
-use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_storage::id::{NodeId, PartitionId, ShardId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
@@ -84,22 +84,38 @@ impl Node {
 
     /// How far a shard has applied its log, once it is known that its replica here leads.
     pub async fn serve_barrier(&self, request: BarrierRequest) -> BarrierResponse {
-        let BarrierRequest { shard, timeout_ms } = request;
+        match self.barrier(request).await {
+            Ok(applied_index) => BarrierResponse { failure: None, applied_index },
+            Err(error) => {
+                BarrierResponse { failure: Some(Failure::from(&error)), applied_index: 0 }
+            }
+        }
+    }
+
+    async fn barrier(&self, request: BarrierRequest) -> Result<u64, Error> {
+        let BarrierRequest { shard, timeout_ms, lease, wait_for_leases } = request;
         let shard = ShardId(shard);
+        let not_leader = || Error::not_leader(&format!("shard {shard}"), None);
+        let replica = self.raft.shard(shard).ok_or_else(not_leader)?;
+        if let Some(lease) = lease {
+            self.leases.grant(lease);
+        }
         let within = Duration::from_millis(timeout_ms.into());
-        let failure = match self.raft.shard(shard) {
-            None => Error::not_leader(&format!("shard {shard}"), None),
-            Some(replica) => match tokio::time::timeout(within, replica.read_barrier()).await {
-                Ok(Ok(index)) => {
-                    let applied_index = index.0;
-                    return BarrierResponse { failure: None, applied_index };
-                }
-                Ok(Err(error)) => Error::read(shard, &error),
-                Err(_) => Error::not_done_in_time(&format!("shard {shard}")),
-            },
-        };
-        let failure = Some(Failure::from(&failure));
-        BarrierResponse { failure, applied_index: 0 }
+        let index = tokio::time::timeout(within, replica.read_barrier()).await;
+        let index = index.map_err(|_| Error::not_done_in_time(&format!("shard {shard}")))?;
+        let index = index.map_err(|error| Error::read(shard, &error))?.0;
+        let role = replica.role();
+        if shard == ShardId::CATALOG && role.ready {
+            self.leases.observe_term(role.term);
+        } else if wait_for_leases {
+            return Err(not_leader());
+        }
+        if wait_for_leases {
+            let nodes: Vec<NodeId> =
+                self.catalog.look(|catalog| catalog.nodes().map(|node| node.spec.node).collect());
+            self.leases.wait_for_holders(&nodes, index).await;
+        }
+        Ok(index)
     }
 }
 

@@ -1,17 +1,18 @@
 //! What the catalog's leader has answered, brought to the copies on all nodes.
 //!
 //! A change is committed when its caller hears of it, but each node applies it in its own time. A
-//! client that is told "created" may go to any node next, so the call waits until the others have
-//! it too: a node that can't be reached is left out, and one that lags is waited for only so long.
+//! client that is told "created" may go to any node next, so the call waits until every node has
+//! applied the change or lost its lease (`catalog_lease`).
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_domain::catalog::{Catalog, NodeState, Topic};
+use kontiki_domain::catalog::{Catalog, FeatureLevel, NodeState, Topic};
 use kontiki_proto::node::{BarrierRequest, StatusRequest};
 use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use tokio::time::Instant;
 
+use crate::catalog_lease::LEASE;
 use crate::error::Error;
 use crate::node::Node;
 
@@ -23,9 +24,26 @@ const PAUSE_MAX: Duration = Duration::from_millis(20);
 const BARRIER_MAX: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Waits until every node that can be reached has applied what the catalog has answered so
-    /// far, this one included; but no longer than `topics.visible_ms`.
+    /// Waits until no node can answer from a copy that lacks a change committed so far. Call it
+    /// before a change is acknowledged.
     pub async fn catalog_everywhere(&self) {
+        // Without a leader to report on them, the leases have to expire.
+        let expired = Instant::now() + LEASE;
+        let leases = async {
+            if self.catalog_reached(true, expired).await.is_err() {
+                tokio::time::sleep_until(expired).await;
+            }
+        };
+        let earlier_releases = async {
+            if !self.is_at(FeatureLevel::CATALOG_LEASES) {
+                Box::pin(self.poll_reachable_nodes()).await;
+            }
+        };
+        tokio::join!(Box::pin(leases), earlier_releases);
+    }
+
+    /// Waits for the copies of nodes that may hold no leases, for `topics.visible_ms` at most.
+    async fn poll_reachable_nodes(&self) {
         let limit = self.visible_by();
         let (newest, seen) = self.newest_catalog(limit).await;
         let here = self.catalog_reaches(newest, limit);
@@ -48,9 +66,26 @@ impl Node {
     /// # Errors
     /// No leader has answered in time.
     pub async fn catalog_barrier(&self, deadline: Instant) -> Result<(), Error> {
+        self.barrier_or_no_quorum(false, deadline).await
+    }
+
+    /// [`catalog_barrier`](Self::catalog_barrier) for a declaration that may succeed without a
+    /// change: the object that it finds must be known everywhere, like one that it creates.
+    ///
+    /// # Errors
+    /// No leader has answered in time.
+    pub async fn catalog_barrier_everywhere(&self, deadline: Instant) -> Result<(), Error> {
+        self.barrier_or_no_quorum(true, deadline).await
+    }
+
+    async fn barrier_or_no_quorum(
+        &self,
+        wait_for_leases: bool,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         tokio::select! {
             biased;
-            done = self.catalog_reached(deadline) => done,
+            done = self.catalog_reached(wait_for_leases, deadline) => done,
             missing = self.router.given_up(ShardId::CATALOG, Instant::now()) => {
                 Err(Error::no_quorum(&missing))
             }
@@ -76,10 +111,11 @@ impl Node {
         self.catalog.look(find)?.ok_or_else(|| Error::unknown_topic(name))
     }
 
-    async fn catalog_reached(&self, deadline: Instant) -> Result<(), Error> {
+    async fn catalog_reached(&self, wait_for_leases: bool, deadline: Instant) -> Result<(), Error> {
+        let request = BarrierRequest { wait_for_leases, ..BarrierRequest::default() };
         let pause = Duration::from_millis(self.options.route.retry_ms);
         loop {
-            if let Some(index) = self.catalog_index(deadline).await
+            if let Some(index) = self.catalog_index(request, deadline).await
                 && let Some(replica) = self.raft.shard(ShardId::CATALOG)
             {
                 let reached = replica.wait_applied(LogIndex(index));
@@ -95,24 +131,28 @@ impl Node {
     }
 
     /// What the catalog's leader has applied, once it knows that it still leads.
-    async fn catalog_index(&self, deadline: Instant) -> Option<u64> {
+    pub(crate) async fn catalog_index(
+        &self,
+        request: BarrierRequest,
+        deadline: Instant,
+    ) -> Option<u64> {
         let leader = self.router.leader(ShardId::CATALOG)?;
-        let limit = deadline.min(Instant::now() + BARRIER_MAX);
-        if leader == self.id {
-            let replica = self.raft.shard(ShardId::CATALOG)?;
-            let barrier = tokio::time::timeout_at(limit, replica.read_barrier()).await;
-            return barrier.ok()?.ok().map(|index| index.0);
-        }
+        let longest = if request.wait_for_leases { BARRIER_MAX + LEASE } else { BARRIER_MAX };
+        let limit = deadline.min(Instant::now() + longest);
         let timeout_ms = u32::try_from(BARRIER_MAX.as_millis()).unwrap_or(u32::MAX);
-        let mut client = self.router.peer(leader)?;
-        let request = BarrierRequest { shard: ShardId::CATALOG.0, timeout_ms };
-        let asked = tokio::select! {
-            biased;
-            asked = tokio::time::timeout_at(limit, client.barrier(request)) => asked,
-            // A silent one is left as soon as another one leads.
-            _ = self.router.successor(ShardId::CATALOG, leader) => return None,
+        let request = BarrierRequest { shard: ShardId::CATALOG.0, timeout_ms, ..request };
+        let answer = if leader == self.id {
+            tokio::time::timeout_at(limit, self.serve_barrier(request)).await.ok()?
+        } else {
+            let mut client = self.router.peer(leader)?;
+            let asked = tokio::select! {
+                biased;
+                asked = tokio::time::timeout_at(limit, client.barrier(request)) => asked,
+                // A silent one is left as soon as another one leads.
+                _ = self.router.successor(ShardId::CATALOG, leader) => return None,
+            };
+            asked.ok()?.ok()?.into_inner()
         };
-        let answer = asked.ok()?.ok()?.into_inner();
         answer.failure.is_none().then_some(answer.applied_index)
     }
 

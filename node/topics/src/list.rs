@@ -36,10 +36,8 @@ impl Topics {
         show: impl Fn(&Topic) -> Option<T>,
     ) -> Result<(Vec<T>, bool), Error> {
         let limit = bounds::LIST.size(limit)? as usize;
-        self.node.catalog.look(|catalog| match catalog.cluster() {
-            None => Err(Error::not_ready()),
-            Some(_) => Ok(page(catalog, prefix, after, limit, show)),
-        })
+        self.node.catalog.require_current()?;
+        Ok(self.node.catalog.look(|catalog| page(catalog, prefix, after, limit, show)))
     }
 }
 

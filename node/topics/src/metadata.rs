@@ -151,11 +151,15 @@ fn hidden(name: &str) -> Error {
 /// The topics, and whether more follow.
 fn topics(
     catalog: &Catalog,
+    is_current: bool,
     which: Which,
     shards: &ShardInfos,
     seen: &Seen,
 ) -> (Vec<TopicInfo>, bool) {
     let is_seen = |topic: &&Topic| seen.has(&topic.name);
+    let unknown = |name: &str| {
+        if is_current { Error::unknown_topic(name) } else { Error::not_caught_up() }
+    };
     let found = match which {
         Which::All => {
             let all = catalog.active_topics().filter(is_seen);
@@ -177,7 +181,7 @@ fn topics(
                 // It is said of topics that don't exist as well.
                 _ if !seen.has(&name) => failed(hidden(&name), name),
                 Some(topic) => topic_info(topic, shards),
-                None => failed(Error::unknown_topic(&name), name),
+                None => failed(unknown(&name), name),
             };
             names.into_iter().map(one).collect()
         }
@@ -185,9 +189,7 @@ fn topics(
             // What may not be seen isn't told from what isn't there.
             let one = |id: u64| match catalog.topic(TopicId(id)).filter(is_seen) {
                 Some(topic) if topic.is_active() => topic_info(topic, shards),
-                Some(_) | None => {
-                    failed(Error::unknown_topic(&format!("number {id}")), String::new())
-                }
+                Some(_) | None => failed(unknown(&format!("number {id}")), String::new()),
             };
             ids.into_iter().map(one).collect()
         }
@@ -218,6 +220,7 @@ impl Topics {
             return Err(Error::invalid("the number of topics", named, &expected));
         }
         let shards = self.shard_infos();
+        let is_current = self.node.catalog.is_current();
         self.node.catalog.look(|catalog| {
             let cluster = catalog.cluster().ok_or_else(Error::not_ready)?;
             let present = catalog.nodes().filter(|node| node.state != NodeState::Removed);
@@ -228,7 +231,7 @@ impl Topics {
             });
             let active = catalog.nodes().filter(|node| node.state == NodeState::Active).count();
             let active = u32::try_from(active).unwrap_or(u32::MAX);
-            let (topics, more) = topics(catalog, which, &shards, seen);
+            let (topics, more) = topics(catalog, is_current, which, &shards, seen);
             Ok(Metadata {
                 cluster_id: cluster.cluster_id.clone(),
                 nodes: nodes.collect(),

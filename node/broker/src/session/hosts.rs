@@ -24,7 +24,11 @@ impl Session {
         let catalog = &self.rooms.node.catalog;
         self.rooms.queues.check_amqp_level("a virtual host")?;
         let found = catalog.look(|catalog| catalog.parameters().has_host(name));
-        if found || catalog.has_caught_up() { Ok(found) } else { Err(Error::not_caught_up()) }
+        if found {
+            return Ok(true);
+        }
+        catalog.require_current()?;
+        Ok(catalog.look(|catalog| catalog.parameters().has_host(name)))
     }
 
     /// The parameters of a component that the client may see, in one virtual host or in all.
@@ -104,12 +108,12 @@ impl Session {
         self.rooms.node.catalog.look(|catalog| catalog.version().0)
     }
 
-    /// Waits until this node knows every change of the catalog that was answered before the call.
+    /// Waits until every serving node has each catalog change that was committed before the call.
     ///
     /// # Errors
     /// The catalog's leader doesn't answer in time.
     pub async fn catalog_barrier(&self) -> Result<(), Error> {
-        self.rooms.node.catalog_barrier(self.rooms.node.default_deadline()).await
+        self.rooms.node.catalog_barrier_everywhere(self.rooms.node.default_deadline()).await
     }
 
     /// Whether the cluster has reached a feature level.

@@ -167,6 +167,7 @@ impl Session {
         tokio::select! {
             () = self.rooms.node.stopped() => Error::stopping(),
             () = self.caller.client.changed() => Error::rights_changed(),
+            () = self.caller.client.rights_unknown() => Error::not_caught_up(),
         }
     }
 

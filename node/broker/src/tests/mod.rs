@@ -30,4 +30,5 @@ mod receiving;
 mod redrives;
 mod requests;
 mod silence;
+mod stale_catalog;
 mod subscribing;

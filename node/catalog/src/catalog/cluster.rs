@@ -50,6 +50,8 @@ impl FeatureLevel {
     pub const DEDUPLICATION_HEADER: Self = Self(7);
     /// From this level on, nodes sync small writes in a journal, which older releases would ignore.
     pub const JOURNAL: Self = Self(7);
+    /// From this level on, all nodes hold leases on their copies of the catalog.
+    pub const CATALOG_LEASES: Self = Self(8);
     /// The newest level that this release speaks.
     pub const NEWEST: Self = Self(8);
 }

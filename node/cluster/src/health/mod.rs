@@ -105,7 +105,8 @@ impl Cluster {
             let why = self.0.waits_for.lock().expect("nothing panics under this lock").clone();
             return Err(format!("this node isn't in a cluster yet: {why}"));
         }
-        self.0.health.latest().ready.clone()
+        self.0.health.latest().ready.clone()?;
+        self.0.shards.catalog.require_current().map_err(|error| error.detail)
     }
 
     /// Looks at everything, again and again. Ends never.
@@ -155,9 +156,6 @@ impl Cluster {
             let ready = gate.look(&placements, &served, &around, &leaders, now);
             (Arc::new(seen), ready)
         });
-        if ready.is_ok() {
-            self.0.shards.catalog.set_caught_up();
-        }
         *health.latest() = Latest { description: Arc::clone(&description), ready };
         description
     }

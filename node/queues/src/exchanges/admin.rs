@@ -53,7 +53,7 @@ impl Queues {
     /// # Errors
     /// No such exchange, or no catalog yet.
     pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
-        self.node.catalog.look(|catalog| {
+        self.node.catalog.look_up(|catalog| {
             catalog.cluster().ok_or_else(Error::not_ready)?;
             catalog.exchange(name).ok_or_else(|| unknown_exchange(name))
         })
@@ -121,10 +121,8 @@ impl Queues {
         seen: &Seen,
     ) -> Result<(Vec<Arc<Exchange>>, bool), Error> {
         let limit = bounds::LIST.size(limit)? as usize;
+        self.node.catalog.require_current()?;
         self.node.catalog.look(|catalog| {
-            if catalog.cluster().is_none() {
-                return Err(Error::not_ready());
-            }
             // The prefix itself may be a name, and is the first that has it.
             let (from, inclusive) = if after < prefix { (prefix, true) } else { (after, false) };
             let rest = catalog.routes().exchanges_from(from, inclusive);

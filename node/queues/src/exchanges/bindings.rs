@@ -119,6 +119,7 @@ impl Queues {
     ) -> Result<(Vec<Listed>, bool), Error> {
         let limit = bounds::LIST.size(ends.limit)? as usize;
         let after = BindingId(ends.after);
+        self.node.catalog.require_current()?;
         self.node.catalog.look(|catalog| {
             let routes = catalog.routes();
             if let Some(source) = &ends.source {

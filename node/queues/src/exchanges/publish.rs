@@ -117,6 +117,7 @@ impl Queues {
         let queues = self;
         let Publish { exchange, mut messages, timeout: _ } = publish;
         within("messages", messages.len())?;
+        queues.node.ensure_current_catalog(deadline).await?;
         if queues.may_publish(&exchange)? {
             messages.iter_mut().for_each(|publication| delay(&mut publication.message));
         }
@@ -230,8 +231,7 @@ impl Queues {
     /// Checks that clients may publish to an exchange, and returns whether it delays messages.
     fn may_publish(&self, exchange: &str) -> Result<bool, Error> {
         if host::local(exchange).is_empty() {
-            let founded = self.node.catalog.look(|catalog| catalog.cluster().is_some());
-            return if founded { Ok(false) } else { Err(Error::not_ready()) };
+            return Ok(false);
         }
         let known = self.exchange_info(exchange)?;
         if known.internal {

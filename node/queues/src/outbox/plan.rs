@@ -72,6 +72,8 @@ pub(super) async fn bring(
     told: Told,
 ) -> Result<Step, Error> {
     let loaded = load(queues, source, way, messages, told).await?;
+    // An old copy of the catalog may lack some of the bindings.
+    queues.node.ensure_current_catalog(Instant::now() + ASKED).await?;
     let mut run = plan(queues, source, way, loaded.clone()).await?;
     if run.targets.is_empty() && !run.goes_round {
         // Before anything is dropped: this node's copy of the catalog may be old.

@@ -43,11 +43,11 @@ impl Error {
         Self { retry_after_ms: 500, ..error }
     }
 
-    /// This node has just started, and may not have heard of something yet.
+    /// This node's copy of the catalog may lack an acknowledged change.
     #[must_use]
     pub fn not_caught_up() -> Self {
-        let detail = "this node has just started, and doesn't know yet who may do what: try \
-                      again, or ask another node";
+        let detail = "this node's copy of the catalog may be out of date, because the node has \
+                      just started or cannot reach the catalog's leader: retry, or use another node";
         let error = Self::new(Kind::Unavailable, Code::NOT_READY, detail);
         Self { retry_after_ms: 100, ..error }
     }

@@ -1,0 +1,216 @@
+//! Leases that tell a node that its catalog copy has every acknowledged change.
+//!
+//! A node renews its lease in the background with a read barrier at the catalog's leader, and
+//! reports its applied index with each request. A change is acknowledged only when every node has
+//! reported it or its lease has expired. A request that relies on the absence of a binding, a queue
+//! or a rule therefore needs a clock reading instead of a round trip.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kontiki_proto::node::{BarrierRequest, CatalogLease};
+use kontiki_raft::Shard;
+use kontiki_storage::id::{LogIndex, NodeId, ShardId};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::error::Error;
+use crate::node::Node;
+
+/// The length of a lease, from the moment its request is sent. It outlasts an election, and bounds
+/// how long changes wait after a node has failed. Not a setting: all nodes must agree on it.
+pub(crate) const LEASE: Duration = Duration::from_secs(2);
+/// The part of a lease that its holder uses; the rest allows for clock drift.
+const LEASE_USED: Duration = Duration::from_millis(1_800);
+/// The time between renewals while the catalog does not change.
+pub(crate) const RENEW_INTERVAL: Duration = Duration::from_millis(400);
+
+/// The leases that this node has granted as the catalog's leader.
+pub(crate) struct LeaseTable(watch::Sender<Grants>);
+
+#[derive(Default)]
+struct Grants {
+    holders: BTreeMap<NodeId, Holder>,
+    /// The latest term in which this node led, and when the leases of earlier leaders expire.
+    inherited: Option<(u64, Instant)>,
+}
+
+struct Holder {
+    /// Committed, so every later lease covers it too, even after a restart.
+    applied: u64,
+    expires: Instant,
+}
+
+impl Grants {
+    /// The time until which one of `nodes` may use a copy that lacks `index`.
+    fn stale_until(&self, nodes: &[NodeId], index: u64) -> Option<Instant> {
+        let inherited = self.inherited.map(|(_, expires)| expires);
+        let until = |node: &NodeId| match self.holders.get(node) {
+            Some(holder) if holder.applied >= index => None,
+            holder => holder.map(|holder| holder.expires).max(inherited),
+        };
+        nodes.iter().chain(self.holders.keys()).filter_map(until).max()
+    }
+}
+
+impl LeaseTable {
+    pub(crate) fn new() -> Self {
+        Self(watch::Sender::default())
+    }
+
+    /// Records a lease. Must precede its barrier, or a change committed in between would miss it.
+    pub(crate) fn grant(&self, lease: CatalogLease) {
+        let expires = Instant::now() + LEASE;
+        self.0.send_modify(|grants| {
+            let holder = grants.holders.entry(NodeId(lease.node));
+            let holder = holder.or_insert(Holder { applied: 0, expires });
+            *holder = Holder { applied: holder.applied.max(lease.applied_index), expires };
+        });
+    }
+
+    /// Records that this node leads in `term`. Earlier leaders' grants are unknown here.
+    pub(crate) fn observe_term(&self, term: u64) {
+        self.0.send_if_modified(|grants| {
+            let is_new = grants.inherited.is_none_or(|(known, _)| known < term);
+            if is_new {
+                grants.inherited = Some((term, Instant::now() + LEASE));
+            }
+            is_new
+        });
+    }
+
+    /// Waits until no node holds a lease on a copy that lacks the committed `index`.
+    pub(crate) async fn wait_for_holders(&self, nodes: &[NodeId], index: u64) {
+        // Leases granted from now on cover the index.
+        let limit = Instant::now() + LEASE;
+        let mut grants = self.0.subscribe();
+        loop {
+            let until = grants.borrow_and_update().stale_until(nodes, index);
+            let until = until.map(|until| until.min(limit));
+            let Some(until) = until.filter(|until| *until > Instant::now()) else { return };
+            let _ = timeout_at(until, grants.changed()).await;
+        }
+    }
+}
+
+impl Node {
+    /// Returns when this node's copy has every change that was acknowledged before the call. Asks
+    /// the catalog's leader only if the lease has expired.
+    ///
+    /// # Errors
+    /// The lease has expired, and no leader has answered in time.
+    pub async fn ensure_current_catalog(&self, deadline: Instant) -> Result<(), Error> {
+        if self.catalog.is_current() {
+            return Ok(());
+        }
+        self.catalog.look(|catalog| catalog.cluster().map(drop)).ok_or_else(Error::not_ready)?;
+        Box::pin(self.catalog_barrier(deadline)).await
+    }
+
+    /// Renews this node's lease. Never returns.
+    pub(crate) async fn renew_catalog_lease(&self) {
+        loop {
+            if self.renew_once().await.is_none() {
+                sleep(Duration::from_millis(self.options.route.retry_ms)).await;
+            }
+        }
+    }
+
+    /// Renews the lease, and waits until the next renewal is due.
+    async fn renew_once(&self) -> Option<()> {
+        let replica = self.raft.shard(ShardId::CATALOG)?;
+        let (applied_index, sent) = (replica.applied().0, Instant::now());
+        let lease = Some(CatalogLease { node: self.id.0, applied_index });
+        let request = BarrierRequest { lease, ..BarrierRequest::default() };
+        let index = self.catalog_index(request, sent + LEASE).await?;
+        // A replica that is stuck asks for no further lease, which would delay every change.
+        loop {
+            let reached = timeout(RENEW_INTERVAL, replica.wait_applied(LogIndex(index))).await;
+            self.is_catalog_replica(&replica).then_some(())?;
+            if reached.is_ok() {
+                break;
+            }
+        }
+        self.catalog.extend_lease(sent + LEASE_USED);
+        // A change is reported at once, because its acknowledgement waits for the report.
+        let changed = replica.wait_applied(LogIndex(applied_index + 1));
+        let _ = timeout_at(sent + RENEW_INTERVAL, changed).await;
+        Some(())
+    }
+
+    fn is_catalog_replica(&self, replica: &Shard) -> bool {
+        self.raft.shard(ShardId::CATALOG).is_some_and(|now| now.replica() == replica.replica())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
+
+    fn report(table: &LeaseTable, node: u32, applied_index: u64) {
+        table.grant(CatalogLease { node, applied_index });
+    }
+
+    async fn waited(table: &LeaseTable, index: u64) -> Duration {
+        let start = Instant::now();
+        table.wait_for_holders(&NODES, index).await;
+        start.elapsed()
+    }
+
+    async fn established() -> LeaseTable {
+        let table = LeaseTable::new();
+        table.observe_term(1);
+        sleep(LEASE).await;
+        NODES.iter().for_each(|node| report(&table, node.0, 5));
+        table
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_waits_for_reports_and_no_longer() {
+        let table = established().await;
+        assert_eq!(waited(&table, 5).await, Duration::ZERO);
+        let reports = async {
+            for node in NODES {
+                sleep(Duration::from_millis(10)).await;
+                report(&table, node.0, 6);
+            }
+        };
+        assert_eq!(tokio::join!(waited(&table, 6), reports).0, Duration::from_millis(20));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_first_change_waits_for_a_silent_holder() {
+        let table = established().await;
+        report(&table, 1, 7);
+        assert_eq!(waited(&table, 6).await, LEASE);
+        assert_eq!(waited(&table, 7).await, Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_leader_assumes_that_silent_nodes_hold_leases() {
+        let table = established().await;
+        sleep(LEASE * 2).await;
+        table.observe_term(3);
+        report(&table, 1, 6);
+        assert_eq!(waited(&table, 6).await, LEASE);
+        table.observe_term(3);
+        assert_eq!(waited(&table, 6).await, Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_holder_that_gets_no_responses_delays_a_change_by_one_lease() {
+        let table = established().await;
+        let retries = async {
+            loop {
+                sleep(RENEW_INTERVAL).await;
+                report(&table, 2, 5);
+            }
+        };
+        tokio::select! {
+            time = waited(&table, 6) => assert_eq!(time, LEASE),
+            () = retries => {}
+        }
+    }
+}
