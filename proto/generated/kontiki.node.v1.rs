@@ -24,6 +24,9 @@ pub struct Hello {
     /// Of whoever answers. Absent: a node of a former release, which isn't asked for its clock.
     #[prost(message, optional, tag = "6")]
     pub clock: ::core::option::Option<ClockReading>,
+    /// Of the node that dials, so that a node without data can join through it.
+    #[prost(string, tag = "7")]
+    pub peer_address: ::prost::alloc::string::String,
 }
 /// What a node says about time, milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -129,7 +132,7 @@ pub struct IdentifyResponse {
     /// Digest of the initial members and the shard count in its configuration: they must agree.
     #[prost(string, tag = "4")]
     pub founding: ::prost::alloc::string::String,
-    /// The cluster's catalog exists here: the node is a member, not only being founded.
+    /// The node is a member, and its cluster is not known to be still being founded.
     #[prost(bool, tag = "5")]
     pub founded: bool,
 }
@@ -155,6 +158,9 @@ pub struct JoinRequest {
     /// What the node says about itself, in the domain's codec.
     #[prost(bytes = "bytes", tag = "1")]
     pub spec: ::prost::bytes::Bytes,
+    /// An operator has added this node: it may replace a member at another address.
+    #[prost(bool, tag = "2")]
+    pub invited: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinResponse {
@@ -416,6 +422,9 @@ pub struct StatusResponse {
     /// The node that asks was removed from the cluster with this data directory.
     #[prost(bool, tag = "7")]
     pub removed: bool,
+    /// The catalog knows the node that asks with another data directory.
+    #[prost(bool, tag = "8")]
+    pub other_disk: bool,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {

@@ -126,6 +126,9 @@ pub enum FatalError {
         /// What it said.
         why: String,
     },
+    /// A task that all shards share has panicked.
+    #[error("Raft of this node stopped: {0}; restart the node")]
+    Task(String),
 }
 
 /// Why the node's Raft can't start.

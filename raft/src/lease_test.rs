@@ -133,7 +133,9 @@ async fn a_promise_lasts_as_long_as_when_it_was_made() {
 async fn a_leader_relies_on_the_shortest_promise() {
     let options = Options { election_timeout_ms_min: 2_000, ..Options::default() };
     let clocks = Clocks::new(NodeId(1), Arc::new(|| 0), &options, Metrics::default());
-    let links = crate::link::Links::new(NodeId(1), Arc::new(Nobody), clocks, &options);
+    let intake = crate::shard::Intake::new(NodeId(1), &options);
+    let supervisor = crate::supervisor::Supervisor::new(Arc::new(|it| panic!("{it}")), intake);
+    let links = crate::link::Links::new(NodeId(1), Arc::new(Nobody), clocks, supervisor, &options);
     let peers = [2, 3].map(|node| (NodeId(node), format!("n{node}:1")));
     links.set_peers(&peers.into());
     let promised = |node, promise_ms| {

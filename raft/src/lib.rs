@@ -27,12 +27,17 @@ pub mod mutant;
 mod mutant;
 mod mutant_learners;
 mod node;
+mod observer;
 mod options;
 mod probe;
 mod replica;
+mod reversion;
 mod shard;
 mod snapshot;
 mod succession;
+mod supervisor;
+#[cfg(test)]
+mod testing;
 mod types;
 mod upkeep;
 
@@ -42,7 +47,7 @@ pub use self::copy::{CopyRows, Held, HoldError, ShardCopy, checksum};
 pub use self::disk::Disk;
 pub use self::error::{ControlError, FatalError, ProposeError, ReadError, StartError};
 pub use self::host::{Clock, Dialer, FatalHook};
-pub use self::link::RaftService;
+pub use self::link::{ForeignCaller, ForeignCallers, RaftService};
 pub use self::machine::{Machine, MachineFactory, Stamp};
 pub use self::metrics::Metrics;
 pub use self::node::{RaftNode, Start};

@@ -31,6 +31,8 @@ pub enum Mutant {
     TransferWithinLease,
     /// A leader takes the clock of its node for the time of the shard, right or wrong.
     TrustOwnClock,
+    /// Neither a follower nor its leader notices that it has lost acknowledged entries.
+    TrustOlderDisk,
 }
 
 #[cfg(feature = "mutants")]
@@ -63,6 +65,7 @@ impl Mutant {
             Self::VoteAfterRestart => "vote-after-restart",
             Self::TransferWithinLease => "transfer-within-lease",
             Self::TrustOwnClock => "trust-own-clock",
+            Self::TrustOlderDisk => "trust-older-disk",
         }
     }
 }

@@ -11,7 +11,6 @@ use kontiki_storage::engine::{Engine, Order, ScanLimit};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::payload::Payloads;
 use kontiki_storage::{Accounting, Error, Family, View, WriteBatch, key};
-use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::impls::EmptyNode;
 use tokio::time::Instant;
@@ -19,20 +18,22 @@ use tokio::time::Instant;
 use crate::clocks::{self, ClockOffset, Clocks};
 use crate::committer::{CommitQueue, Committer};
 use crate::disk::{self, DiskMonitor};
-use crate::error::{ControlError, FatalError, StartError};
+use crate::error::{ControlError, StartError};
 use crate::host::{Clock, Dialer, FatalHook};
 use crate::lease::{self, Promise};
-use crate::link::{Links, NetworkFactory, RaftService};
+use crate::link::{ForeignCallers, Links, NetworkFactory, RaftService};
 use crate::log::{LogContext, LogStore, ShardLog, TailBudget};
 use crate::machine::MachineFactory;
 use crate::metrics::Metrics;
+use crate::observer::observe;
 use crate::options::Options;
 use crate::probe::Probe;
 use crate::replica::Raft;
 use crate::replica::{ReplicaContext, StateMachine};
+use crate::reversion::{self, Followers};
 use crate::shard::{Intake, Progress, Shard, ShardClock, ShardInner, Submitter};
 use crate::snapshot::{self, Staging};
-use crate::types::Types;
+use crate::supervisor::Supervisor;
 
 /// What a node's Raft is made of.
 pub struct Start {
@@ -77,7 +78,8 @@ pub(crate) struct Inner {
     pub(crate) budget: Arc<TailBudget>,
     pub(crate) clocks: Arc<Clocks>,
     machines: Arc<dyn MachineFactory>,
-    fatal: FatalHook,
+    pub(crate) foreign_callers: ForeignCallers,
+    supervisor: Supervisor,
     probe: Arc<dyn Probe>,
     shards: RwLock<BTreeMap<ShardId, Shard>>,
     /// Replicas whose rows can't be opened.
@@ -117,6 +119,7 @@ impl Inner {
             snapshot_part_bytes: options.snapshot_part_bytes,
             log: log.clone(),
             progress: progress.clone(),
+            followers: Followers::default(),
         }
     }
 }
@@ -138,12 +141,14 @@ impl RaftNode {
         );
         let staging = Staging::new(engine, payloads, accounting, queue);
         let clocks = Clocks::new(node, start.clock, &options, start.metrics.clone());
-        let links = Links::new(node, dialer, Arc::clone(&clocks), &options);
+        let intake = Intake::new(node, &options);
+        let supervisor = Supervisor::new(start.fatal, Arc::clone(&intake));
+        let links = Links::new(node, dialer, Arc::clone(&clocks), supervisor.clone(), &options);
         let lost = links.lost();
         let inner = Inner {
             node,
             links,
-            intake: Intake::new(node, &options),
+            intake,
             disk: DiskMonitor::new(options.free_bytes_propose_min),
             budget: TailBudget::new(options.tail_bytes_max),
             staging,
@@ -152,15 +157,16 @@ impl RaftNode {
             metrics: start.metrics,
             machines: start.machines,
             clocks,
-            fatal: start.fatal,
+            foreign_callers: ForeignCallers::default(),
+            supervisor,
             probe: start.probe,
             shards: RwLock::default(),
             broken: Mutex::default(),
             turn: tokio::sync::Mutex::new(()),
         };
         let inner = Arc::new(inner);
-        tokio::spawn(crate::succession::run(Arc::downgrade(&inner), lost));
-        tokio::spawn(clocks::run(Arc::downgrade(&inner.clocks)));
+        inner.supervisor.spawn(crate::succession::run(Arc::downgrade(&inner), lost));
+        inner.supervisor.spawn(clocks::run(Arc::downgrade(&inner.clocks)));
         Ok((Self(inner), committer))
     }
 
@@ -174,6 +180,12 @@ impl RaftNode {
     /// members of the same cluster are listened to.
     pub fn set_cluster(&self, cluster_id: &str) {
         self.0.links.set_cluster(cluster_id);
+    }
+
+    /// Nodes whose links were refused because this node was not in their cluster.
+    #[must_use]
+    pub fn foreign_callers(&self) -> &ForeignCallers {
+        &self.0.foreign_callers
     }
 
     /// Where the other nodes are. Links to new ones are opened, to missing ones closed.
@@ -235,8 +247,8 @@ impl RaftNode {
                 Err(error) => return Err(error),
             }
         }
-        tokio::spawn(crate::upkeep::run(Arc::downgrade(&self.0)));
-        tokio::spawn(disk::run(Arc::downgrade(&self.0)));
+        inner.supervisor.spawn(crate::upkeep::run(Arc::downgrade(&self.0)));
+        inner.supervisor.spawn(disk::run(Arc::downgrade(&self.0)));
         Ok(())
     }
 
@@ -277,6 +289,8 @@ impl RaftNode {
         let inner = &self.0;
         let options = &inner.options;
         let refused = |why: String| StartError::Raft { shard, why };
+        reversion::check(inner.staging.engine.as_ref(), shard, replica)?;
+        let supervisor = inner.supervisor.for_shard(shard);
         let log =
             ShardLog::open(shard, inner.log_context()).map_err(|error| opened(shard, error))?;
         let progress = Arc::new(Progress::new(shard));
@@ -300,8 +314,8 @@ impl RaftNode {
         let network = inner.network(shard, replica, &log, &progress);
         let store = LogStore(log.clone());
         // Entries that were committed and not applied are read, and applied, before it returns.
-        let started = Raft::new(replica.0, Arc::new(config), network, store, machine).await;
-        let raft = started.map_err(|error| {
+        let started = Raft::new(replica.0, Arc::new(config), network, store, machine);
+        let raft = supervisor.scope(started).await.map_err(|error| {
             if log.is_corrupt() || progress.is_corrupt() {
                 return Error::corrupt(format!("shard {shard}"), error.to_string()).into();
             }
@@ -324,16 +338,12 @@ impl RaftNode {
             clock: Arc::clone(&clock),
         }));
         if let Some(promise) = promise {
-            let raft = raft.clone();
-            tokio::spawn(async move {
-                promise.over().await;
-                raft.runtime_config().elect(true);
-            });
+            supervisor.spawn(elect_after(promise, raft.clone()));
         }
         let replicated = inner.metrics.replicate_seconds.clone();
-        tokio::spawn(submitter.run(raft, clock, inner.free_bytes(), replicated));
-        let observers = (inner.fatal.clone(), inner.probe.clone(), inner.metrics.clone());
-        tokio::spawn(observe(opened.clone(), observers));
+        supervisor.spawn(submitter.run(raft, clock, inner.free_bytes(), replicated));
+        let observers = (supervisor.clone(), inner.probe.clone(), inner.metrics.clone());
+        supervisor.spawn(observe(opened.clone(), observers));
         self.shards_mut().insert(shard, opened.clone());
         Ok(opened)
     }
@@ -509,6 +519,11 @@ impl RaftNode {
     }
 }
 
+async fn elect_after(promise: Promise, raft: Raft) {
+    promise.over().await;
+    raft.runtime_config().elect(true);
+}
+
 async fn stop(shard: &Shard) {
     shard.0.submitter.close();
     if let Err(error) = shard.0.raft.shutdown().await {
@@ -524,58 +539,5 @@ fn opened(shard: ShardId, error: std::io::Error) -> StartError {
         Ok(error) => StartError::Storage(error),
         Err(_) if corrupt => StartError::Storage(Error::corrupt(format!("shard {shard}"), text)),
         Err(_) => StartError::Raft { shard, why: text },
-    }
-}
-
-/// Passes on who leads, until the replica stops; a stop that nobody asked for is reported.
-async fn observe(shard: Shard, observers: (FatalHook, Arc<dyn Probe>, Metrics)) {
-    let (fatal, probe, counts) = observers;
-    let mut server = shard.0.raft.server_metrics();
-    let mut led = None;
-    let mut last_leader = None;
-    loop {
-        {
-            let metrics = server.borrow_watched();
-            let leader = metrics.current_leader.map(ReplicaId);
-            let leads = metrics.state.is_leader() && leader == Some(shard.replica());
-            let term = metrics.vote.leader_id.term;
-            shard.0.progress.set_leader(leader, term, leads);
-            if leader.is_some() && leader != last_leader {
-                // The first one is no change.
-                counts.leader_changes.inc_by(u64::from(last_leader.is_some()));
-                last_leader = leader;
-            }
-            if leads && led != Some(term) {
-                led = Some(term);
-                counts.elections_won.inc();
-                probe.leads(shard.id(), shard.replica(), term);
-            }
-        }
-        tokio::select! {
-            changed = server.changed() => {
-                if changed.is_err() {
-                    break;
-                }
-            }
-            // Whoever needs its state could never have it: another one is to lead, which can give
-            // it, and this one is rebuilt.
-            () = shard.0.progress.unreadable.notified() => {
-                shard.condemn("its state can't be read for another replica").await;
-            }
-        }
-    }
-    let state = shard.0.raft.metrics().borrow_watched().running_state.clone();
-    shard.0.progress.set_leader(None, shard.role().term, false);
-    let is_damaged = shard.0.progress.is_corrupt() || shard.0.log.is_corrupt();
-    counts.damaged.inc_by(u64::from(is_damaged));
-    let Err(why) = state else { return };
-    if matches!(why, openraft::errors::Fatal::<Types>::Stopped) {
-        return;
-    }
-    if is_damaged {
-        shard.0.progress.mark_corrupt();
-        tracing::error!(shard = %shard.id(), %why, "a replica is damaged and must be rebuilt");
-    } else {
-        fatal(FatalError::Raft { shard: shard.id(), why: why.to_string() });
     }
 }

@@ -20,7 +20,7 @@ impl openraft::RaftTypeConfig for Types {
     type Vote = Vote;
     type Payload = EntryPayload;
     type Entry = Entry;
-    type AsyncRuntime = openraft::impls::TokioRuntime;
+    type AsyncRuntime = crate::supervisor::Runtime;
     type Responder<T>
         = crate::shard::answer::Answer<T>
     where

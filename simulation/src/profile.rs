@@ -157,6 +157,7 @@ impl Shape {
                 leader_keep_ms: 8_000,
                 leader_moves_max: 2,
                 rejoin: false,
+                founding_wait_ms: 1_200,
             },
         };
         match profile {

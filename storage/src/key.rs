@@ -8,6 +8,7 @@
 //!   1  vote
 //!   2  purged      the last log id that was purged
 //!   3  entry       [index u64]
+//!   4  reverted    the replica that has lost entries which it had acknowledged
 //!
 //! family State   [shard u32][generation u32][kind u8]...       a Space is shard and generation
 //!   generation 0, one row per shard
@@ -67,6 +68,7 @@ pub const FIRST_GENERATION: u32 = 1;
 const VOTE: u8 = 1;
 const PURGED: u8 = 2;
 const ENTRY: u8 = 3;
+const REVERTED: u8 = 4;
 
 const GENERATION: u8 = 0;
 const APPLIED: u8 = 1;
@@ -146,6 +148,12 @@ pub fn raft_vote(shard: ShardId) -> Bytes {
 #[must_use]
 pub fn raft_purged(shard: ShardId) -> Bytes {
     log_key(shard, PURGED).freeze()
+}
+
+/// Marks a shard's replica as having lost acknowledged entries: its id, a `u64`.
+#[must_use]
+pub fn raft_reverted(shard: ShardId) -> Bytes {
+    log_key(shard, REVERTED).freeze()
 }
 
 /// An entry of a shard's log.

@@ -51,7 +51,12 @@ pub fn start(disk: &Disk, begin_ms: i64) -> Start {
         initial_members: BTreeMap::from([(NodeId(1), peer.to_owned())]),
         join: Vec::new(),
         options,
-        cluster: cluster::Options { shards: 2, check_ms: 50, ..cluster::Options::default() },
+        cluster: cluster::Options {
+            shards: 2,
+            check_ms: 50,
+            founding_wait_ms: 0,
+            ..cluster::Options::default()
+        },
         raft: kontiki_raft::Options::default(),
         access: access::Options::default(),
     }

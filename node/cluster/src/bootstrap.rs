@@ -5,6 +5,9 @@
 //! cluster made. A node without data that finds members of a cluster joins it. So a node that has
 //! lost its disk can't found a second cluster beside the others, nor take part in elections with a
 //! memory that it hasn't.
+//!
+//! A node that knows of any other cluster id never founds: neither that of an initial member, nor
+//! that of a node which has contacted it (see `admission`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,10 +20,12 @@ use kontiki_proto::node::{
     FoundRequest, FoundResponse, IdentifyRequest, IdentifyResponse, InviteRequest, InviteResponse,
     JoinRequest, JoinResponse, Member,
 };
+use kontiki_raft::ForeignCaller;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use tokio::time::Instant;
 use tonic::Status;
 
-use super::identity::Membership;
+use super::identity::{Identity, Membership};
 use super::{Cluster, Standing, new_follower};
 use kontiki_shards::Error;
 
@@ -32,8 +37,10 @@ impl Cluster {
     pub(super) async fn begin(&self) -> Result<(), Error> {
         let mut wait = WAIT_MIN;
         let mut told = String::new();
+        let found_at = Instant::now() + Duration::from_millis(self.0.options.founding_wait_ms);
         while self.identity().membership.is_none() {
-            match self.try_begin().await {
+            let attempted_at = Instant::now();
+            match self.try_begin(found_at).await {
                 Ok(()) => break,
                 Err(why) => {
                     if why != told {
@@ -48,6 +55,7 @@ impl Cluster {
             }
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
+                () = tokio::time::sleep_until(found_at), if attempted_at < found_at => {}
                 () = self.0.wake.notified() => {}
             }
             wait = (wait * 2).min(WAIT_MAX);
@@ -92,7 +100,7 @@ impl Cluster {
         initialized.map_err(|error| Error::internal(error.to_string()))
     }
 
-    async fn try_begin(&self) -> Result<(), String> {
+    async fn try_begin(&self, found_at: Instant) -> Result<(), String> {
         let join = self.0.join.lock().expect("nothing panics under this lock").clone();
         let mut addresses = join;
         let others = self.0.initial_members.iter().filter(|(node, _)| **node != self.0.node);
@@ -100,9 +108,13 @@ impl Cluster {
         addresses.dedup();
         let mut silent = Vec::new();
         let mut answers = Vec::new();
+        let mut refused = None;
         for address in &addresses {
             match self.identify(address).await {
-                Ok(answer) if answer.founded => return self.join(address).await,
+                Ok(answer) if answer.founded => match self.join(address, &answer).await {
+                    Ok(()) => return Ok(()),
+                    Err(why) => refused = refused.or(Some(why)),
+                },
                 Ok(answer) => answers.push((address.clone(), answer)),
                 Err(why) => silent.push(format!("{address}: {}", why.message())),
             }
@@ -110,6 +122,9 @@ impl Cluster {
         if self.identity().membership.is_some() {
             // Another node has made this one a member in the meantime.
             return Ok(());
+        }
+        if let Some(why) = refused {
+            return Err(why);
         }
         if !self.0.initial_members.contains_key(&self.0.node) {
             let text = if addresses.is_empty() {
@@ -122,10 +137,38 @@ impl Cluster {
         if !silent.is_empty() {
             return Err(format!("initial members don't answer: {}", silent.join("; ")));
         }
+        let existing = self.existing_members(self.identity().founding.as_deref());
+        if !existing.is_empty() {
+            return self.join_existing(&existing).await;
+        }
+        self.check_founders(&answers)?;
+        if Instant::now() < found_at {
+            return Err("listening for an existing cluster before founding a new one".to_owned());
+        }
         self.found(&answers).await
     }
 
-    async fn identify(&self, address: &str) -> Result<IdentifyResponse, Status> {
+    /// Joins through nodes that have contacted this one; there is at least one.
+    async fn join_existing(&self, callers: &[ForeignCaller]) -> Result<(), String> {
+        let mut failure = "no member has sent its address".to_owned();
+        for address in callers.iter().filter_map(|caller| caller.peer_address.as_deref()) {
+            failure = match self.identify(address).await {
+                Ok(answer) => match self.join(address, &answer).await {
+                    Ok(()) => return Ok(()),
+                    Err(why) => why,
+                },
+                Err(why) => format!("{address}: {}", why.message()),
+            };
+        }
+        Err(format!(
+            "node {} of the existing cluster {} expects this node, which cannot join it yet \
+             ({failure}): list all its nodes in node.initial_members or, to found a new cluster, \
+             stop them and restart this node",
+            callers[0].node, callers[0].cluster_id
+        ))
+    }
+
+    pub(super) async fn identify(&self, address: &str) -> Result<IdentifyResponse, Status> {
         let request = self.request(IdentifyRequest { from_node: self.0.node.0 });
         self.within(self.peer(address).identify(request)).await
     }
@@ -141,27 +184,26 @@ impl Cluster {
     }
 
     /// The first of the initial members founds; the others wait to be asked.
-    async fn found(&self, answers: &[(String, IdentifyResponse)]) -> Result<(), String> {
-        let ours = self.founding();
+    fn check_founders(&self, answers: &[(String, IdentifyResponse)]) -> Result<(), String> {
+        let (ours, begun) = (self.founding(), self.identity().founding);
         for (address, answer) in answers {
-            if answer.founding != ours {
-                let theirs = &answer.founding;
-                return Err(format!(
-                    "node {} at {address} is configured with [{theirs}], this one with [{ours}]: \
-                     make node.initial_members and cluster.shards the same",
-                    answer.node_id
-                ));
-            }
+            check_founder(address, answer, &ours, begun.as_deref())?;
         }
         let first = self.0.initial_members.keys().next().expect("this node is one of them");
         if *first != self.0.node {
             return Err(format!("node {first} founds the cluster"));
         }
-        let begun = answers.iter().find(|(_, answer)| !answer.cluster_id.is_empty());
-        let cluster_id = match begun {
-            Some((_, answer)) => answer.cluster_id.clone(),
-            None => hex((self.0.random)()),
-        };
+        Ok(())
+    }
+
+    async fn found(&self, answers: &[(String, IdentifyResponse)]) -> Result<(), String> {
+        let ours = self.founding();
+        let mut identity = self.identity();
+        let cluster_id = identity.founding.clone().unwrap_or_else(|| hex((self.0.random)()));
+        if identity.founding.is_none() && !answers.is_empty() {
+            identity.founding = Some(cluster_id.clone());
+            self.store_identity(identity).await.map_err(|error| error.to_string())?;
+        }
         for (address, _) in answers {
             let request = FoundRequest {
                 cluster_id: cluster_id.clone(),
@@ -252,18 +294,28 @@ impl Cluster {
     ) -> Result<(), kontiki_storage::Error> {
         let mut identity = self.identity();
         identity.membership = Some(membership);
+        self.store_identity(identity).await
+    }
+
+    async fn store_identity(&self, identity: Identity) -> Result<(), kontiki_storage::Error> {
         identity.store(self.0.engine.as_ref()).await?;
         *self.0.identity.lock().expect("nothing panics under this lock") = identity;
         Ok(())
     }
 
     /// Asks a member to let this node in.
-    async fn join(&self, address: &str) -> Result<(), String> {
-        let spec = encode_spec(&self.spec());
-        let asked = self.within(self.peer(address).join(self.request(JoinRequest { spec }))).await;
+    async fn join(&self, address: &str, member: &IdentifyResponse) -> Result<(), String> {
+        let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
+        let invited = invited_to.as_ref() == Some(&member.cluster_id);
+        let request = JoinRequest { spec: encode_spec(&self.spec()), invited };
+        let asked = self.within(self.peer(address).join(self.request(request))).await;
         let answer = asked.map_err(|why| format!("{address}: {}", why.message()))?;
         if let Some(failure) = answer.failure {
             return Err(format!("{address} doesn't let this node in: {}", failure.message));
+        }
+        if self.identity().membership.is_some() {
+            // It has become a founder since it asked.
+            return Ok(());
         }
         let known = answer.members.into_iter();
         let membership = Membership {
@@ -321,9 +373,7 @@ impl Cluster {
     /// Answers: who is this?
     pub fn identify_self(&self) -> IdentifyResponse {
         let cluster_id = self.cluster_id().unwrap_or_default();
-        // What a node remembers that joins anew doesn't count.
-        let founded = !cluster_id.is_empty();
-        let founded = founded && self.with_catalog(|catalog| catalog.cluster().is_some());
+        let founded = !cluster_id.is_empty() && !self.is_being_founded();
         IdentifyResponse {
             node_id: self.0.node.0,
             cluster_id,
@@ -331,6 +381,15 @@ impl Cluster {
             founding: self.founding(),
             founded,
         }
+    }
+
+    /// An empty catalog alone proves nothing: it may be unopened, damaged or being rebuilt.
+    fn is_being_founded(&self) -> bool {
+        let first = ReplicaId::new(self.0.node, 1);
+        let replica = self.0.raft.shard(ShardId::CATALOG);
+        replica.is_some_and(|shard| shard.replica() == first && !shard.has_failed())
+            && self.identity().membership.is_some_and(|membership| membership.acted_at == 0)
+            && self.with_catalog(|catalog| catalog.cluster().is_none())
     }
 
     /// Answers a founder. Asked again by the same, the answer is the same.
@@ -345,6 +404,11 @@ impl Cluster {
         }
         match self.cluster_id() {
             None => {
+                if let Some(caller) = self.existing_members(Some(&request.cluster_id)).first() {
+                    let (node, id) = (self.0.node, &caller.cluster_id);
+                    let text = format!("the existing cluster {id} expects node {node}");
+                    return Err(Status::failed_precondition(text));
+                }
                 let done = self.become_founder(&request.cluster_id).await;
                 done.map_err(|error| Status::internal(error.to_string()))?;
                 self.wake();
@@ -363,6 +427,7 @@ impl Cluster {
         let spec = minicbor::decode::<NodeSpec>(&request.spec)
             .map_err(|why| Error::invalid("spec", why, "what a node says about itself"))?;
         let node = spec.node;
+        self.check_replacement(&spec, request.invited).await?;
         let reply = self.propose(Command::JoinNode(spec)).await?;
         let Reply::NodeJoined { incarnation, lost } = reply else {
             return Err(Error::internal("the catalog answered a join with something else"));
@@ -401,6 +466,9 @@ impl Cluster {
             None => {
                 let mut join = self.0.join.lock().expect("nothing panics under this lock");
                 join.clone_from(&request.members);
+                let invited_to = self.0.invited_to.lock();
+                *invited_to.expect("nothing panics under this lock") =
+                    Some(request.cluster_id.clone());
             }
         }
         self.wake();
@@ -423,6 +491,31 @@ impl Cluster {
     }
 }
 
+/// Whether another initial member can found a cluster with this node, which has `begun` to found
+/// one or not.
+fn check_founder(
+    address: &str,
+    answer: &IdentifyResponse,
+    ours: &str,
+    begun: Option<&str>,
+) -> Result<(), String> {
+    let (node, id, theirs) = (answer.node_id, &answer.cluster_id, &answer.founding);
+    // A member that is still starting may not know yet that its cluster is founded.
+    if !id.is_empty() && begun != Some(id.as_str()) {
+        return Err(format!(
+            "node {node} at {address} belongs to cluster {id}, which admits no nodes yet; if that \
+             cluster never becomes ready and never was, empty the data directories of its nodes"
+        ));
+    }
+    if theirs != ours {
+        return Err(format!(
+            "node {node} at {address} is configured with [{theirs}], this one with [{ours}]: make \
+             node.initial_members and cluster.shards the same"
+        ));
+    }
+    Ok(())
+}
+
 pub(super) fn members(nodes: &BTreeMap<NodeId, String>) -> Vec<Member> {
     let member = |(node, address): (&NodeId, &String)| Member {
         node_id: node.0,
@@ -437,4 +530,20 @@ fn encode_spec(spec: &NodeSpec) -> bytes::Bytes {
 
 fn hex(bytes: [u8; 16]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_node_that_began_a_founding_resumes_it() {
+        let allowed = |cluster_id: &str, begun| {
+            let (cluster_id, founding) = (cluster_id.to_owned(), "shards=1".to_owned());
+            let answer = IdentifyResponse { cluster_id, founding, ..IdentifyResponse::default() };
+            check_founder("b:1", &answer, "shards=1", begun).is_ok()
+        };
+        assert!(allowed("", None) && allowed("", Some("x")) && allowed("x", Some("x")));
+        assert!(!allowed("x", None) && !allowed("x", Some("y")));
+    }
 }

@@ -25,6 +25,10 @@ pub struct Identity {
     /// Layout of the keys in this directory.
     #[n(3)]
     keys: u8,
+    /// The id of the cluster that this node has begun to found with others: the only one whose
+    /// founding it may resume.
+    #[n(4)]
+    pub(crate) founding: Option<String>,
 }
 
 /// The cluster that a node belongs to.
@@ -114,7 +118,8 @@ impl Identity {
 
     /// Of a data directory without data.
     pub(super) fn new(node: NodeId, disk: [u8; 16]) -> Self {
-        Self { node: node.0, disk: DiskId(disk), membership: None, keys: key::VERSION }
+        let disk = DiskId(disk);
+        Self { node: node.0, disk, membership: None, keys: key::VERSION, founding: None }
     }
 
     /// Makes it durable.

@@ -6,12 +6,14 @@
 //! on the data path.
 //!
 //! `identity` is what a node knows of itself before it has a catalog; `bootstrap` founds or joins;
+//! `admission` prevents a second cluster, and a second node of one number;
 //! `replicas` makes the node's replicas what they should be; `lead` does so with the groups that
 //! the node leads; `disks` reacts to low disk space; `admin` is what operators ask for; `standing`
 //! lets a node that was removed join again; `health` says whether all is well, and `describe` what
 //! there is.
 
 mod admin;
+mod admission;
 mod bootstrap;
 mod describe;
 mod disks;
@@ -71,6 +73,9 @@ pub struct Options {
     /// cluster add-node`. For platforms that use the numbers and disks of removed nodes again.
     /// Default false.
     pub rejoin: bool,
+    /// Before it founds a cluster, an empty node waits this long for nodes of an existing cluster
+    /// to contact it, and then joins that one instead. At most 600,000; default 1,200.
+    pub founding_wait_ms: u64,
 }
 
 impl Default for Options {
@@ -84,6 +89,7 @@ impl Default for Options {
             leader_keep_ms: 60_000,
             leader_moves_max: 4,
             rejoin: false,
+            founding_wait_ms: 1_200,
         }
     }
 }
@@ -94,11 +100,12 @@ impl Options {
     /// # Errors
     /// The first one that is out of it.
     pub fn validate(&self) -> Result<(), kontiki_shards::InvalidOption> {
-        let rows: [(&'static str, u64, u64, u64); 5] = [
+        let rows: [(&'static str, u64, u64, u64); 6] = [
             ("cluster.shards", self.shards.into(), 1, 4_096),
             ("cluster.replication_factor", self.replication_factor.into(), 1, 9),
             ("cluster.check_ms", self.check_ms, 50, u64::MAX),
             ("cluster.call_timeout_ms", self.call_timeout_ms, 100, u64::MAX),
+            ("cluster.founding_wait_ms", self.founding_wait_ms, 0, 600_000),
             ("cluster.leader_moves_max", self.leader_moves_max as u64, 1, u64::MAX),
         ];
         for (field, value, low, high) in rows {
@@ -157,6 +164,8 @@ struct Inner {
     random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
     identity: Mutex<Identity>,
     join: Mutex<Vec<String>>,
+    /// The cluster to which an operator has added this node.
+    invited_to: Mutex<Option<String>>,
     shards: Arc<Node>,
     /// Something has changed that can't wait for the next check.
     wake: Notify,
@@ -190,6 +199,7 @@ impl Cluster {
             random: start.random,
             identity: Mutex::new(start.identity),
             join: Mutex::new(start.join),
+            invited_to: Mutex::default(),
             shards: start.shards,
             wake: Notify::new(),
             busy: Mutex::default(),
@@ -205,7 +215,8 @@ impl Cluster {
     /// leads as the catalog wants them. Ends with the process.
     ///
     /// # Errors
-    /// Storage that fails while there is no replica yet whose failure would be reported.
+    /// Storage that fails while there is no replica yet whose failure would be reported; a
+    /// cluster that this node has founded beside the one that it belongs to.
     pub async fn run(&self) -> Result<(), Error> {
         let belongs = async {
             while self.belong().await? {
@@ -226,6 +237,7 @@ impl Cluster {
         let mut peers = peers::Reachable::default();
         let mut disk = self.0.raft.watch_disk();
         loop {
+            self.check_second_cluster()?;
             if self.check_standing() {
                 return Ok(true);
             }

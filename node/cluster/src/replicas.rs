@@ -3,13 +3,15 @@
 //! A replica id is given out once. One that the catalog doesn't name any more is dropped, and so is
 //! one that it names as lost, unless the others are too few to rebuild it from; one that it names
 //! and that isn't here is made, empty: it never was here, for a replica's row is durable before it
-//! takes part in anything.
+//! takes part in anything. The exception is a node that was started from an older copy of its disk:
+//! a voter that it is known to have had is reported as lost, and not made again.
 
 use std::collections::BTreeMap;
 
 use kontiki_domain::catalog::{Command, NodeState, Placement};
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, ControlShardResponse};
+use kontiki_raft::Status;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::peers::Reachable;
@@ -39,6 +41,10 @@ fn step(
         (None, None) => None,
         (None, Some(wanted)) => {
             let placement = placement.expect("it names the replica");
+            // Only the first voters of a shard become voters without having caught up.
+            if placement.founded && placement.voters.contains(&wanted) && wanted.incarnation() > 1 {
+                return Some(Step::Report(wanted));
+            }
             let voters = (!placement.founded).then(|| placement.voters.clone());
             Some(Step::Create(wanted, voters))
         }
@@ -118,20 +124,37 @@ impl Cluster {
         let Some(shard) = raft.shard(ShardId::CATALOG) else { return };
         let here = shard.replica();
         let placement = self.with_catalog(|catalog| catalog.placement(ShardId::CATALOG).cloned());
-        if is_follower(here) {
-            let status = shard.status();
-            if !status.learners.contains(&here) {
-                let _ = self.ask_to_follow(here).await;
+        let status = shard.status();
+        if is_follower(here) && !status.learners.contains(&here) {
+            let _ = self.ask_to_follow(here).await;
+            return;
+        }
+        if self.is_superseded(&status) {
+            if self.is_reported_with_other_disk() {
+                tracing::error!(
+                    "the cluster has replaced this data directory by another one: \
+                    start this node with that one, or with an empty one"
+                );
                 return;
             }
+            if !is_follower(here) {
+                self.replace_damaged_catalog(here).await;
+                return;
+            }
+            let _ = self.ask_to_follow(here).await;
         }
         let Some(placement) = placement.filter(|_| self.catalog_is_current()) else { return };
         let version = self.with_catalog(|catalog| catalog.version().0);
         let wanted = placement.replica_on(node);
+        // A copy that is catching up may not know yet that a replica has become a voter.
+        let has_voted = |replica: ReplicaId| {
+            placement.voters.contains(&replica)
+                || self.word_of_catalog_leader(|leader| leader.voters.contains(&replica.0))
+        };
         let replaced = match wanted {
             Some(wanted) if wanted == here || is_later(here, wanted) => return,
             // The voter that the catalog remembers was here and is gone.
-            Some(wanted) if is_follower(here) && placement.voters.contains(&wanted) => {
+            Some(wanted) if is_follower(here) && has_voted(wanted) => {
                 let (shard, replica) = (ShardId::CATALOG, wanted);
                 let _ = self.propose(Command::MarkReplicaLost { shard, replica }).await;
                 // Until the catalog has heard that, its leader takes this follower for needless and
@@ -152,6 +175,21 @@ impl Cluster {
         if let Err(error) = replaced {
             tracing::warn!(%error, "this node's catalog replica is not replaced yet");
         }
+    }
+
+    /// Whether the catalog's group has replaced this replica by another one of this node, as on a
+    /// disk from before a rebuild. No leader sends it entries, so its own log never tells.
+    fn is_superseded(&self, own: &Status) -> bool {
+        let here = own.replica;
+        let was_member = own.voters.contains(&here) || own.learners.contains(&here);
+        was_member
+            && self.word_of_catalog_leader(|leader| {
+                let members =
+                    || leader.voters.iter().chain(&leader.learners).map(|id| ReplicaId(*id));
+                leader.applied_index.min(leader.last_index) >= own.last.0
+                    && members().all(|member| member != here)
+                    && members().any(|member| member.node() == here.node())
+            })
     }
 
     /// A damaged replica is dropped when the others have committed that another takes its place,

@@ -60,6 +60,8 @@ fn every_combination_has_its_step() {
                 (None, None) => None,
                 // What is not wanted goes, well or not.
                 (None, Some((replica, _))) => Some(Step::Drop(replica)),
+                // A voter of a later incarnation has caught up once, so it was here.
+                (Some(wanted), None) if founded && what == "a voter" => Some(Step::Report(wanted)),
                 // What is wanted and never was here is made; the group is founded only where the
                 // catalog says that it isn't yet.
                 (Some(wanted), None) => Some(Step::Create(wanted, unfounded.clone())),
@@ -84,7 +86,10 @@ fn the_dangerous_rows() {
     let voters = [mine, id(2, 1), id(3, 1)];
     let (young, old) = (placement(false, &voters), placement(true, &voters));
     // A group that is founded is never founded again, even by a replica that is empty.
-    assert_eq!(step(Some(&old), NODE, None), Some(Step::Create(mine, None)));
+    let first = placement(true, &[former, id(2, 1), id(3, 1)]);
+    assert_eq!(step(Some(&first), NODE, None), Some(Step::Create(former, None)));
+    // A voter that an older disk does not have is not made again with an empty log.
+    assert_eq!(step(Some(&old), NODE, None), Some(Step::Report(mine)));
     assert_eq!(step(Some(&old), NODE, Some((mine, false))), None);
     // A replica that was made before a crash, without its group, founds it later.
     let founds = Some(Step::Initialize(voters.to_vec()));

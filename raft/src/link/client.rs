@@ -15,10 +15,12 @@ use tonic::Streaming;
 use crate::clocks::{self, Clocks};
 use crate::host::Dialer;
 use crate::lease;
+use crate::supervisor::Supervisor;
 
 /// Waits between attempts to connect.
 const RETRY_MIN: Duration = Duration::from_millis(50);
-const RETRY_MAX: Duration = Duration::from_millis(1_000);
+/// An empty node listens for longer than this before it founds a cluster.
+const RETRY_MAX: Duration = Duration::from_millis(500);
 /// How long promises to leaders last on a peer that doesn't say so: those that don't know how to
 /// say it have this by default. Too little costs leaders a question to a quorum, too much the
 /// truth.
@@ -37,6 +39,8 @@ pub(crate) struct Unreachable {
 /// Links to all peers of a node.
 pub(crate) struct Links {
     own: NodeId,
+    own_address: RwLock<String>,
+    supervisor: Supervisor,
     cluster: RwLock<String>,
     dialer: Arc<dyn Dialer>,
     clocks: Arc<Clocks>,
@@ -87,10 +91,13 @@ impl Links {
         own: NodeId,
         dialer: Arc<dyn Dialer>,
         clocks: Arc<Clocks>,
+        supervisor: Supervisor,
         options: &crate::Options,
     ) -> Arc<Self> {
         Arc::new(Self {
             own,
+            own_address: RwLock::default(),
+            supervisor,
             cluster: RwLock::default(),
             dialer,
             clocks,
@@ -152,6 +159,9 @@ impl Links {
 
     /// Opens links to new peers, closes those to peers that are gone, and redials moved ones.
     pub(crate) fn set_peers(self: &Arc<Self>, peers: &BTreeMap<NodeId, String>) {
+        if let Some(address) = peers.get(&self.own) {
+            self.own_address.write().expect("nothing panics under this lock").clone_from(address);
+        }
         let mut links = self.links.write().expect("nothing panics under this lock");
         links.retain(|node, link| {
             let wanted = peers.contains_key(node);
@@ -183,7 +193,7 @@ impl Links {
                         gather: self.gather,
                     });
                     links.insert(*node, link.clone());
-                    tokio::spawn(keep(
+                    self.supervisor.spawn(keep(
                         self.clone(),
                         Arc::downgrade(&link),
                         link.address.subscribe(),
@@ -251,6 +261,7 @@ async fn connect(
         to_node: link.node.0,
         promise_ms: links.promise_ms,
         clock: None,
+        peer_address: links.own_address.read().expect("nothing panics under this lock").clone(),
     };
     let mut client = RaftClient::new(links.dialer.dial(address))
         .max_decoding_message_size(link.message_bytes_max)

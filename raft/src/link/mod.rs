@@ -5,6 +5,7 @@
 //! transfer, so that it doesn't delay heartbeats.
 
 mod client;
+mod foreign;
 mod network;
 mod server;
 mod snapshot;
@@ -15,6 +16,7 @@ use kontiki_proto::node::{Frame, FrameKind, Frames, Hello};
 use tokio::sync::mpsc;
 
 pub(crate) use self::client::Links;
+pub use self::foreign::{ForeignCaller, ForeignCallers};
 pub(crate) use self::network::NetworkFactory;
 pub use self::server::RaftService;
 

@@ -17,7 +17,9 @@ use openraft::base::BoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::impls::EmptyNode;
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{AppendEntriesResponse, SnapshotResponse, TransferLeaderResponse};
+use openraft::raft::{
+    AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderResponse,
+};
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
@@ -27,6 +29,7 @@ use crate::codec;
 use crate::log::ShardLog;
 use crate::mutant::{self, Mutant};
 use crate::mutant_learners;
+use crate::reversion::{Acknowledged, Followers};
 use crate::shard::Progress;
 use crate::snapshot::Snapshot;
 use crate::snapshot::SnapshotData;
@@ -50,12 +53,21 @@ pub(crate) struct NetworkFactory {
     pub(crate) snapshot_part_bytes: usize,
     pub(crate) log: Arc<ShardLog>,
     pub(crate) progress: Arc<Progress>,
+    pub(crate) followers: Followers,
+}
+
+impl NetworkFactory {
+    fn network(&self, target: ReplicaId, heartbeat: bool) -> Network {
+        let acknowledged = self.followers.get(target);
+        Network { factory: self.clone(), target, acknowledged, heartbeat }
+    }
 }
 
 /// From one replica to another of the same shard.
 pub(crate) struct Network {
     factory: NetworkFactory,
     target: ReplicaId,
+    acknowledged: Arc<Acknowledged>,
     /// Heartbeats are single calls: they don't wait behind entries.
     heartbeat: bool,
 }
@@ -64,11 +76,11 @@ impl RaftNetworkFactory<Types> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Network {
-        Network { factory: self.clone(), target: ReplicaId(target), heartbeat: false }
+        self.network(ReplicaId(target), false)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &EmptyNode) -> Network {
-        Network { factory: self.clone(), target: ReplicaId(target), heartbeat: true }
+        self.network(ReplicaId(target), true)
     }
 }
 
@@ -117,6 +129,7 @@ impl Network {
         }
     }
 
+    /// A heartbeat: its `prev_log_id` is an entry that the follower has acknowledged.
     async fn append_once(
         &self,
         request: AppendRequest,
@@ -125,7 +138,45 @@ impl Network {
         let (body, payloads) = codec::encode_append(&request);
         let frame = self.frame(FrameKind::Append, body, payloads);
         let answer = self.call(frame, within).await?;
-        codec::decode_append_result(answer.body).map_err(|error| decode_error(&error))
+        match codec::decode_append_result(answer.body).map_err(|error| decode_error(&error))? {
+            Err(StreamAppendError::Conflict(missing)) if !mutant::is(Mutant::TrustOlderDisk) => {
+                Err(self.reverted(missing))
+            }
+            result => Ok(result),
+        }
+    }
+
+    fn reverted(&self, missing: LogId) -> RpcError {
+        self.acknowledged.report(self.factory.shard, self.target, missing);
+        let why = format!("it has lost entry {}, which it had acknowledged", missing.index);
+        rpc_error(&super::client::Unreachable { node: self.target.node(), why })
+    }
+
+    /// Turns a conflict about an acknowledged entry into an error, see [`crate::reversion`].
+    async fn check_reversion(
+        &self,
+        vote: Vote,
+        result: AppendResult,
+    ) -> Result<AppendResult, RpcError> {
+        match result {
+            Ok(matched) => self.acknowledged.record(vote, matched),
+            Err(StreamAppendError::Conflict(missing))
+                if self.acknowledged.includes(vote, missing)
+                    && !mutant::is(Mutant::TrustOlderDisk) =>
+            {
+                // The follower cannot tell this append from a search for the end of its log.
+                let heartbeat = AppendRequest {
+                    vote,
+                    prev_log_id: Some(missing),
+                    entries: Vec::new(),
+                    leader_commit: None,
+                };
+                let _ = Box::pin(self.append_once(heartbeat, self.factory.timeout)).await;
+                return Err(self.reverted(missing));
+            }
+            Err(StreamAppendError::Conflict(_) | StreamAppendError::HigherVote(_)) => {}
+        }
+        Ok(result)
     }
 
     /// Sends as requests come, up to the window, and passes answers on in order.
@@ -144,10 +195,16 @@ impl Network {
             sent_at: Instant::now(),
             reached: 0,
             last: None,
+            vote: None,
         };
         Box::pin(stream::unfold(Some(state), |state| async move {
             let mut state = state?;
-            match state.next().await? {
+            let mut result = state.next().await?;
+            if let (Ok(response), Some(vote)) = (&result, state.vote) {
+                let (network, response) = (state.network, response.clone());
+                result = network.check_reversion(vote, response).await;
+            }
+            match result {
                 Ok(result) => {
                     let next = if result.is_ok() { Some(state) } else { None };
                     Some((Ok(result), next))
@@ -209,6 +266,8 @@ struct Pipeline<'s, S> {
     reached: u64,
     /// The last entry that was sent.
     last: Option<LogId>,
+    /// The leader's vote, once a request was sent.
+    vote: Option<Vote>,
 }
 
 impl<S> Pipeline<'_, S>
@@ -275,6 +334,7 @@ where
         let (body, payloads) = codec::encode_append(request);
         let mut frame = self.network.frame(FrameKind::Append, body, payloads);
         self.sequence += 1;
+        self.vote = Some(request.vote);
         frame.session = self.session.id;
         frame.sequence = self.sequence;
         self.unanswered.sent(!request.entries.is_empty());
@@ -379,11 +439,17 @@ impl RaftNetworkV2<Types> for Network {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let last = snapshot.meta.last_log_id;
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = snapshot::send(&self.factory, self.target, vote, snapshot) => match sent {
-                Ok(vote) => Ok(SnapshotResponse::new(vote)),
+                Ok(theirs) => {
+                    if theirs == vote {
+                        self.acknowledged.record(vote, last);
+                    }
+                    Ok(SnapshotResponse::new(theirs))
+                }
                 Err(error) => {
                     tracing::warn!(shard = %self.factory.shard, to = %self.target, %error,
                         "a snapshot was not taken over");
@@ -412,8 +478,6 @@ impl RaftNetworkV2<Types> for Network {
 
 #[cfg(test)]
 mod tests {
-    use openraft::raft::StreamAppendError;
-
     use super::*;
     use crate::types::log_id;
 

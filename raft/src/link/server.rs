@@ -13,12 +13,15 @@ use kontiki_proto::node::raft_server::Raft as RaftRpc;
 use kontiki_proto::node::{Frame, FrameKind, Frames, Hello, SnapshotDone, SnapshotPart};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use openraft::errors::RaftError;
+use openraft::raft::StreamAppendError;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{VERSION, answer};
 use crate::codec;
+use crate::mutant::{self, Mutant};
 use crate::node::RaftNode;
+use crate::reversion;
 use crate::shard::Shard;
 use crate::snapshot::ReceiveError;
 use crate::snapshot::Snapshot;
@@ -54,7 +57,11 @@ impl RaftService {
                 "the link speaks version {theirs}, this node speaks {ours}"
             )));
         }
-        self.check_cluster(&hello.cluster_id)?;
+        self.check_cluster(&hello.cluster_id).inspect_err(|_| {
+            if hello.to_node == self.node.node().0 {
+                self.node.0.foreign_callers.record(hello);
+            }
+        })?;
         if hello.to_node != self.node.node().0 {
             let (theirs, ours) = (hello.to_node, self.node.node());
             return Err(Status::failed_precondition(format!(
@@ -116,6 +123,7 @@ impl RaftRpc for RaftService {
             to_node: from.0,
             promise_ms: self.node.0.links.promise_ms(),
             clock: Some(self.node.0.clocks.reading()),
+            peer_address: String::new(),
         };
         let (answers, frames) = mpsc::channel(self.node.0.options.link_frames_max);
         let reader = Reader {
@@ -232,7 +240,7 @@ impl Reader {
         };
         match kind {
             FrameKind::Append if frame.sequence > 0 => self.append(shard, frame),
-            FrameKind::Append => self.call(heartbeat(shard, frame)),
+            FrameKind::Append => self.call(heartbeat(self.service.node.clone(), shard, frame)),
             FrameKind::Vote => self.call(vote(shard, frame, false)),
             FrameKind::PreVote => self.call(vote(shard, frame, true)),
             FrameKind::TransferLeader => self.call(transfer(shard, frame)),
@@ -356,13 +364,20 @@ fn error(frame: &Frame, why: &str) -> Frame {
 }
 
 /// An append outside of a session: a heartbeat.
-async fn heartbeat(shard: Shard, mut frame: Frame) -> Frame {
+async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame) -> Frame {
     let payloads = std::mem::take(&mut frame.payloads);
     let request = match codec::decode_append(frame.body.clone(), payloads) {
         Ok(request) => request,
         Err(why) => return error(&frame, &why.to_string()),
     };
-    append_reply(&frame, &append(shard, request).await)
+    let result = append(shard.clone(), request).await;
+    if matches!(result, Ok(Err(StreamAppendError::Conflict(_))))
+        && !mutant::is(Mutant::TrustOlderDisk)
+    {
+        reversion::condemn(shard, node.commits().clone());
+        return error(&frame, "this replica has lost entries that it had acknowledged");
+    }
+    append_reply(&frame, &result)
 }
 
 async fn vote(shard: Shard, frame: Frame, pre: bool) -> Frame {

@@ -1,39 +1,18 @@
 //! Three nodes on memory, with real connections between them.
 
-use std::sync::Arc;
-
-use futures_util::{FutureExt as _, stream};
-use kontiki_storage::Accounting;
+use futures_util::FutureExt as _;
 use kontiki_storage::id::{NodeId, ShardId};
-use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
+use kontiki_storage::memory::Disk;
 use tokio::net::TcpListener;
-use tonic::transport::{Channel, Endpoint, Server};
 
 use super::*;
-use crate::conformance::Nothing;
-use crate::host::Dialer;
-use crate::machine::{Machine, MachineFactory};
-use crate::node::{RaftNode, Start};
-use crate::{Metrics, NoProbe, Options};
+use crate::node::RaftNode;
+use crate::testing;
 
 const SHARD: ShardId = ShardId(1);
 const ONE: ReplicaId = ReplicaId(1 << 32 | 1);
 const TWO: ReplicaId = ReplicaId(2 << 32 | 1);
 const THREE: ReplicaId = ReplicaId(3 << 32 | 1);
-
-struct Plain;
-
-impl Dialer for Plain {
-    fn dial(&self, address: &str) -> Channel {
-        Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy()
-    }
-}
-
-impl MachineFactory for Plain {
-    fn create(&self, _: ShardId) -> Box<dyn Machine> {
-        Box::new(Nothing)
-    }
-}
 
 /// A node with an empty replica.
 async fn begin(
@@ -41,30 +20,7 @@ async fn begin(
     listener: TcpListener,
     peers: &BTreeMap<NodeId, String>,
 ) -> (RaftNode, Shard) {
-    let disk = Disk::new();
-    let engine = MemoryEngine::open(&disk);
-    let (node, committer) = RaftNode::start(Start {
-        node: replica.node(),
-        options: Options::default(),
-        accounting: Arc::new(Accounting::open(engine.as_ref()).unwrap()),
-        engine,
-        payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
-        dialer: Arc::new(Plain),
-        machines: Arc::new(Plain),
-        clock: Arc::new(|| 0),
-        fatal: Arc::new(|error| panic!("{error:?}")),
-        probe: Arc::new(NoProbe),
-        metrics: Metrics::default(),
-    })
-    .unwrap();
-    tokio::spawn(committer.run());
-    node.set_cluster("test");
-    node.set_peers(peers);
-    let incoming = stream::unfold(listener, |listener| async move {
-        let accepted = listener.accept().await.map(|(connection, _)| connection);
-        Some((accepted, listener))
-    });
-    tokio::spawn(Server::builder().add_service(node.service()).serve_with_incoming(incoming));
+    let node = testing::serve(testing::parts(replica.node(), &Disk::new()), listener, peers);
     let shard = node.create_replica(SHARD, replica).await.unwrap();
     (node, shard)
 }

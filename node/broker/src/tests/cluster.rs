@@ -98,7 +98,12 @@ async fn begin(
         initial_members: members.iter().map(|(id, at)| (NodeId(*id), at.clone())).collect(),
         join: Vec::new(),
         options,
-        cluster: cluster::Options { shards: 3, check_ms: 50, ..cluster::Options::default() },
+        cluster: cluster::Options {
+            shards: 3,
+            check_ms: 50,
+            founding_wait_ms: 0,
+            ..cluster::Options::default()
+        },
         raft: kontiki_raft::Options::default(),
         access: kontiki_access::Options::default(),
     };

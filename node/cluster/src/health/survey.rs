@@ -85,6 +85,11 @@ impl Cluster {
         leaders.get(&ShardId::CATALOG).and_then(|led| led.word).is_some_and(is)
     }
 
+    /// Whether another node has reported that the catalog knows this node with another disk.
+    pub(crate) fn is_reported_with_other_disk(&self) -> bool {
+        self.around().reports.values().any(|report| report.other_disk)
+    }
+
     /// What is known now.
     pub(super) fn around(&self) -> Around {
         let survey = &self.0.health.survey;
@@ -114,7 +119,11 @@ impl Cluster {
                 node.state == NodeState::Removed && node.spec.disk.0[..] == request.disk[..]
             })
         });
-        StatusResponse { removed, ..self.own_report() }
+        let other_disk = self.with_catalog(|catalog| {
+            let node = catalog.node(NodeId(request.from_node));
+            node.is_some_and(|node| node.spec.disk.0[..] != request.disk[..])
+        });
+        StatusResponse { removed, other_disk, ..self.own_report() }
     }
 
     fn own_report(&self) -> StatusResponse {
@@ -129,6 +138,7 @@ impl Cluster {
             total_bytes: known(stats.total_bytes),
             low_disk: disk.low,
             removed: false,
+            other_disk: false,
         }
     }
 }

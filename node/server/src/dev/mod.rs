@@ -126,6 +126,8 @@ fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
             format!("--peer-listen={}", local(port + 1)),
             format!("--http-listen={}", local(port + 2)),
             format!("--initial-members={members}"),
+            // All nodes are initial members, so there are no others to listen for.
+            "--set=cluster.founding_wait_ms=0".to_owned(),
         ];
         for (gateway, ports) in &ports.gateways {
             let address = ports.get(usize::from(id - 1)).copied().map(local);

@@ -215,7 +215,7 @@ fn random() -> [u8; 16] {
 fn fatal(error: &FatalError) {
     let exit = match error {
         FatalError::Storage(_) => Exit::StorageFailed,
-        FatalError::Raft { .. } => Exit::RaftFailed,
+        FatalError::Raft { .. } | FatalError::Task(_) => Exit::RaftFailed,
     };
     tracing::error!(%error, status = exit.code(), "this node has to end");
     std::process::exit(exit.code().into());

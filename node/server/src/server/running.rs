@@ -126,7 +126,9 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     let membership = broker.clone();
     tasks.spawn(async move {
         let ended = membership.run().await;
-        ("membership", ended.map_err(|error| error.to_string()))
+        let is_conflict = ended.as_ref().is_err_and(|it| it.kind == kontiki_broker::Kind::Conflict);
+        let part = if is_conflict { IDENTITY_CHECK } else { "membership" };
+        (part, ended.map_err(|error| error.to_string()))
     });
     assert!(state.broker.set(broker.clone()).is_ok(), "a node has one broker");
 
@@ -225,11 +227,15 @@ fn pages(config: &Config, metrics: &Metrics, state: &State) -> Pages {
     }
 }
 
+/// Its failure concerns the data directory, and a restart does not help.
+const IDENTITY_CHECK: &str = "the identity check";
+
 type Ended = Result<(&'static str, Result<(), String>), tokio::task::JoinError>;
 
 /// A part has ended that should not have.
 fn unexpected(ended: Ended) -> Failure {
     let why = match ended {
+        Ok((IDENTITY_CHECK, Err(why))) => return Failure::new(Exit::Data, anyhow!(why)),
         Ok((part, Ok(()))) => format!("{part} ended by itself"),
         Ok((part, Err(why))) => format!("{part} failed: {why}"),
         Err(error) => format!("a part of the server panicked: {error}"),

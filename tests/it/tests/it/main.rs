@@ -38,6 +38,7 @@ mod disk;
 mod exchanges;
 mod groups;
 mod health;
+mod identity;
 mod limits;
 mod listeners;
 mod manual;

@@ -1,0 +1,65 @@
+//! Follows one replica's Raft: its changes of leader, and its end.
+
+use std::sync::Arc;
+
+use kontiki_storage::id::ReplicaId;
+use openraft::async_runtime::watch::WatchReceiver as _;
+
+use crate::metrics::Metrics;
+use crate::probe::Probe;
+use crate::shard::Shard;
+use crate::supervisor::Supervisor;
+use crate::types::Types;
+
+/// Passes on who leads, until the replica stops; a stop that nobody asked for is reported.
+pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>, Metrics)) {
+    let (supervisor, probe, counts) = observers;
+    let mut server = shard.0.raft.server_metrics();
+    let mut led = None;
+    let mut last_leader = None;
+    loop {
+        {
+            let metrics = server.borrow_watched();
+            let leader = metrics.current_leader.map(ReplicaId);
+            let leads = metrics.state.is_leader() && leader == Some(shard.replica());
+            let term = metrics.vote.leader_id.term;
+            shard.0.progress.set_leader(leader, term, leads);
+            if leader.is_some() && leader != last_leader {
+                // The first one is no change.
+                counts.leader_changes.inc_by(u64::from(last_leader.is_some()));
+                last_leader = leader;
+            }
+            if leads && led != Some(term) {
+                led = Some(term);
+                counts.elections_won.inc();
+                probe.leads(shard.id(), shard.replica(), term);
+            }
+        }
+        tokio::select! {
+            changed = server.changed() => {
+                if changed.is_err() {
+                    break;
+                }
+            }
+            // Whoever needs its state could never have it: another one is to lead, which can give
+            // it, and this one is rebuilt.
+            () = shard.0.progress.unreadable.notified() => {
+                shard.condemn("its state can't be read for another replica").await;
+            }
+        }
+    }
+    let state = shard.0.raft.metrics().borrow_watched().running_state.clone();
+    shard.0.progress.set_leader(None, shard.role().term, false);
+    let is_damaged = shard.0.progress.is_corrupt() || shard.0.log.is_corrupt();
+    counts.damaged.inc_by(u64::from(is_damaged));
+    let Err(why) = state else { return };
+    if matches!(why, openraft::errors::Fatal::<Types>::Stopped) {
+        return;
+    }
+    if is_damaged {
+        shard.0.progress.mark_corrupt();
+        tracing::error!(shard = %shard.id(), %why, "a replica is damaged and must be rebuilt");
+    } else {
+        supervisor.fail(why.to_string());
+    }
+}

@@ -1,0 +1,151 @@
+//! Ends the process when a task of Raft panics.
+//!
+//! openraft does not watch its tasks: after a panic of its core, a replication stream or the state
+//! machine, the replica would stay registered and make no progress. Every task that openraft starts
+//! goes through [`Runtime`], and inherits the [`Supervisor`] of the task that started it.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use kontiki_storage::id::ShardId;
+use openraft::impls::TokioRuntime;
+use openraft::{AsyncRuntime, OptionalSend};
+use tokio::task::JoinHandle;
+
+use crate::error::FatalError;
+use crate::host::FatalHook;
+use crate::shard::Intake;
+
+tokio::task_local! {
+    static CURRENT: Supervisor;
+}
+
+/// Reports panics of the tasks of one replica, or of those that all replicas share.
+#[derive(Clone)]
+pub(crate) struct Supervisor {
+    shard: Option<ShardId>,
+    fatal: FatalHook,
+    intake: Arc<Intake>,
+}
+
+impl Supervisor {
+    pub(crate) fn new(fatal: FatalHook, intake: Arc<Intake>) -> Self {
+        Self { shard: None, fatal, intake }
+    }
+
+    pub(crate) fn for_shard(&self, shard: ShardId) -> Self {
+        Self { shard: Some(shard), ..self.clone() }
+    }
+
+    /// Supervises the tasks that openraft starts within `future`.
+    pub(crate) fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+        CURRENT.scope(self.clone(), future)
+    }
+
+    pub(crate) fn spawn<F>(&self, task: F) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        let supervisor = self.clone();
+        let task = AssertUnwindSafe(task).catch_unwind().map(move |result| {
+            result.unwrap_or_else(|panic| {
+                supervisor.report(panic.as_ref());
+                resume_unwind(panic)
+            })
+        });
+        tokio::spawn(self.scope(task))
+    }
+
+    /// Ends the process.
+    pub(crate) fn fail(&self, why: String) {
+        (self.fatal)(match self.shard {
+            Some(shard) => FatalError::Raft { shard, why },
+            None => FatalError::Task(why),
+        });
+    }
+
+    fn report(&self, panic: &(dyn Any + Send)) {
+        // Timers panic while the runtime shuts down; that must not change the exit status.
+        if self.intake.is_stopping() {
+            return;
+        }
+        let owned = panic.downcast_ref::<String>().map(String::as_str);
+        let message = owned.or_else(|| panic.downcast_ref::<&str>().copied());
+        self.fail(format!("a task panicked: {}", message.unwrap_or("no message")));
+    }
+}
+
+/// Tokio, with supervised tasks.
+#[derive(Debug)]
+pub struct Runtime(TokioRuntime);
+
+impl AsyncRuntime for Runtime {
+    type JoinError = tokio::task::JoinError;
+    type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
+    type Sleep = tokio::time::Sleep;
+    type Instant = <TokioRuntime as AsyncRuntime>::Instant;
+    type TimeoutError = tokio::time::error::Elapsed;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
+    type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
+    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
+    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
+    type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
+    type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
+
+    fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
+    where
+        T: Future + OptionalSend + 'static,
+        T::Output: OptionalSend + 'static,
+    {
+        match CURRENT.try_with(Supervisor::clone) {
+            Ok(supervisor) => supervisor.spawn(future),
+            Err(_) => tokio::spawn(future),
+        }
+    }
+
+    fn sleep(duration: Duration) -> Self::Sleep {
+        TokioRuntime::sleep(duration)
+    }
+
+    fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
+        TokioRuntime::sleep_until(deadline)
+    }
+
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(
+        duration: Duration,
+        future: F,
+    ) -> Self::Timeout<R, F> {
+        TokioRuntime::timeout(duration, future)
+    }
+
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
+        deadline: Self::Instant,
+        future: F,
+    ) -> Self::Timeout<R, F> {
+        TokioRuntime::timeout_at(deadline, future)
+    }
+
+    fn is_panic(error: &Self::JoinError) -> bool {
+        error.is_panic()
+    }
+
+    fn thread_rng() -> Self::ThreadLocalRng {
+        TokioRuntime::thread_rng()
+    }
+
+    fn new(threads: usize) -> Self {
+        Self(TokioRuntime::new(threads))
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
+        self.0.block_on(future)
+    }
+}
+
+#[cfg(test)]
+#[path = "supervisor_test.rs"]
+mod tests;

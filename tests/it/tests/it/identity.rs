@@ -1,0 +1,115 @@
+//! Nodes that return with an empty or an older disk, and nodes that start in the wrong cluster.
+
+use std::path::Path;
+
+use kontiki_it::process::{Node, NodeSpec};
+use kontiki_it::{Cluster, Launch, http, wait};
+
+use crate::command_line::{kontiki, succeeded};
+
+fn launch() -> Launch {
+    let config = "[cluster]\nshards = 1\ncheck_ms = 100\nleader_keep_ms = 600000\n\
+        [raft]\nelection_timeout_ms_min = 2000\nelection_timeout_ms_max = 2200\n";
+    Launch { config: Some(config.to_owned()), ..Launch::default() }
+}
+
+fn run(cluster: &Cluster, arguments: &str) -> String {
+    let arguments: Vec<&str> = arguments.split(' ').collect();
+    succeeded(&kontiki(cluster, &arguments).output().expect("it starts"))
+}
+
+fn copy(from: &Path, to: &Path) {
+    let mut command = std::process::Command::new("cp");
+    assert!(command.arg("-a").args([from, to]).status().expect("it starts").success());
+}
+
+/// Waits until a node explains in this way why it is not ready.
+async fn not_ready(node: &Node, reason: &str) {
+    wait::until(reason, || async {
+        let (status, body) = http::get(node.spec.http, "/readyz").await?;
+        assert_ne!(status, 200, "{body}");
+        if body.contains(reason) { Ok(()) } else { Err(body) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_with_an_older_disk_is_rebuilt() {
+    let mut cluster = Cluster::launch("older-disk", 3, launch()).await;
+    let (data, snapshot) = (cluster.node(3).spec.data.clone(), cluster.folder().join("snapshot"));
+    cluster.node(3).kill();
+    copy(&data, &snapshot);
+    cluster.node(3).start();
+    // The second time, the cluster has already replaced the replicas that are on the snapshot.
+    for topic in ["first", "second"] {
+        cluster.lead(0, 1).await;
+        cluster.lead(1, 1).await;
+        cluster.create_topic(topic, 1).await;
+        // A node that has just been ready has caught up, and so acknowledged the new entries.
+        cluster.node(3).kill();
+        cluster.node(3).start();
+        cluster.node(3).ready().await;
+        cluster.node(3).kill();
+        cluster.node(3).wipe();
+        copy(&snapshot, &data);
+        cluster.node(3).start();
+        cluster.node(3).ready().await;
+        run(&cluster, "cluster health --wait 2min");
+        cluster.settled(3).await;
+    }
+    for node in &mut cluster.nodes {
+        let log = std::fs::read_to_string(&node.spec.log).expect("it has a log");
+        assert!(node.is_running() && !log.contains("panicked"), "{log}");
+        assert!(node.spec.id != 3 || log.contains("has lost log entries"), "{log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
+    let mut cluster = Cluster::launch("grown", 1, launch()).await;
+    cluster.add_node().await;
+    cluster.add_node().await;
+    for shard in [0, 1] {
+        run(&cluster, &format!("cluster move-shard {shard} --to 1,2,3"));
+    }
+    cluster.settled(3).await;
+    let id = cluster.describe().await.cluster_id;
+
+    // The others reach it too late: it has founded a cluster, and stops.
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.node(1).wipe();
+    cluster.node(1).start();
+    cluster.node(1).ready().await;
+    cluster.node(2).start();
+    cluster.node(3).start();
+    assert_eq!(cluster.node(1).exited().await.code(), Some(12));
+    assert!(cluster.node(1).log_end().contains("expects it as a member"));
+    cluster.node(1).kill();
+    cluster.node(1).wipe();
+
+    // They reach it in time, however slow the machine is: it joins.
+    let spec = cluster.node(1).spec.clone();
+    let config = "[cluster]\nfounding_wait_ms = 600000\n";
+    *cluster.node(1) = Node::new(spec.clone(), &format!("1={}", spec.peer), Some(config));
+    cluster.node(1).start();
+    cluster.node(1).ready().await;
+    run(&cluster, "cluster health --nodes 3 --wait 2min");
+    assert_eq!(cluster.describe().await.cluster_id, id);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_operator_gives_the_number_of_a_member_to_another_node() {
+    let mut cluster = Cluster::launch("displaced", 3, launch()).await;
+    let folder = cluster.folder().join("other");
+    std::fs::create_dir(&folder).expect("the folder can be made");
+    let spec = NodeSpec::new(3, &folder);
+    let members = format!("1={},3={}", cluster.node(1).spec.peer, spec.peer);
+    let mut other = Node::new(spec.clone(), &members, None);
+    other.start();
+    not_ready(&other, "and is running").await;
+    cluster.node(3).kill();
+    not_ready(&other, "may still have its data").await;
+    let addresses = format!("--client-address {} --peer-address {}", spec.client, spec.peer);
+    run(&cluster, &format!("cluster add-node 3 {addresses}"));
+    other.ready().await;
+}
