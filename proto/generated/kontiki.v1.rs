@@ -9664,6 +9664,7 @@ pub struct AlterUserRequest {
     /// Whether nobody is let in under this name.
     #[prost(bool, optional, tag = "4")]
     pub disabled: ::core::option::Option<bool>,
+    /// Replaces all limits. AlterUserLimits changes single ones.
     #[prost(message, optional, tag = "5")]
     pub quota: ::core::option::Option<Quota>,
 }
@@ -9674,6 +9675,23 @@ pub struct RoleNames {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserResponse {}
+/// An absent limit keeps its value; for a user without own limits, that is the default of the node
+/// that answers. See Quota for units and ranges.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterUserLimitsRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "2")]
+    pub connections: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "3")]
+    pub requests_per_s: ::core::option::Option<u32>,
+    #[prost(uint64, optional, tag = "4")]
+    pub bytes_per_s: ::core::option::Option<u64>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterUserLimitsResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserRequest {
     #[prost(string, tag = "1")]
@@ -9956,6 +9974,7 @@ pub mod access_client {
     /// Clients say who they are in the metadata of each call: `authorization: Basic ...` with a user and
     /// password, or an access key and its secret; or `authorization: Bearer ...` with a token. Without
     /// it, the name (CN) of the certificate counts that the client has connected with.
+    /// A caller with a token or certificate cannot create passwords or access keys.
     #[derive(Debug, Clone)]
     pub struct AccessClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -10068,7 +10087,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("kontiki.v1.Access", "CreateUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// Everybody may give themselves another password.
+        /// A user who logged in with their password may replace it.
         pub async fn alter_user(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterUserRequest>,
@@ -10091,6 +10110,31 @@ pub mod access_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("kontiki.v1.Access", "AlterUser"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes some limits of a user, and keeps the others.
+        pub async fn alter_user_limits(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterUserLimitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterUserLimitsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Access/AlterUserLimits",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Access", "AlterUserLimits"));
             self.inner.unary(req, path, codec).await
         }
         /// Rules that name the user stay.
@@ -10362,12 +10406,20 @@ pub mod access_server {
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
         >;
-        /// Everybody may give themselves another password.
+        /// A user who logged in with their password may replace it.
         async fn alter_user(
             &self,
             request: tonic::Request<super::AlterUserRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AlterUserResponse>,
+            tonic::Status,
+        >;
+        /// Changes some limits of a user, and keeps the others.
+        async fn alter_user_limits(
+            &self,
+            request: tonic::Request<super::AlterUserLimitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterUserLimitsResponse>,
             tonic::Status,
         >;
         /// Rules that name the user stay.
@@ -10447,6 +10499,7 @@ pub mod access_server {
     /// Clients say who they are in the metadata of each call: `authorization: Basic ...` with a user and
     /// password, or an access key and its secret; or `authorization: Bearer ...` with a token. Without
     /// it, the name (CN) of the certificate counts that the client has connected with.
+    /// A caller with a token or certificate cannot create passwords or access keys.
     #[derive(Debug)]
     pub struct AccessServer<T> {
         inner: Arc<T>,
@@ -10637,6 +10690,51 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AlterUserSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Access/AlterUserLimits" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterUserLimitsSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::AlterUserLimitsRequest>
+                    for AlterUserLimitsSvc<T> {
+                        type Response = super::AlterUserLimitsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterUserLimitsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::alter_user_limits(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterUserLimitsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -316,6 +316,8 @@ calls! {
     AccessClient IfNotDone create_user(CreateUserRequest) -> CreateUserResponse;
     /// Changes a user: password, roles, limits.
     AccessClient Always alter_user(AlterUserRequest) -> AlterUserResponse;
+    /// Changes some limits of a user, and keeps the others.
+    AccessClient Always alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
     /// Deletes a user.
     AccessClient IfNotDone delete_user(DeleteUserRequest) -> DeleteUserResponse;
     /// Users by name, a page.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use kontiki_domain::catalog::access::{Password, Quota, Role, Rule, RuleRow, User};
-use kontiki_domain::catalog::{AlterUser, Command, CreateUser, Reply};
+use kontiki_domain::catalog::access::{Password, Quota, QuotaChange, Role, Rule, RuleRow, User};
+use kontiki_domain::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Reply};
 use kontiki_shards::Error;
 
 use crate::Door;
@@ -71,7 +71,7 @@ impl Door {
         check_quota(quota)?;
         let password = match password.as_str() {
             "" => None,
-            text => Some(self.hashed(text).await?),
+            text => Some(self.hashed(text, None).await?),
         };
         self.change(Command::CreateUser(CreateUser { name, password, roles, quota })).await
     }
@@ -85,9 +85,26 @@ impl Door {
         check_quota(quota)?;
         let password = match password {
             None => None,
-            Some(text) => Some(self.hashed(&text).await?),
+            Some(text) => Some(self.hashed(&text, self.password(&name)).await?),
         };
         let alter = AlterUser { name, password, roles, disabled, quota, ..AlterUser::default() };
+        self.change(Command::AlterUser(alter)).await
+    }
+
+    /// Changes some limits of a user. The others keep their values, which for a user without own
+    /// limits are this node's defaults.
+    ///
+    /// # Errors
+    /// No such user, a limit out of range, or the catalog is unavailable.
+    pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
+        if change == QuotaChange::default() {
+            return self.alter_user(UserChange { name, ..UserChange::default() }).await;
+        }
+        let own = self.access().user(&name).and_then(|user| user.quota);
+        let quota = Some(change.apply_to(own.unwrap_or(self.default_quota())));
+        check_quota(quota)?;
+        let quota_change = self.node().is_at(FeatureLevel::QUOTA_CHANGES).then_some(change);
+        let alter = AlterUser { name, quota, quota_change, ..AlterUser::default() };
         self.change(Command::AlterUser(alter)).await
     }
 
@@ -99,7 +116,8 @@ impl Door {
         let expected = "Base64 of a salt of 4 bytes and a SHA-256 or SHA-512 hash";
         let how = password::imported(hash);
         let how = how.ok_or_else(|| Error::invalid("password_hash", "something else", expected))?;
-        let password = Some(Password { imported: Some(how), ..self.hashed(hash).await? });
+        let keys = self.hashed(hash, self.password(&name)).await?;
+        let password = Some(Password { imported: Some(how), ..keys });
         self.change(Command::AlterUser(AlterUser { name, password, ..AlterUser::default() })).await
     }
 
@@ -199,13 +217,26 @@ impl Door {
         Ok(())
     }
 
-    async fn hashed(&self, text: &str) -> Result<Password, Error> {
+    fn password(&self, name: &str) -> Option<Password> {
+        self.access().user(name)?.password.clone()
+    }
+
+    /// Reuses the keys of `current` if they match. A new salt ends the user's connections, and
+    /// provisioning tools set the same password on every run.
+    async fn hashed(&self, text: &str, current: Option<Password>) -> Result<Password, Error> {
         if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&text.len()) {
             let expected = format!("{PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX}");
             return Err(Error::invalid("the length of the password", text.len(), &expected));
         }
         let (text, iterations) = (text.to_owned(), self.options().password_iterations);
-        let hashed = tokio::task::spawn_blocking(move || password::new(&text, iterations)).await;
+        let hash = move || {
+            let current = current.map(|current| Password { imported: None, ..current });
+            current
+                .filter(|current| current.sha256.iterations == iterations)
+                .filter(|current| password::fits(Some(current), &text, iterations))
+                .unwrap_or_else(|| password::new(&text, iterations))
+        };
+        let hashed = tokio::task::spawn_blocking(hash).await;
         hashed.map_err(|_| Error::internal("a password could not be hashed"))
     }
 }

@@ -8,7 +8,8 @@ use kontiki_domain::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 
 use crate::Usage;
-use crate::door::Door;
+use crate::credential::Credential;
+use crate::door::{Door, Login};
 use crate::grants::Grants;
 
 /// Who a client is.
@@ -58,6 +59,8 @@ pub struct Client {
     pub(crate) from: Option<IpAddr>,
     /// Who let them in; nobody, where nobody has to say who they are.
     pub(crate) door: Option<Door>,
+    /// `None` for an anonymous client. Its rights exclude those added by [`Client::with_right`].
+    pub(crate) login: Option<Arc<Login>>,
 }
 
 impl fmt::Debug for Client {
@@ -78,7 +81,7 @@ impl Client {
             grants: Grants::everything(),
             usage: None,
         };
-        Self { known: Arc::new(known), from: None, door: None }
+        Self { known: Arc::new(known), from: None, door: None, login: None }
     }
 
     /// Who they are.
@@ -151,7 +154,7 @@ impl Client {
     /// Unavailable.
     pub fn require_current_rights(&self) -> Result<(), Error> {
         match &self.door {
-            Some(door) if !door.is_sure() && !self.is_file_administrator(door) => {
+            Some(door) if !door.is_sure() && !self.is_file_administrator() => {
                 Err(Error::not_caught_up())
             }
             Some(_) | None => Ok(()),
@@ -161,7 +164,7 @@ impl Client {
     /// Completes when [`require_current_rights`](Self::require_current_rights) begins to fail.
     pub async fn rights_unknown(&self) {
         match &self.door {
-            Some(door) if !self.is_file_administrator(door) => {
+            Some(door) if !self.is_file_administrator() => {
                 door.node().catalog.lease_expired().await;
             }
             Some(_) | None => std::future::pending().await,
@@ -169,8 +172,8 @@ impl Client {
     }
 
     /// This user's rights do not come from the catalog.
-    fn is_file_administrator(&self, door: &Door) -> bool {
-        door.secrets().is_administrator(self.known.principal.name())
+    fn is_file_administrator(&self) -> bool {
+        matches!(self.credential(), Some(Credential::FilePassword(_)))
     }
 
     /// The same client for one request, with a right that a thing's own policy gives. A rule that
@@ -188,8 +191,55 @@ impl Client {
         Self { known: Arc::new(known), ..self.clone() }
     }
 
-    /// Resolves when what they may do is not what it was: whatever goes on for long has to begin
-    /// anew then.
+    /// Whether the client logged in with the password of a cluster user.
+    #[must_use]
+    pub fn used_password(&self) -> bool {
+        matches!(self.credential(), Some(Credential::Password { .. }))
+    }
+
+    /// Checks that the client may create passwords and access keys, which never expire.
+    ///
+    /// # Errors
+    /// Denied: it logged in with a credential that expires, whatever its rights.
+    pub fn may_create_credentials(&self) -> Result<(), Error> {
+        let used = match self.credential() {
+            Some(Credential::Token { .. }) => "token",
+            Some(Credential::Certificate) => "certificate",
+            Some(
+                Credential::FilePassword(_)
+                | Credential::Password { .. }
+                | Credential::AccessKey { .. },
+            )
+            | None => return Ok(()),
+        };
+        let detail = format!(
+            "{} may not create a password or access key with a {used}, which expires: log in with \
+             a password or an access key",
+            self.known.principal
+        );
+        Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
+    }
+
+    fn credential(&self) -> Option<&Credential> {
+        self.login.as_ref().map(|login| &*login.credential)
+    }
+
+    /// Whether the login is still valid, with the same rights. Cheap while no user, role or rule
+    /// changes.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.door.as_ref().is_none_or(|door| door.is_current(self))
+    }
+
+    /// The same client with its current rights.
+    ///
+    /// # Errors
+    /// The user is locked or deleted, or the credential has expired or was deleted or replaced.
+    pub fn refreshed(&self) -> Result<Self, Error> {
+        self.door.as_ref().map_or_else(|| Ok(self.clone()), |door| door.refreshed(self))
+    }
+
+    /// Resolves when [`Client::is_current`] becomes false: streams have to end then.
     pub async fn changed(&self) {
         match &self.door {
             Some(door) => door.changed(self).await,

@@ -1,5 +1,6 @@
 //! Lets clients in: finds out who they are, and what they may do.
 
+mod login;
 mod signed;
 
 use std::collections::HashMap;
@@ -7,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
-use kontiki_domain::catalog::access::{ADMINISTRATOR, Access, Quota, Right};
+use kontiki_domain::catalog::access::{Access, Right};
 use kontiki_shards::{Code, Error, Kind, Node};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -16,11 +17,13 @@ use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::{Semaphore, watch};
 
+use self::login::Account;
+pub(crate) use self::login::Login;
 use crate::audit::{Audit, Event};
 use crate::client::{Client, Known, Principal};
+use crate::credential::Credential;
 use crate::failures::Failures;
 use crate::files::{Files, Secrets};
-use crate::grants::Grants;
 use crate::options::Options;
 use crate::password;
 use crate::usage::Usage;
@@ -64,12 +67,8 @@ type Named = (String, Vec<String>);
 /// passwords, so it must not tell somebody at another address that a guess was right.
 type Proof = (Option<IpAddr>, [u8; 32]);
 
-/// A login that was right.
-struct Login {
-    epoch: u64,
-    known: Arc<Known>,
-    until: Option<u64>,
-}
+/// A cached value, and the epoch in which it is valid.
+type Cached<T> = (u64, Arc<T>);
 
 /// See the module. Cheap to clone.
 #[derive(Clone)]
@@ -83,11 +82,11 @@ struct Inner {
     /// Rises with every change of who may do what.
     epoch: watch::Sender<u64>,
     /// What was found out since then, by name and by the roles of a token.
-    known: RwLock<HashMap<Named, Arc<Known>>>,
-    logins: RwLock<HashMap<Proof, Login>>,
+    known: RwLock<HashMap<Named, Cached<Known>>>,
+    logins: RwLock<HashMap<Proof, Cached<Login>>>,
     /// Under it, logins are remembered: nobody else can find out passwords from them.
     key: hmac::Key,
-    usages: Mutex<HashMap<Arc<str>, Weak<Usage>>>,
+    usages: Mutex<HashMap<Account, Weak<Usage>>>,
     failures: Failures,
     /// One password is hashed at a time: whoever guesses doesn't take the processor from others.
     hashing: Semaphore,
@@ -236,15 +235,24 @@ impl Door {
             let client = Client { from, ..Client::anonymous() };
             return Some(Entry { client, until: None });
         }
-        if let Credentials::Certificate(name) = credentials {
-            let known = self.find(name, &[]).ok()?;
-            return Some(self.entry(known, from, None));
-        }
+        let login = match credentials {
+            Credentials::Certificate(name) => self.check_certificate(name).ok()?,
+            Credentials::Nothing | Credentials::Password { .. } | Credentials::Token(_) => {
+                self.cached_login(credentials, from)?
+            }
+        };
+        Some(self.entry(login, from))
+    }
+
+    fn cached_login(
+        &self,
+        credentials: Credentials<'_>,
+        from: Option<IpAddr>,
+    ) -> Option<Arc<Login>> {
         let key = (from, self.remembered_as(credentials)?);
         let logins = self.0.logins.read().unwrap_or_else(PoisonError::into_inner);
-        let login = logins.get(&key).filter(|login| login.epoch == *self.0.epoch.borrow())?;
-        let in_time = login.until.is_none_or(|until| until > self.now_s());
-        in_time.then(|| self.entry(Arc::clone(&login.known), from, login.until))
+        let (_, login) = logins.get(&key).filter(|(epoch, _)| *epoch == self.epoch())?;
+        (self.time_left(&login.credential) != Some(Duration::ZERO)).then(|| Arc::clone(login))
     }
 
     /// Rises with every change of who may do what.
@@ -253,22 +261,10 @@ impl Door {
         *self.0.epoch.borrow()
     }
 
-    /// Somebody who was let in, with what they may do now: for connections that stay open.
-    ///
-    /// # Errors
-    /// They are locked out, or were deleted.
-    pub fn renew(&self, client: &Client) -> Result<Client, Error> {
-        let Principal::User(name) = client.principal() else { return Ok(client.clone()) };
-        let known = self.find(name, &client.known.told_roles)?;
-        // Rules that name a user outlast them, and another user may get the name.
-        if client.known.created_ms.is_some_and(|created| known.created_ms != Some(created)) {
-            return Err(refused(format!("user {name:?} was deleted")));
-        }
-        Ok(Client { known, ..client.clone() })
-    }
-
-    fn entry(&self, known: Arc<Known>, from: Option<IpAddr>, until: Option<u64>) -> Entry {
-        Entry { client: Client { known, from, door: Some(self.clone()) }, until }
+    fn entry(&self, login: Arc<Login>, from: Option<IpAddr>) -> Entry {
+        let (known, until) = (Arc::clone(&login.known), login.credential.expires_s());
+        let client = Client { known, from, door: Some(self.clone()), login: Some(login) };
+        Entry { client, until }
     }
 
     fn remembered_as(&self, credentials: Credentials<'_>) -> Option<[u8; 32]> {
@@ -303,26 +299,25 @@ impl Door {
                 "this node wants to know who calls: give a user and password, an access key, a \
                  token or a client certificate",
             )),
-            Credentials::Certificate(name) => self.find(name, &[]).map(|known| (known, None)),
+            Credentials::Certificate(name) => self.check_certificate(name),
             Credentials::Token(token) => self.check_token(token),
             Credentials::Password { name, password } => {
-                let found = self.check_password(credentials, name, password, from).await;
-                found.map(|known| (known, None))
+                self.check_password(credentials, name, password, from).await
             }
         };
         let name = match credentials {
             Credentials::Password { name, .. } | Credentials::Certificate(name) => name,
             Credentials::Nothing | Credentials::Token(_) => "",
         };
-        let (known, until) = self.noted(checked, name, from)?;
+        let login = self.noted(checked, name, from)?;
         if let Some(key) = self.remembered_as(credentials) {
             let mut logins = self.0.logins.write().unwrap_or_else(PoisonError::into_inner);
             if logins.len() >= REMEMBERED {
                 logins.clear();
             }
-            logins.insert((from, key), Login { epoch, known: Arc::clone(&known), until });
+            logins.insert((from, key), (epoch, Arc::clone(&login)));
         }
-        Ok(self.entry(known, from, until))
+        Ok(self.entry(login, from))
     }
 
     /// Counts a login, and notes a refusal.
@@ -356,22 +351,22 @@ impl Door {
         Err(Error { retry_after_ms, ..error })
     }
 
-    /// What came of it.
+    /// The outcome of such an attempt: `proven` is the password that the client knew, if any.
     pub(crate) fn attempted(
         &self,
         name: &str,
         from: Option<IpAddr>,
-        right: bool,
+        proven: Option<Credential>,
     ) -> Result<Entry, Error> {
-        let found = if right {
+        let found = if let Some(credential) = proven {
             self.0.failures.forget(from, name);
-            self.find(name, &[])
+            self.log_in(name, &[], Arc::new(credential))
         } else {
             self.0.failures.add(from, name);
             Err(wrong_password(name))
         };
-        let known = self.noted(found, name, from)?;
-        Ok(self.entry(known, from, None))
+        let login = self.noted(found, name, from)?;
+        Ok(self.entry(login, from))
     }
 
     /// Bytes that are always the same for a name, and that nobody else can find out.
@@ -379,14 +374,19 @@ impl Door {
         hmac::sign(&self.0.key, name.as_bytes()).as_ref().to_vec()
     }
 
-    fn check_token(&self, token: &str) -> Result<(Arc<Known>, Option<u64>), Error> {
+    fn check_certificate(&self, name: &str) -> Result<Arc<Login>, Error> {
+        self.log_in(name, &[], Arc::new(Credential::Certificate))
+    }
+
+    fn check_token(&self, token: &str) -> Result<Arc<Login>, Error> {
         let secrets = self.secrets();
         let tokens = secrets.tokens.as_ref();
         let tokens = tokens
             .ok_or_else(|| refused("this node takes no tokens: access.jwks_file isn't set"))?;
         let bearer = tokens.check(token);
         let bearer = bearer.map_err(|why| refused(format!("the token is not taken: {why}")))?;
-        Ok((self.find(&bearer.name, &bearer.roles)?, Some(bearer.until)))
+        let credential = Credential::Token { expires_s: bearer.until, key: bearer.key };
+        self.log_in(&bearer.name, &bearer.roles, Arc::new(credential))
     }
 
     async fn check_password(
@@ -395,12 +395,12 @@ impl Door {
         name: &str,
         password: &str,
         from: Option<IpAddr>,
-    ) -> Result<Arc<Known>, Error> {
+    ) -> Result<Arc<Login>, Error> {
         self.attempt(name, from)?;
         match self.owner(credentials, name, password, from).await? {
-            Some(owner) => {
+            Some((owner, credential)) => {
                 self.0.failures.forget(from, name);
-                self.find(&owner, &[])
+                self.log_in(&owner, &[], credential)
             }
             // The user may be new, and is no stranger who guesses.
             None if !self.is_sure() && !self.knows(name) => Err(Error::not_caught_up()),
@@ -421,29 +421,35 @@ impl Door {
         access.user(name).is_some() || access.user_with_key(name).is_some()
     }
 
-    /// Whose name and password these are.
+    /// The user whom a name and password authenticate, and the credential that matched.
     async fn owner(
         &self,
         credentials: Credentials<'_>,
         name: &str,
         password: &str,
         from: Option<IpAddr>,
-    ) -> Result<Option<String>, Error> {
-        if let Some(right) = self.secrets().administrator(name, password) {
-            return Ok(right.then(|| name.to_owned()));
+    ) -> Result<Option<(String, Arc<Credential>)>, Error> {
+        let (secrets, access) = (self.secrets(), self.access());
+        let by_password = || {
+            let credential = Credential::password_of(name, &secrets, &access)?;
+            Some((name.to_owned(), Arc::new(credential)))
+        };
+        if let Some(right) = secrets.administrator(name, password) {
+            return Ok(by_password().filter(|_| right));
         }
-        let access = self.access();
         if let Some(user) = access.user_with_key(name) {
             let key = user.keys.iter().find(|key| key.id == name);
             let right =
                 key.is_some_and(|key| password::same(key.secret.as_bytes(), password.as_bytes()));
-            return Ok(right.then(|| user.name.clone()));
+            let credential = Credential::AccessKey { id: name.to_owned() };
+            return Ok(right.then(|| (user.name.clone(), Arc::new(credential))));
         }
         let permit = self.0.hashing.acquire().await;
         let _permit = permit.expect("nobody closes it");
         // Another connection may have asked the same meanwhile.
-        if let Some(entry) = self.recall(credentials, from) {
-            return Ok(Some(entry.client.principal().name().to_owned()));
+        if let Some(login) = self.cached_login(credentials, from) {
+            let owner = login.known.principal.name().to_owned();
+            return Ok(Some((owner, Arc::clone(&login.credential))));
         }
         // Guesses that were sent at once have all passed the first check.
         self.attempt(name, from)?;
@@ -454,95 +460,7 @@ impl Door {
             password::fits(password, &text, iterations)
         });
         let right = hashed.await.unwrap_or(false);
-        Ok(right.then(|| name.to_owned()))
-    }
-
-    /// What somebody may do, as things are now.
-    pub(crate) fn find(&self, name: &str, told_roles: &[String]) -> Result<Arc<Known>, Error> {
-        let key = (name.to_owned(), told_roles.to_vec());
-        if let Some(known) = self.0.known.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
-            return Ok(Arc::clone(known));
-        }
-        let epoch = *self.0.epoch.borrow();
-        let access = self.access();
-        let user = access.user(name);
-        if user.is_some_and(|user| user.disabled) {
-            return Err(refused(format!(
-                "user {name:?} is locked: an administrator can enable it"
-            )));
-        }
-        let mut roles = user.map(|user| user.roles.clone()).unwrap_or_default();
-        roles.extend(told_roles.iter().filter(|role| access.has_role(role)).cloned());
-        if self.secrets().is_administrator(name) {
-            roles.push(ADMINISTRATOR.to_owned());
-        }
-        roles.sort_unstable();
-        roles.dedup();
-        let quota = user.and_then(|user| user.quota).unwrap_or(self.quota());
-        let name: Arc<str> = name.into();
-        let known = Arc::new(Known {
-            grants: Grants::of(&access, &name, &roles),
-            usage: self.usage(&name, quota),
-            principal: Principal::User(name),
-            created_ms: user.map(|user| user.created_ms),
-            told_roles: told_roles.to_vec(),
-            roles,
-        });
-        let mut all = self.0.known.write().unwrap_or_else(PoisonError::into_inner);
-        if all.len() >= REMEMBERED {
-            all.clear();
-        }
-        if *self.0.epoch.borrow() == epoch {
-            all.insert(key, Arc::clone(&known));
-        }
-        Ok(known)
-    }
-
-    fn quota(&self) -> Quota {
-        let options = &self.0.options;
-        Quota {
-            connections: options.connections_max,
-            requests_per_s: options.requests_per_s_max,
-            bytes_per_s: options.bytes_per_s_max,
-        }
-    }
-
-    /// One for each name, however often somebody is looked up.
-    fn usage(&self, name: &Arc<str>, quota: Quota) -> Option<Arc<Usage>> {
-        let mut usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(usage) = usages.get(name).and_then(Weak::upgrade) {
-            usage.set(quota);
-            return Some(usage);
-        }
-        if quota == Quota::default() {
-            return None;
-        }
-        if usages.len() >= REMEMBERED {
-            usages.retain(|_, usage| usage.strong_count() > 0);
-        }
-        let usage = Arc::new(Usage::new(Arc::clone(name), quota));
-        usages.insert(Arc::clone(name), Arc::downgrade(&usage));
-        Some(usage)
-    }
-
-    /// Resolves when a client may no longer do what it could, or may do more.
-    pub(crate) async fn changed(&self, client: &Client) {
-        let mut epoch = self.0.epoch.subscribe();
-        loop {
-            epoch.mark_unchanged();
-            match self.renew(client) {
-                Ok(now) if now.known.grants == client.known.grants => {}
-                Ok(_) | Err(_) => return,
-            }
-            if epoch.changed().await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Seconds since 1970.
-    fn now_s(&self) -> u64 {
-        u64::try_from(self.0.node.time_ms() / 1_000).unwrap_or_default()
+        Ok(by_password().filter(|_| right))
     }
 
     /// Notes something in the audit log.

@@ -99,6 +99,11 @@ impl Secrets {
         Some(password::same(known.password.as_bytes(), given.as_bytes()))
     }
 
+    /// The password of an administrator.
+    pub(crate) fn password(&self, name: &str) -> Option<&str> {
+        self.administrators.get(name).map(|known| known.password.as_str())
+    }
+
     /// What an administrator's password is checked by.
     pub(crate) fn keys(&self, name: &str) -> Option<&Password> {
         self.administrators.get(name).map(|known| &known.keys)

@@ -5,6 +5,7 @@
 //! catalog, so every node decides by itself, without asking another one.
 //!
 //! * `door`: lets clients in; `failures`: slows down who guesses
+//! * `credential`: identifies the password, key or token of a login, to detect its revocation
 //! * `scram`: a login that doesn't need the password itself
 //! * `password`, `tokens`: what clients prove themselves by; `files`: secrets that are in files
 //! * `grants`: what rules permit somebody
@@ -16,6 +17,7 @@
 mod admin;
 mod audit;
 mod client;
+mod credential;
 mod door;
 mod failures;
 mod files;
@@ -29,7 +31,7 @@ mod tokens;
 mod usage;
 
 pub use kontiki_domain::catalog::access::{
-    Kind, Names, Quota, Right, Rights, Role, Rule, RuleRow, User, Who,
+    Kind, Names, Quota, QuotaChange, Right, Rights, Role, Rule, RuleRow, User, Who,
 };
 
 pub use self::admin::{NewUser, UserChange};

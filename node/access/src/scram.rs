@@ -12,6 +12,7 @@ use kontiki_domain::catalog::access::ScramKeys;
 use kontiki_shards::{Code, Error, Kind};
 use ring::{digest, hmac};
 
+use crate::credential::Credential;
 use crate::door::{Door, Entry, random};
 use crate::password;
 
@@ -47,8 +48,8 @@ pub struct Scram {
     from: Option<IpAddr>,
     name: String,
     keys: ScramKeys,
-    /// Whether there is such a user: what others are asked for is of no use.
-    is_known: bool,
+    /// The password that `keys` are made of; `None` for an unknown user, whose keys are fake.
+    credential: Option<Credential>,
     /// What the client has to repeat.
     nonce: String,
     binding: String,
@@ -75,13 +76,13 @@ impl Scram {
         let message = std::str::from_utf8(message).map_err(|_| wrong("it is no text"))?;
         let First { binding, bare, name, nonce } = First::read(message)?;
         door.attempt(&name, from)?;
-        let (keys, is_known) = keys(door, hash, &name);
+        let (keys, credential) = keys(door, hash, &name);
         let nonce = format!("{nonce}{}", STANDARD.encode(random::<18>()));
         let salt = STANDARD.encode(&keys.salt);
         let reply = format!("r={nonce},s={salt},i={}", keys.iterations);
         let said = format!("{bare},{reply}");
         let (door, binding) = (door.clone(), STANDARD.encode(binding));
-        let login = Self { door, hash, from, name, keys, is_known, nonce, binding, said };
+        let login = Self { door, hash, from, name, keys, credential, nonce, binding, said };
         Ok((reply.into_bytes(), login))
     }
 
@@ -98,8 +99,9 @@ impl Scram {
         let is_fresh = nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce));
         let proof = STANDARD.decode(proof).map_err(|_| wrong("the proof is not Base64"))?;
         let said = format!("{},{before}", self.said);
-        let right = is_fresh && self.is_known && self.proves(&proof, &said);
-        let entry = self.door.attempted(&self.name, self.from, right)?;
+        let right = is_fresh && self.proves(&proof, &said);
+        let entry =
+            self.door.attempted(&self.name, self.from, self.credential.filter(|_| right))?;
         let key = hmac::Key::new(self.hash.sign(), &self.keys.server_key);
         let signature = STANDARD.encode(hmac::sign(&key, said.as_bytes()));
         Ok((format!("v={signature}").into_bytes(), entry))
@@ -118,7 +120,7 @@ impl Scram {
 }
 
 /// What a password is checked by. For somebody who isn't there it looks the same, and is of no use.
-fn keys(door: &Door, hash: ScramHash, name: &str) -> (ScramKeys, bool) {
+fn keys(door: &Door, hash: ScramHash, name: &str) -> (ScramKeys, Option<Credential>) {
     let (secrets, access) = (door.secrets(), door.access());
     let of_user = access.user(name).and_then(|user| user.password.as_ref());
     // With the keys of an imported password, its hash would do in place of the password.
@@ -128,14 +130,14 @@ fn keys(door: &Door, hash: ScramHash, name: &str) -> (ScramKeys, bool) {
         ScramHash::Sha512 => known.sha512.clone(),
     });
     match keys {
-        Some(keys) => (keys, true),
+        Some(keys) => (keys, Credential::password_of(name, &secrets, &access)),
         None => {
             let mut salt = door.secret_of(name);
             salt.truncate(password::SALT_BYTES);
             let iterations = door.options().password_iterations;
             let nothing = vec![0; hash.hash().output_len()];
             let (stored_key, server_key) = (nothing.clone(), nothing);
-            (ScramKeys { iterations, salt, stored_key, server_key }, false)
+            (ScramKeys { iterations, salt, stored_key, server_key }, None)
         }
     }
 }

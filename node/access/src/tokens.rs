@@ -4,7 +4,7 @@ use std::sync::Once;
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::JwkSet;
+use jsonwebtoken::jwk::{AlgorithmParameters, JwkSet};
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Validation, signature};
 use ring::signature::{self as sign, UnparsedPublicKey};
 use serde_json::{Map, Value};
@@ -12,12 +12,14 @@ use serde_json::{Map, Value};
 use crate::Options;
 
 /// Who a token says that its bearer is.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Bearer {
     pub(crate) name: String,
     pub(crate) roles: Vec<String>,
     /// Seconds since 1970.
     pub(crate) until: u64,
+    /// The public key that verified the token.
+    pub(crate) key: AlgorithmParameters,
 }
 
 /// Checks tokens.
@@ -92,8 +94,8 @@ impl Tokens {
             Some(id) => self.keys.find(id),
             None => self.keys.keys.first().filter(|_| self.keys.keys.len() == 1),
         };
-        let key = key.ok_or("it is signed with a key that access.jwks_file doesn't have")?;
-        let key = DecodingKey::from_jwk(key).map_err(|error| format!("its key: {error}"))?;
+        let jwk = key.ok_or("it is signed with a key that access.jwks_file doesn't have")?;
+        let key = DecodingKey::from_jwk(jwk).map_err(|error| format!("its key: {error}"))?;
         let mut wanted = Validation::new(header.alg);
         wanted.set_audience(&[&self.audience]);
         wanted.set_required_spec_claims(&["exp", "aud"]);
@@ -110,7 +112,13 @@ impl Tokens {
             return Err(format!("its claim {} names nobody", self.name_claim));
         }
         let until = claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64;
-        Ok(Bearer { name: name.to_owned(), roles: self.roles(&claims), until })
+        let (roles, key) = (self.roles(&claims), jwk.algorithm.clone());
+        Ok(Bearer { name: name.to_owned(), roles, until, key })
+    }
+
+    /// Whether the file has this public key.
+    pub(crate) fn has_key(&self, key: &AlgorithmParameters) -> bool {
+        self.keys.keys.iter().any(|jwk| jwk.algorithm == *key)
     }
 
     /// A list, or words.

@@ -61,7 +61,8 @@ fn a_token_says_who_bears_it() {
     let tokens = Tokens::new(&options(), &issuer.keys()).expect("it has a key");
     let bearer = tokens.check(&issuer.token(&header(), &claims())).expect("it is in order");
     let roles = vec!["crew".to_owned(), "reader".to_owned()];
-    assert_eq!(bearer, Bearer { name: "ann".to_owned(), roles, until: 4_102_444_800 });
+    let key = tokens.keys.keys[0].algorithm.clone();
+    assert_eq!(bearer, Bearer { name: "ann".to_owned(), roles, until: 4_102_444_800, key });
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! A cluster of one node in memory, for the tests of the broker and of the gateways.
 
+pub mod tokens;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -274,7 +274,7 @@ impl Arrival {
     async fn proved(self) -> io::Result<Connection> {
         let Self { stream, from, first_byte, guard, place, .. } = self;
         let is_changing = guard.takes_plain_text();
-        let mut certificate = None;
+        let (mut certificate, mut valid_for) = (None, None);
         let mut wire = match guard.tls {
             Some((tls, purpose)) if is_encrypted(&stream, tls.plain_text()).await? => {
                 let stream = tls.acceptor(purpose).accept(stream).await?;
@@ -284,6 +284,7 @@ impl Arrival {
                     tls.check_node(shown).map_err(denied)?;
                 }
                 certificate = shown.and_then(Tls::owner);
+                valid_for = shown.filter(|_| purpose != Purpose::Nodes).and_then(Tls::valid_for);
                 Wire::Tls(Box::new(stream))
             }
             Some(_) | None => Wire::Plain(stream),
@@ -295,7 +296,7 @@ impl Arrival {
             }
         }
         let line = Line::new(Some(from), certificate);
-        Ok(Connection::new(wire, line, first_byte, place))
+        Ok(Connection::new(wire, line, first_byte, place).expiring(valid_for))
     }
 }
 

@@ -46,6 +46,8 @@ pub struct Connection {
     silence: Option<Pin<Box<Sleep>>>,
     /// Its owner has taken too much: nothing is read or written until then.
     pause: Option<Pin<Box<Sleep>>>,
+    /// Runs until the client's certificate expires.
+    expiry: Option<Pin<Box<Sleep>>>,
     place: Place,
     is_closed: bool,
 }
@@ -53,7 +55,12 @@ pub struct Connection {
 impl Connection {
     pub(crate) fn new(wire: Wire, line: Line, first_byte: Duration, place: Place) -> Self {
         let silence = Some(Box::pin(tokio::time::sleep(first_byte)));
-        Self { wire, line, silence, pause: None, place, is_closed: false }
+        Self { wire, line, silence, pause: None, expiry: None, place, is_closed: false }
+    }
+
+    /// Reading fails after this time: TLS checks a certificate only in the handshake.
+    pub(crate) fn expiring(self, after: Option<Duration>) -> Self {
+        Self { expiry: after.map(|after| Box::pin(tokio::time::sleep(after))), ..self }
     }
 
     /// What is known of it.
@@ -106,6 +113,10 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.expiry.as_mut().is_some_and(|expiry| expiry.as_mut().poll(context).is_ready()) {
+            let why = "the client certificate has expired";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, why)));
+        }
         std::task::ready!(self.poll_pause(context))?;
         let before = buffer.filled().len();
         let read = match self.line.portion().filter(|portion| *portion < buffer.remaining()) {

@@ -46,6 +46,10 @@ pub trait Queues: Send + Sync + 'static {
     fn receive(&self, receive: Receive) -> Receiving;
     /// See [`Session::settle`].
     fn settle(&self, queue: &str, settlements: Vec<Settle>) -> Settling;
+    /// See [`Session::give_back`].
+    fn give_back(&self, queue: &str, settlements: Vec<Settle>) -> Settling {
+        self.settle(queue, settlements)
+    }
     /// See [`Session::attend`].
     fn attend(&self, queue: &str, consumer: &str) -> Telling;
     /// See [`Session::attend_every`].
@@ -67,6 +71,11 @@ impl Queues for Session {
     fn settle(&self, queue: &str, settlements: Vec<Settle>) -> Settling {
         let (session, queue) = (self.clone(), queue.to_owned());
         Box::pin(async move { session.settle(&queue, settlements).await })
+    }
+
+    fn give_back(&self, queue: &str, settlements: Vec<Settle>) -> Settling {
+        let (session, queue) = (self.clone(), queue.to_owned());
+        Box::pin(async move { session.give_back(&queue, settlements).await })
     }
 
     fn attend(&self, queue: &str, consumer: &str) -> Telling {
@@ -336,7 +345,7 @@ impl<Q: Queues> Consumer<Q> {
         let settle = |receipt| Settle { receipt, action, said: None };
         let held: Vec<Settle> = std::mem::take(&mut self.held).into_keys().map(settle).collect();
         for some in held.chunks(MESSAGES_MAX) {
-            let done = self.queues.settle(&self.consume.queue, some.to_vec()).await;
+            let done = self.queues.give_back(&self.consume.queue, some.to_vec()).await;
             if let Err(error) = done {
                 tracing::debug!(%error, "messages come back after their lease");
             }

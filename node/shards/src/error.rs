@@ -198,7 +198,7 @@ impl Error {
     /// What a client may do isn't what it was when a stream began.
     #[must_use]
     pub fn rights_changed() -> Self {
-        let detail = "what you may do has changed: begin the stream again";
+        let detail = "the login has ended or its rights have changed: retry the call";
         Self::new(Kind::Unavailable, Code::RIGHTS_CHANGED, detail)
     }
 

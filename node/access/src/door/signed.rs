@@ -1,11 +1,13 @@
 //! Lets in the owner of an access key who has signed a request, and doesn't send the secret.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use kontiki_shards::Error;
 
 use super::{Door, refused};
 use crate::client::Client;
+use crate::credential::Credential;
 
 impl Door {
     /// Lets in the owner of the key `id` if `verify` accepts its secret. Failures cause no pause:
@@ -23,7 +25,9 @@ impl Door {
         let owner = access.user_with_key(id);
         let key = owner.and_then(|user| user.keys.iter().find(|key| key.id == id));
         let found = match owner.zip(key.map(|key| verify(&key.secret))) {
-            Some((user, true)) => self.find(&user.name, &[]),
+            Some((user, true)) => {
+                self.log_in(&user.name, &[], Arc::new(Credential::AccessKey { id: id.to_owned() }))
+            }
             Some((_, false)) => Err(refused(format!("the signature of key {id:?} is wrong"))),
             None if !self.is_sure() => Err(Error::not_caught_up()),
             None => Err(refused(format!(
@@ -31,7 +35,7 @@ impl Door {
             ))),
         };
         // Every request is signed: only refusals count as logins.
-        let known = found.or_else(|error| self.noted(Err(error), id, from))?;
-        Ok(self.entry(known, from, None).client)
+        let login = found.or_else(|error| self.noted(Err(error), id, from))?;
+        Ok(self.entry(login, from).client)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_access::{NewUser, Role, Rule, RuleRow, User, UserChange};
+use kontiki_access::{NewUser, QuotaChange, Role, Rule, RuleRow, User, UserChange};
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds;
 
@@ -28,22 +28,45 @@ impl Session {
     /// A name, role or password that can't be, one that exists, or the catalog can't be asked.
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         self.caller.may(Verb::CreateUser, ACCESS)?;
+        if !new.password.is_empty() {
+            self.may_create_credentials(Verb::CreateUser)?;
+        }
         let done = self.caller.door.create_user(new).await;
         self.caller.done(Verb::CreateUser, done)
     }
 
-    /// Changes a user. Everybody may give themselves another password.
+    /// Changes a user. A user who logged in with their password may replace it.
     ///
     /// # Errors
     /// No such user, a role or password that can't be, or the catalog can't be asked.
     pub async fn alter_user(&self, change: UserChange) -> Result<(), Error> {
         let UserChange { name, roles, disabled, quota, .. } = &change;
-        let is_own = *name == self.caller.client.principal().name();
+        let client = &self.caller.client;
+        let is_own =
+            *name == client.principal().name() && client.used_password() && client.is_current();
         if !(is_own && roles.is_none() && disabled.is_none() && quota.is_none()) {
             self.caller.may(Verb::AlterUser, ACCESS)?;
         }
+        if change.password.is_some() {
+            self.may_create_credentials(Verb::AlterUser)?;
+        }
         let done = self.caller.door.alter_user(change).await;
         self.caller.done(Verb::AlterUser, done)
+    }
+
+    /// Changes some limits of a user, and keeps the others.
+    ///
+    /// # Errors
+    /// No such user, a limit out of range, or the catalog is unavailable.
+    pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
+        self.caller.may(Verb::AlterUser, ACCESS)?;
+        let done = self.caller.door.alter_user_limits(name, change).await;
+        self.caller.done(Verb::AlterUser, done)
+    }
+
+    fn may_create_credentials(&self, verb: Verb) -> Result<(), Error> {
+        let permitted = self.caller.client.may_create_credentials();
+        permitted.inspect_err(|error| self.caller.count(verb, Some(error)))
     }
 
     /// Gives a user the password of which RabbitMQ has this hash.
@@ -52,6 +75,7 @@ impl Session {
     /// No such user, a hash that is none, or the catalog can't be asked.
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         self.caller.may(Verb::AlterUser, ACCESS)?;
+        self.may_create_credentials(Verb::AlterUser)?;
         self.rooms.queues.check_amqp_level("an imported password")?;
         let done = self.caller.door.import_password(name, hash).await;
         self.caller.done(Verb::AlterUser, done)
@@ -84,6 +108,7 @@ impl Session {
     /// No such user, one with as many keys as there may be, or the catalog can't be asked.
     pub async fn create_access_key(&self, user: String) -> Result<(String, String), Error> {
         self.caller.may(Verb::CreateAccessKey, ACCESS)?;
+        self.may_create_credentials(Verb::CreateAccessKey)?;
         let done = self.caller.door.create_key(user).await;
         self.caller.done(Verb::CreateAccessKey, done)
     }

@@ -60,6 +60,10 @@ impl Caller {
 
     /// A request begins that names many things, or none.
     pub(super) fn begin(&self) -> Result<(), Error> {
+        // A call is authenticated by its headers, and its messages may arrive any time later.
+        if self.protocol == Protocol::Grpc && !self.client.is_current() {
+            return Err(Error::rights_changed());
+        }
         match self.protocol {
             Protocol::Grpc | Protocol::Http | Protocol::Sqs => {
                 self.client.usage().map_or(Ok(()), |usage| usage.request())

@@ -1,6 +1,8 @@
 //! Consumer groups and their offsets.
 
-use kontiki_access::{Kind, Right};
+use std::pin::pin;
+
+use kontiki_access::{Client, Kind, Right};
 use kontiki_groups::admin::Listed;
 use kontiki_groups::coordinator::{
     Answer, Ask, Committer, Described, Description, Heartbeat, Subscription,
@@ -45,7 +47,9 @@ impl Session {
         if let Ask::Heartbeat(Heartbeat { subscription: Some(subscription), .. }) = &ask {
             self.may_read(subscription)?;
         }
-        let done = self.rooms.groups.ask(group, ask, routing).await;
+        let permits = |client: &Client| client.allowed(Right::Read, Kind::Group, group);
+        let done =
+            self.while_permitted(permits, pin!(self.rooms.groups.ask(group, ask, routing))).await;
         self.caller.done(Verb::JoinGroup, done)
     }
 

@@ -1,5 +1,7 @@
 //! Records and subscriptions.
 
+use std::pin::pin;
+
 use kontiki_access::{Kind, Right};
 use kontiki_log::RememberedProducer;
 use kontiki_log::fetch::{self, FetchPartition, FetchedPartition, ReaderControl, ReaderOutput};
@@ -49,7 +51,8 @@ impl Session {
         let sifted = self.caller.sift(Verb::Fetch, &mut request.partitions, |one| &one.topic);
         let fetched = match self.caller.begin() {
             Ok(()) if sifted.is_all() => Ok(Vec::new()),
-            Ok(()) => self.rooms.log.fetch(request).await,
+            // Any change of rights ends it: fetching again is harmless.
+            Ok(()) => self.while_permitted(|_| false, pin!(self.rooms.log.fetch(request))).await,
             Err(error) => Err(error),
         };
         let refused = |one: FetchPartition, error| FetchedPartition {

@@ -15,7 +15,7 @@
 //! | `activity` | what is shown to people who look at the cluster for long |
 //!
 //! `caller` counts what a request was and how it ended, and refuses what the client may not do,
-//! once for all protocols.
+//! once for all protocols. `revocation` ends waiting calls whose client has lost access.
 
 mod access;
 mod activity;
@@ -28,6 +28,7 @@ mod hosts;
 mod log;
 mod queues;
 mod replies;
+mod revocation;
 mod topics;
 
 use std::sync::Arc;
@@ -162,7 +163,7 @@ impl Session {
     }
 
     /// Resolves when streams that would go on for ever have to end, with the reason: the node is
-    /// about to stop, or the client may do other things than when it began.
+    /// about to stop, or the client's login has ended or its rights have changed.
     pub async fn ended(&self) -> Error {
         tokio::select! {
             () = self.rooms.node.stopped() => Error::stopping(),

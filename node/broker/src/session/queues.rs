@@ -155,7 +155,7 @@ impl Session {
             // Its consumers have ids and take turns; `basic.get` is none.
             (receive.passing, receive.evenly) = (receive.consumer.is_empty(), true);
         }
-        let done = self.rooms.queues.receive(receive).await;
+        let done = self.receive_while_permitted(receive).await;
         self.caller.done(Verb::Receive, done)
     }
 
@@ -280,7 +280,7 @@ impl Session {
         let answer = match permitted
             .and_then(|()| headers::check(self.caller.protocol, &request.message.headers))
         {
-            Ok(()) => self.rooms.queues.request(request).await,
+            Ok(()) => self.request_while_permitted(request).await,
             Err(error) => Err(error),
         };
         self.caller.done(Verb::Request, answer)

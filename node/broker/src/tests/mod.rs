@@ -10,6 +10,7 @@ mod backups;
 mod between_exchanges;
 mod cluster;
 mod consumers;
+mod credentials;
 mod exchanges;
 mod failures;
 mod figures;

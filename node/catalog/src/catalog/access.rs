@@ -277,6 +277,32 @@ pub struct Quota {
     pub bytes_per_s: u64,
 }
 
+/// New values for some limits of a [`Quota`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub struct QuotaChange {
+    /// See [`Quota::connections`].
+    #[n(0)]
+    pub connections: Option<u32>,
+    /// See [`Quota::requests_per_s`].
+    #[n(1)]
+    pub requests_per_s: Option<u32>,
+    /// See [`Quota::bytes_per_s`].
+    #[n(2)]
+    pub bytes_per_s: Option<u64>,
+}
+
+impl QuotaChange {
+    /// `quota` with the new values.
+    #[must_use]
+    pub fn apply_to(self, quota: Quota) -> Quota {
+        Quota {
+            connections: self.connections.unwrap_or(quota.connections),
+            requests_per_s: self.requests_per_s.unwrap_or(quota.requests_per_s),
+            bytes_per_s: self.bytes_per_s.unwrap_or(quota.bytes_per_s),
+        }
+    }
+}
+
 /// The row of a user.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct User {

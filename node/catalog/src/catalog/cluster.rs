@@ -48,6 +48,8 @@ impl FeatureLevel {
     pub const PRIORITY_MIN: Self = Self(7);
     /// From this level on, queues have the setting `deduplication_header`.
     pub const DEDUPLICATION_HEADER: Self = Self(7);
+    /// From this level on, a command can change single limits of a user.
+    pub const QUOTA_CHANGES: Self = Self(8);
     /// From this level on, nodes sync small writes in a journal, which older releases would ignore.
     pub const JOURNAL: Self = Self(7);
     /// From this level on, all nodes hold leases on their copies of the catalog.

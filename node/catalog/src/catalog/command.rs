@@ -8,7 +8,7 @@ use std::fmt;
 use kontiki_storage::id::{NodeId, PartitionId, ReplicaId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
 
-use super::access::{Password, Quota, Rule};
+use super::access::{Password, Quota, QuotaChange, Rule};
 use super::cluster::{FeatureLevel, Limits};
 use super::exchange::{Exchange, ExchangeKind, Labels, Route};
 use super::node::NodeSpec;
@@ -276,6 +276,10 @@ pub struct AlterUser {
     /// The id of an access key that is to go.
     #[n(6)]
     pub remove_key: Option<String>,
+    /// Used instead of `quota` if the user has own limits, so that concurrent changes of different
+    /// limits all take effect. Set only from `FeatureLevel::QUOTA_CHANGES` on.
+    #[n(7)]
+    pub quota_change: Option<QuotaChange>,
 }
 
 impl fmt::Debug for AlterUser {

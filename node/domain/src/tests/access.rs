@@ -166,6 +166,7 @@ fn the_bytes_stay() {
         quota: Some(quota),
         add_key: Some(("K1".to_owned(), "s".to_owned())),
         remove_key: None,
+        quota_change: None,
     };
     let everybody = Rule { kind: None, names: Names::Exactly("x".into()), ..rule(Who::Everybody) };
     let commands: [shard::Command; 8] = [

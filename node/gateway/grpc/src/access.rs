@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::access::{
-    Kind, Names, NewUser, Quota, Right, Rights, Rule, RuleRow, User, UserChange, Who,
+    Kind, Names, NewUser, Quota, QuotaChange, Right, Rights, Rule, RuleRow, User, UserChange, Who,
 };
 use kontiki_domain::catalog::access::ROLES;
 use kontiki_proto::v1;
@@ -55,6 +55,18 @@ impl Access for Service {
         let change = UserChange { name, password, roles, disabled, quota };
         self.changed(call, self.session.alter_user(change)).await?;
         Ok(Response::new(v1::AlterUserResponse {}))
+    }
+
+    async fn alter_user_limits(
+        &self,
+        request: Request<v1::AlterUserLimitsRequest>,
+    ) -> Answer<v1::AlterUserLimitsResponse> {
+        let call = (Deadline::of(request.metadata()), "AlterUserLimits");
+        let v1::AlterUserLimitsRequest { name, connections, requests_per_s, bytes_per_s, .. } =
+            request.into_inner();
+        let change = QuotaChange { connections, requests_per_s, bytes_per_s };
+        self.changed(call, self.session.alter_user_limits(name, change)).await?;
+        Ok(Response::new(v1::AlterUserLimitsResponse::default()))
     }
 
     async fn delete_user(

@@ -57,6 +57,9 @@ impl Backup for Service {
         let parts = parts.await.map_err(|error| self.status(error))?;
         let service = self.clone();
         let parts = ReceiverStream::new(parts).map(move |part| match part {
+            Ok(_) if !service.session.client().is_current() => {
+                Err(service.status(Error::rights_changed()))
+            }
             Ok(part) => Ok(part_out(part)),
             Err(error) => Err(service.status(error)),
         });

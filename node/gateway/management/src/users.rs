@@ -35,6 +35,10 @@ pub(crate) async fn put(call: &Call, name: &str, body: &Value) -> Result {
         return Err(Failure::bad("give either password or password_hash"));
     }
     check_hash(hash)?;
+    if !hash.is_empty() {
+        // Otherwise the user would be stored before the hash is refused.
+        call.session.client().may_create_credentials()?;
+    }
     let removes = password.is_empty()
         && hash.is_empty()
         && (body["password"] == "" || body["password_hash"] == "");

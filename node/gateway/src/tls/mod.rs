@@ -152,6 +152,14 @@ impl Tls {
         Certificate::read(der).ok()?.owner
     }
 
+    /// Time until a certificate expires.
+    pub(crate) fn valid_for(der: &CertificateDer<'_>) -> Option<Duration> {
+        let until_s = u64::try_from(Certificate::read(der).ok()?.until).unwrap_or_default();
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        // The last second is still valid (RFC 5280, 4.1.2.5).
+        Some(Duration::from_secs(until_s + 1).saturating_sub(now))
+    }
+
     /// Whether a certificate is that of a node.
     ///
     /// # Errors

@@ -108,3 +108,26 @@ fn without_a_certificate_there_is_no_encryption() {
     let half = TlsOptions { key_file: Some(PathBuf::from("k")), ..TlsOptions::default() };
     assert_eq!(half.validate().expect_err("half a pair").0, "certificate_file");
 }
+
+#[tokio::test]
+async fn a_connection_ends_when_the_client_certificate_expires() {
+    use crate::accept::{AcceptOptions, Acceptor, Guard};
+    const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+    let authority = Authority::new();
+    let node = load(&authority.issue("one", &["one.example"], 2050));
+    let client = load(&authority.issue("ann", &["ann.example"], 2040));
+    let (options, counts) = (AcceptOptions::new(1, 60_000), Default::default());
+    let acceptor = Acceptor::bind("test", "127.0.0.1:0", options, counts).await.unwrap();
+    let mut acceptor =
+        acceptor.guarded(Guard { tls: Some((node, Purpose::Clients)), secret: None });
+    let stream = tokio::net::TcpStream::connect(acceptor.address().unwrap()).await.unwrap();
+    let dialed = client.connector().connect("one.example".try_into().unwrap(), stream);
+    let (dialed, accepted) = tokio::join!(dialed, Box::pin(acceptor.accept().await.prove()));
+    let (mut dialed, mut accepted) = (dialed.unwrap(), accepted.unwrap());
+    dialed.write_all(b"ab").await.unwrap();
+    assert_eq!(accepted.read_u8().await.unwrap(), b'a');
+    tokio::time::pause();
+    tokio::time::sleep(YEAR * 20).await;
+    let error = accepted.read_u8().await.unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::PermissionDenied);
+}

@@ -45,6 +45,20 @@ async fn node(name: &str, quota: v1::Quota) -> (Cluster, Scratch) {
     (cluster, scratch)
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_line_changes_one_limit_and_keeps_the_others() {
+    let limits = v1::Quota { requests_per_s: 50, bytes_per_s: 1 << 20, connections: 0 };
+    let (cluster, _secrets) = node("one-limit", limits).await;
+    let mut command = std::process::Command::new(kontiki_it::process::binary());
+    command.args(["user", "alter", "busy", "--connections", "3"]);
+    command.env("KONTIKI_BOOTSTRAP", cluster.addresses()[0].to_string());
+    let output = command.env("KONTIKI_USER", "chief").env("KONTIKI_PASSWORD", PASSWORD).output();
+    assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+    let chief = client(&cluster, "chief", PATIENCE_MS).admin();
+    let users = chief.list_users(v1::ListUsersRequest::default()).await.unwrap().users;
+    assert_eq!(users[0].quota, Some(v1::Quota { connections: 3, ..limits }));
+}
+
 /// Asks who they are over a connection of its own.
 async fn ask(cluster: &Cluster) -> Result<tonic::transport::Channel, Status> {
     let address = format!("http://{}", cluster.addresses()[0]);

@@ -59,9 +59,8 @@ pub(super) fn alter_user(
     if let Some(disabled) = alter.disabled {
         user.disabled = disabled;
     }
-    if let Some(quota) = alter.quota {
-        user.quota = Some(quota);
-    }
+    let merged = alter.quota_change.zip(user.quota).map(|(change, own)| change.apply_to(own));
+    user.quota = merged.or(alter.quota).or(user.quota);
     if let Some((id, secret)) = &alter.add_key {
         add_key(access, &mut user, id, secret, stamp)?;
     }

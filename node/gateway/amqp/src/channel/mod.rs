@@ -60,8 +60,8 @@ pub(crate) struct Channel {
     /// The queue that an empty name stands for.
     last_queue: Option<String>,
     next_tick: Instant,
-    /// It ends for a slow consumer, which is no failure of the messages.
-    has_timed_out: bool,
+    /// It ends for a slow consumer or a lost right, which is no failure of the messages.
+    is_evicted: bool,
     _memory: Share,
 }
 
@@ -86,7 +86,7 @@ impl Channel {
             transaction: None,
             last_queue: None,
             next_tick: Instant::now(),
-            has_timed_out: false,
+            is_evicted: false,
             _memory: memory,
         })
     }
@@ -123,7 +123,9 @@ impl Channel {
             let holds = self.unacked.len() > 0 || self.consumers.has_undelivered();
             tokio::select! {
                 biased;
-                _ = rights.changed() => self.consumers.check_rights()?,
+                _ = rights.changed() => {
+                    self.consumers.check_rights().inspect_err(|_| self.is_evicted = true)?;
+                }
                 () = sleep_until(self.next_tick), if holds => self.tick()?,
                 stored = self.publishing.stored() => stored.map_err(Fault::of(PUBLISH))?,
                 () = self.unacked.settling.progress() => {}
@@ -203,7 +205,7 @@ impl Channel {
         self.next_tick = Instant::now() + TICK;
         self.consumers.return_stalled(&mut self.unacked);
         self.unacked.renew().map_err(|timeout| {
-            self.has_timed_out = true;
+            self.is_evicted = true;
             let (number, ms) = (self.number, timeout.as_millis());
             let text = format!(
                 "delivery acknowledgement on channel {number} timed out. Timeout value used: {ms} \
@@ -216,7 +218,7 @@ impl Channel {
     /// Gives back what the client holds, and stores what it has published.
     async fn wind_down(&mut self) -> Result<(), Fault> {
         self.transaction = None;
-        let failed = !self.has_timed_out && self.link.ended.get() != Some(&EndedBy::Node);
+        let failed = !self.is_evicted && self.link.ended.get() != Some(&EndedBy::Node);
         let Self { consumers, unacked, publishing, .. } = self;
         let give_back = async {
             // Rejected messages are dead-lettered before an auto-delete queue goes.

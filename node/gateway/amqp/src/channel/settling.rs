@@ -41,10 +41,14 @@ pub(super) fn may_pass(error: &Error) -> bool {
 /// Settles, and repeats that if need be. False: it was given up.
 pub(super) async fn settle(link: &Link, queue: &str, settlements: &[Settle]) -> bool {
     let until = Instant::now() + Duration::from_millis(link.options.lease_ms.into());
+    let gives_back = settlements.iter().all(|settlement| goes_back(&settlement));
     loop {
-        let Err(error) = link.host().session().settle(queue, settlements.to_vec()).await else {
-            return true;
+        let host = link.host();
+        let settled = match gives_back {
+            true => host.session().give_back(queue, settlements.to_vec()).await,
+            false => host.session().settle(queue, settlements.to_vec()).await,
         };
+        let Err(error) = settled else { return true };
         if !may_pass(&error) || error.code == Code::STOPPING || Instant::now() >= until {
             tracing::debug!(%error, "messages come back after their lease");
             return error.kind == Kind::NotFound;

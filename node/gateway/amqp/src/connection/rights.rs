@@ -36,7 +36,7 @@ impl Rights<'_> {
                 }
                 () = session.client().changed() => {}
             }
-            let renewed = self.gateway.broker.door().renew(session.client());
+            let renewed = session.client().refreshed();
             if let Err(refusal) = renewed.map_err(Refusal::from).and_then(|new| self.adopt(new)) {
                 return refusal.text;
             }

@@ -4,5 +4,6 @@ mod bad_input;
 mod client;
 mod connections;
 mod consuming;
+mod credentials;
 mod node;
 mod publishing;

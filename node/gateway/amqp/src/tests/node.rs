@@ -34,7 +34,7 @@ impl TestNode {
         Self::run(start, Options::default()).await
     }
 
-    async fn run(start: Start, options: Options) -> Self {
+    pub(super) async fn run(start: Start, options: Options) -> Self {
         Self(Gateway::new(testing::run(start).await, &options, None, Registry::default()))
     }
 

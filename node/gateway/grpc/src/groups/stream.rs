@@ -60,8 +60,9 @@ async fn run(
     })?;
     let mut member = service.session.join_group(wire::join(wanted, host)?)?;
     let ended = tokio::select! {
-        ended = follow(service, &mut member, requests, answers) => ended,
+        biased;
         error = service.session.ended() => Err(error),
+        ended = follow(service, &mut member, requests, answers) => ended,
     };
     match ended {
         Ok(End::Leaves) => member.leave().await,

@@ -73,11 +73,12 @@ impl Service {
             let bytes_max = service.options.answer_bytes_max;
             let told = answers.clone();
             tokio::select! {
-                () = serve(requests, (control, output), stopped, wire, (answers, bytes_max)) => {}
+                biased;
                 () = service.session.client().changed() => {
                     // Whoever asked may have gone.
                     let _ = told.send(Err(service.status(Error::rights_changed()))).await;
                 }
+                () = serve(requests, (control, output), stopped, wire, (answers, bytes_max)) => {}
             }
         });
         ReceiverStream::new(receiver)

@@ -67,7 +67,7 @@ async fn run(
     let first = tokio::select! {
         first = requests.message() => first,
         () = answers.closed() => return Ok(()),
-        () = service.session.stopped() => return Err(Error::stopping()),
+        error = service.session.ended() => return Err(error),
     };
     let Ok(Some(mut first)) = first else { return Ok(()) };
     let wanted = first.subscribe.take();
@@ -78,8 +78,9 @@ async fn run(
     let Some(mut subscribed) = unless_gone(answers, opening).await? else { return Ok(()) };
     let bytes_max = service.options.answer_bytes_max;
     let done = tokio::select! {
-        done = follow(&mut subscribed, first, requests, answers, bytes_max) => done,
+        biased;
         () = service.session.client().changed() => Err(Error::rights_changed()),
+        done = follow(&mut subscribed, first, requests, answers, bytes_max) => done,
     };
     // Whoever has closed its side waits for what was acknowledged to be committed.
     let closed = subscribed.close().await;

@@ -86,6 +86,12 @@ async fn follow(service: Service, mut redriving: Redriving, answers: Answers) {
                 }
                 return;
             }
+            () = service.session.client().changed() => {
+                let detail = format!(
+                    "the login has ended or its rights have changed; redrive {number} goes on"
+                );
+                Err(Error::new(Kind::Unavailable, Code::RIGHTS_CHANGED, detail))
+            }
             () = service.session.stopped() => {
                 let detail = format!(
                     "this node is stopping; redrive {number} goes on: ask another node how far"

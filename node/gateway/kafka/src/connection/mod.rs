@@ -73,6 +73,7 @@ pub(crate) async fn serve(gateway: Arc<Gateway>, connection: Connection) {
         parts: usize::MAX,
         bytes: options.unanswered_bytes_max,
     };
+    let revoked = caller.revoked();
     let requests = Requests::new(&gateway, reader, caller, Arc::clone(&left));
     let requests = stream::unfold(requests, async |mut requests| {
         let next = requests.next().await?;
@@ -86,6 +87,8 @@ pub(crate) async fn serve(gateway: Arc<Gateway>, connection: Connection) {
     let written = write::answers(writer, answered, gateway.broker.memory());
     let both = async { tokio::join!(served, written).1 };
     let ended = tokio::select! {
+        biased;
+        why = revoked => Err(why),
         ended = pin!(both) => ended,
         () = async {
             left.notified().await;

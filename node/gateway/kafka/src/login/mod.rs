@@ -15,9 +15,10 @@ use kafka_protocol::messages::{
     SaslHandshakeResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
-use kontiki_broker::access::{Credentials, Entry};
+use kontiki_broker::access::{Credentials, Door, Entry};
 use kontiki_broker::{Client, Error, Session};
 use kontiki_gateway::line::Line;
+use tokio::sync::watch;
 
 use self::api_versions::ApiVersions;
 use self::sasl::{Exchange, Mechanism, Step};
@@ -37,7 +38,7 @@ pub(crate) const APIS: &[Row] = &[
 struct Known {
     session: Session,
     /// What they may do was looked up in this state of users, roles and rules.
-    epoch: u64,
+    epoch: Option<u64>,
     /// They have to log in again then: seconds since 1970.
     until: Option<u64>,
 }
@@ -58,6 +59,8 @@ pub(crate) struct Caller {
     line: Line,
     known: Option<Known>,
     login: Login,
+    /// The latest login, for [`Caller::revoked`].
+    client: watch::Sender<Client>,
 }
 
 impl Caller {
@@ -67,7 +70,8 @@ impl Caller {
     /// They have as many connections as they may, or their certificate is of no use.
     pub(crate) async fn new(gateway: &Arc<Gateway>, line: Line) -> Result<Self, Error> {
         let gateway = Arc::clone(gateway);
-        let mut caller = Self { gateway, line, known: None, login: Login::Idle };
+        let client = watch::Sender::new(Client::anonymous());
+        let mut caller = Self { gateway, line, known: None, login: Login::Idle, client };
         let door = caller.gateway.broker.door().clone();
         let certificate = caller.line.certificate().map(str::to_owned);
         let credentials =
@@ -90,10 +94,18 @@ impl Caller {
 
     fn admit(&mut self, entry: Entry) -> Result<(), Error> {
         self.line.belongs_to(&entry.client)?;
-        let broker = &self.gateway.broker;
-        let session = broker.session(self.gateway.listener.clone(), entry.client);
-        self.known = Some(Known { session, epoch: broker.door().epoch(), until: entry.until });
+        self.client.send_replace(entry.client.clone());
+        let session = self.gateway.broker.session(self.gateway.listener.clone(), entry.client);
+        // The rights may have changed since they were looked up.
+        self.known = Some(Known { session, epoch: None, until: entry.until });
         Ok(())
+    }
+
+    /// Resolves when the user is locked or deleted, or the credential is deleted or replaced. An
+    /// expired token closes the connection only at its next request, because clients
+    /// re-authenticate just before they send one (KIP-368).
+    pub(crate) fn revoked(&self) -> impl Future<Output = Ended> + use<> {
+        revoked(self.gateway.broker.door().clone(), self.client.subscribe())
     }
 
     /// Whether it has proved to be somebody.
@@ -126,7 +138,7 @@ impl Caller {
         if known.until.is_some_and(|until| until <= now_s) {
             return Err(Ended("its login is no longer valid".to_owned()));
         }
-        let epoch = broker.door().epoch();
+        let epoch = Some(broker.door().epoch());
         if epoch != known.epoch {
             let client = broker.door().renew(known.session.client());
             let client = client.map_err(|error| Ended(error.detail))?;
@@ -217,6 +229,17 @@ impl Caller {
         let Some(Known { session, until: Some(until), .. }) = &self.known else { return 0 };
         let until_ms = i64::try_from(until.saturating_mul(1_000)).unwrap_or(i64::MAX);
         until_ms.saturating_sub(session.time_ms()).max(1)
+    }
+}
+
+async fn revoked(door: Door, mut logins: watch::Receiver<Client>) -> Ended {
+    loop {
+        let client = logins.borrow_and_update().clone();
+        tokio::select! {
+            biased;
+            Ok(()) = logins.changed() => {}
+            error = door.revoked(&client) => return Ended(error.detail),
+        }
     }
 }
 

@@ -122,3 +122,25 @@ async fn both_sides_prove_that_they_know_the_password() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_connection_closes_when_its_latest_credential_is_deleted() {
+    let (node, _folder) = closed().await;
+    let (session, ann) = (node.session(), || "ann".to_owned());
+    session.create_user(access::NewUser { name: ann(), ..Default::default() }).await.unwrap();
+    let old = session.create_access_key(ann()).await.unwrap();
+    let new = session.create_access_key(ann()).await.unwrap();
+    let log_in = async |client: &mut Client, (id, secret): &(String, String)| {
+        assert_eq!(handshake(client, "PLAIN").await, 0);
+        assert_eq!(step(client, format!("\0{id}\0{secret}")).await.error_code, 0);
+    };
+    let (mut idle, mut renewing) = (node.connect().await, node.connect().await);
+    log_in(&mut idle, &old).await;
+    log_in(&mut renewing, &old).await;
+    log_in(&mut renewing, &new).await;
+    session.delete_access_key(ann(), old.0).await.unwrap();
+    assert!(idle.read().await.is_none());
+    assert_eq!(renewing.ask(12, &MetadataRequest::default()).await.brokers.len(), 1);
+    session.delete_access_key(ann(), new.0).await.unwrap();
+    assert!(renewing.read().await.is_none());
+}

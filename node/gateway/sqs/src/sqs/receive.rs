@@ -3,10 +3,12 @@
 use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use kontiki_broker::Code;
 use kontiki_broker::queues::{Action, Message, Receive, Settle};
 use md5::{Digest as _, Md5};
 
 use super::{VISIBILITY_S_MAX, WAIT_S_MAX, attributes, offset, sequence_number};
+use crate::action::Sqs;
 use crate::call::{Call, Queue};
 use crate::fault::Fault;
 use crate::message::attributes::Attributes;
@@ -46,12 +48,23 @@ pub(super) async fn receive(
     };
     let messages = tokio::select! {
         biased;
-        received = queue.session.receive(receive) => received?,
+        received = queue.session.receive(receive) => match received {
+            Err(error) if error.code == Code::RIGHTS_CHANGED => Vec::new(),
+            received => received?,
+        },
         // The client polls again: at another node, or with the rights that it has now.
         _ = call.session.ended(), if wait_ms > 0 => Vec::new(),
     };
     if messages.is_empty() {
         return Ok(());
+    }
+    // The queue's policy may have changed during a long poll.
+    let name = &queue.info.name;
+    if wait_ms > 0
+        && let Err(fault) = call.queue_named(name, Sqs::ReceiveMessage, None).map(drop)
+    {
+        Box::pin(queue.session.return_undelivered(name, messages)).await;
+        return Err(fault);
     }
     if lease_ms.unwrap_or(settings.lease_ms) == attributes::lease_ms(0) {
         Box::pin(release(queue, &messages)).await;

@@ -115,3 +115,23 @@ async fn a_policy_denies_what_rules_allow_and_an_administrator_can_correct_it() 
     node.session().alter_queue("jobs", broken.into(), Vec::new(), false).await.unwrap();
     assert_eq!(ann.send().await, DENIED);
 }
+
+#[tokio::test]
+async fn a_long_poll_delivers_nothing_after_its_policy_has_changed() {
+    let node = start().await;
+    let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+    let ann = User::new(&node, "ann", &[]).await;
+    assert_eq!(root.call("CreateQueue", json!({"QueueName": "jobs"})).await, OK);
+    root.set_policy("Allow", "user/ann", "sqs:ReceiveMessage").await;
+    let revoke = async {
+        // Lets the poll begin; if it begins later, it is refused as well.
+        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+        root.set_policy("Allow", "user/bob", "sqs:ReceiveMessage").await;
+        assert_eq!(root.send().await, OK);
+    };
+    let poll = Box::pin(ann.call("ReceiveMessage", json!({"WaitTimeSeconds": 20})));
+    assert_eq!(tokio::join!(poll, revoke).0, DENIED);
+    let receive =
+        kontiki_broker::queues::Receive { queue: "jobs".to_owned(), max: 1, ..Default::default() };
+    assert_eq!(node.session().receive(receive).await.unwrap()[0].acquired, 1);
+}

@@ -111,16 +111,29 @@ pub struct AlterArgs {
 }
 
 impl QuotaArgs {
-    /// None, where nothing was said.
-    fn quota(&self) -> Option<v1::Quota> {
-        let said = self.connections.is_some()
-            || self.requests_per_s.is_some()
-            || self.bytes_per_s.is_some();
-        said.then(|| v1::Quota {
-            connections: self.connections.unwrap_or_default(),
-            requests_per_s: self.requests_per_s.unwrap_or_default(),
-            bytes_per_s: self.bytes_per_s.unwrap_or_default(),
-        })
+    /// Sets the limits that were given, and keeps the others.
+    async fn apply(&self, admin: &Admin, name: &str) -> Result<(), CommandError> {
+        let Self { connections, requests_per_s, bytes_per_s } = *self;
+        if connections.is_none() && requests_per_s.is_none() && bytes_per_s.is_none() {
+            return Ok(());
+        }
+        let mut request = v1::AlterUserLimitsRequest::default();
+        (request.name, request.connections) = (name.to_owned(), connections);
+        (request.requests_per_s, request.bytes_per_s) = (requests_per_s, bytes_per_s);
+        match admin.alter_user_limits(request).await {
+            // No error number: the node is of a release that lacks the call.
+            Err(error) if error.kind == v1::ErrorKind::Invalid && error.code == 0 => {}
+            done => return Ok(done.map(drop)?),
+        }
+        let user = all_users(admin).await?.into_iter().find(|user| user.name == name);
+        let own = user.and_then(|user| user.quota).unwrap_or_default();
+        let quota = Some(v1::Quota {
+            connections: connections.unwrap_or(own.connections),
+            requests_per_s: requests_per_s.unwrap_or(own.requests_per_s),
+            bytes_per_s: bytes_per_s.unwrap_or(own.bytes_per_s),
+        });
+        let request = v1::AlterUserRequest { name: name.to_owned(), quota, ..Default::default() };
+        Ok(admin.alter_user(request).await.map(drop)?)
     }
 }
 
@@ -210,9 +223,14 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
         name: name.clone(),
         password: password.clone(),
         roles,
-        quota: quota.quota(),
+        quota: None,
     };
     admin.create_user(request).await?;
+    if let Err(error) = quota.apply(admin, &name).await {
+        // The user must not exist without the requested limits.
+        admin.delete_user(v1::DeleteUserRequest { name }).await?;
+        return Err(error);
+    }
     tell(json, &format!("user {name} is there"), &name, made_up, &password)
 }
 
@@ -224,13 +242,15 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
         password: None,
         roles: has_roles.then_some(v1::RoleNames { names: roles }),
         disabled: (disable || enable).then_some(disable),
-        quota: quota.quota(),
+        quota: None,
     };
+    // Limits first: callers who lock themselves or give up a role can change nothing afterwards.
+    quota.apply(admin, &name).await?;
     admin.alter_user(request).await?;
     say(json, &format!("user {name} is changed"), || json!({ "user": name }))
 }
 
-async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
+async fn all_users(admin: &Admin) -> Result<Vec<v1::UserDescription>, CommandError> {
     let mut users: Vec<v1::UserDescription> = Vec::new();
     let mut after = String::new();
     loop {
@@ -238,9 +258,13 @@ async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
         users.extend(page.users);
         match users.last() {
             Some(last) if page.more => after = last.name.clone(),
-            Some(_) | None => break,
+            Some(_) | None => return Ok(users),
         }
     }
+}
+
+async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
+    let users = all_users(admin).await?;
     if json {
         let users: Vec<Value> = users.iter().map(document).collect();
         return output::json(&json!({ "users": users }));

@@ -1,0 +1,37 @@
+//! Bearer tokens of the user `ann`. They expire in 2100, because the JWT library reads the system
+//! clock; a test starts its node's clock shortly before that.
+
+use std::path::Path;
+
+use crate::access;
+
+/// The public key that verifies the tokens.
+pub const JWKS: &str = r#"{"keys": [{"kty": "OKP", "crv": "Ed25519",
+    "x": "pRuTKjXJ-RPDHdguRPXrP7aVw-tfpTUc2nMV0_XsE4k"}]}"#;
+/// Expiry of [`FIRST`], in milliseconds since 1970.
+pub const FIRST_EXPIRES_MS: i64 = 4_102_444_800_000;
+/// A token.
+pub const FIRST: &str = "eyJhbGciOiJFZERTQSJ9.\
+    eyJzdWIiOiJhbm4iLCJhdWQiOiJrb250aWtpIiwiZXhwIjo0MTAyNDQ0ODAwfQ.\
+    xoEfvwuax89aw5FesNIz8TSezQgmPCIhNTb6cJ1HDtBj-HnsFGkFuKAI48-heyf0UjXc7zXyz01JnzpZaHFtDw";
+/// A token that expires an hour after [`FIRST`].
+pub const SECOND: &str = "eyJhbGciOiJFZERTQSJ9.\
+    eyJzdWIiOiJhbm4iLCJhdWQiOiJrb250aWtpIiwiZXhwIjo0MTAyNDQ4NDAwfQ.\
+    tHqneEtGQiy3GlkwlNHaKrsKeEF-RNAP4qdbWFpfGkIdNe6hCC0H6XsmjD5v-J1dn1SHpqPzvK2LkkemuVFvDg";
+
+/// Options of a node that accepts the tokens. Writes the file `jwks` into `folder`.
+///
+/// # Panics
+/// The file can't be written.
+#[must_use]
+pub fn options(folder: &Path) -> access::Options {
+    let file = folder.join("jwks");
+    std::fs::write(&file, JWKS).expect("the folder is writable");
+    access::Options {
+        enabled: true,
+        jwks_file: Some(file),
+        token_audience: Some("kontiki".to_owned()),
+        password_iterations: 4_096,
+        ..access::Options::default()
+    }
+}
