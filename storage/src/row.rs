@@ -8,6 +8,7 @@
 //! [last_offset_delta u32][record_count u32][max_timestamp i64][running_max_timestamp i64]
 //! [leader_epoch u64][append_time i64][producer tag u8]
 //!   tag 1: [id u64][epoch i16][base_sequence i32]
+//! [sizes tag u8 = 1][count u32][size u32]...           only in queues, from feature level 8 on
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -49,10 +50,51 @@ pub struct BatchRow {
     pub append_time: i64,
     /// Who wrote it, if its producer is idempotent.
     pub producer: Option<RowProducer>,
+    /// The bytes that each message counts for in its queue's limit.
+    pub sizes: Sizes,
+}
+
+/// A size for each record of a batch, or none at all. Equal sizes are stored once.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Sizes(Bytes);
+
+impl Sizes {
+    /// The sizes of a batch's records, in order.
+    #[must_use]
+    pub fn new(sizes: &[u32]) -> Self {
+        let is_uniform = sizes.windows(2).all(|pair| pair[0] == pair[1]);
+        let stored = if is_uniform { &sizes[..sizes.len().min(1)] } else { sizes };
+        Self(stored.iter().flat_map(|size| size.to_be_bytes()).collect())
+    }
+
+    /// The size of the record at `index`; `None` if the batch has no sizes.
+    #[must_use]
+    pub fn get(&self, index: usize) -> Option<u32> {
+        let at = if self.0.len() == 4 { 0 } else { index * 4 };
+        self.0.get(at..)?.first_chunk().copied().map(u32::from_be_bytes)
+    }
+
+    fn write(&self, out: &mut BytesMut) {
+        if !self.0.is_empty() {
+            out.put_u8(SIZES);
+            out.put_u32(u32::try_from(self.0.len() / 4).expect("at most one for each record"));
+            out.put_slice(&self.0);
+        }
+    }
+
+    fn read(row: &mut Bytes) -> Option<Self> {
+        if row.is_empty() {
+            return Some(Self::default());
+        }
+        let (tag, count) = (row.try_get_u8().ok()?, row.try_get_u32().ok()? as usize);
+        let is_valid = tag == SIZES && (1..=row.len() / 4).contains(&count);
+        is_valid.then(|| Self(row.split_to(count * 4)))
+    }
 }
 
 const INLINE: u8 = 0;
 const STORED: u8 = 1;
+const SIZES: u8 = 1;
 
 impl BatchRow {
     /// The row's bytes.
@@ -62,7 +104,7 @@ impl BatchRow {
             PayloadRef::Inline(bytes) => bytes.len(),
             PayloadRef::Stored(_) => 16,
         };
-        let mut out = BytesMut::with_capacity(64 + inline);
+        let mut out = BytesMut::with_capacity(72 + inline + self.sizes.0.len());
         out.put_u8(VERSION);
         match &self.payload {
             PayloadRef::Inline(bytes) => {
@@ -94,6 +136,7 @@ impl BatchRow {
                 out.put_i32(producer.base_sequence);
             }
         }
+        self.sizes.write(&mut out);
         out.freeze()
     }
 
@@ -141,6 +184,7 @@ impl BatchRow {
                 }),
                 _ => return None,
             },
+            sizes: Sizes::read(row)?,
         };
         row.is_empty().then_some(read)
     }

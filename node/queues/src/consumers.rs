@@ -289,6 +289,11 @@ impl Attached {
         }
     }
 
+    /// Whether a consumer has come and not left.
+    pub(super) fn contains(&self, id: &str) -> bool {
+        self.consumers.contains_key(id)
+    }
+
     /// Consumers that have gone and whose receives are to be answered.
     pub(super) fn take_gone(&mut self) -> Vec<Arc<str>> {
         std::mem::take(&mut self.gone)

@@ -64,8 +64,8 @@ mod unused;
 mod waiting;
 
 pub use kontiki_domain::queue::{
-    Backoff, Counter, Deduplication, LengthCounted, Overflow, PriorityOrder, PurgeScope,
-    QueueSettings, Scope,
+    Backoff, Counter, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
+    PurgeScope, QueueSettings, Scope,
 };
 pub use kontiki_records::Header;
 

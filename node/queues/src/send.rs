@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kontiki_domain::catalog::FeatureLevel;
 use kontiki_domain::queue::{
-    Attributes, Command, Deduplication, Enqueue, Enqueued, Overflow, QueueSettings, Reply, Scope,
+    Attributes, Command, Deduplication, Enqueue, Enqueued, LimitScope, Overflow, QueueSettings,
+    Reply, Scope,
 };
-use kontiki_records::Header;
+use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch;
 use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
@@ -138,10 +140,11 @@ impl Queues {
         deadline: Instant,
     ) -> Result<Storing, Error> {
         let settings = self.node.catalog.settings_of(place.topic);
-        let (header, payload) = batch::own(records, &self.node.options.produce, &settings)?;
-        let queue = place.partition;
+        let (records, queue) = (records.into_iter(), place.partition);
+        let (header, payload) = batch::own(records.clone(), &self.node.options.produce, &settings)?;
+        let sizes = self.sizes(queue, records);
         let served = self.stored(queue, header.record_count, &attributes, deadline);
-        let enqueue = Enqueue { queue, payload: 0, header, attributes, origin: None };
+        let enqueue = Enqueue { queue, payload: 0, header, attributes, origin: None, sizes };
         let options = ProposeOptions::applied_by(deadline).of(served);
         let asked =
             self.node.ask_queue_so(place.shard, Command::Enqueue(enqueue), vec![payload], options);
@@ -150,6 +153,25 @@ impl Queues {
             let Reply::Enqueued(enqueued) = reply else { return Err(misunderstood(&reply)) };
             Ok(enqueued)
         }))
+    }
+
+    /// The bytes that each record counts for in a queue's `bytes_max`.
+    pub(crate) fn sizes<'a>(
+        &self,
+        queue: PartitionId,
+        records: impl Iterator<Item = &'a Record>,
+    ) -> Vec<u32> {
+        if !self.node.is_at(FeatureLevel::MESSAGE_LIMITS) {
+            return Vec::new();
+        }
+        let scope = self.queue_settings(queue).map(|settings| settings.limit_scope);
+        let size = |Record { key, value, headers, .. }: &Record| match scope.unwrap_or_default() {
+            LimitScope::Stored => {
+                BatchBuilder::record_bytes(key.as_deref(), value.as_deref(), headers)
+            }
+            LimitScope::Ready => value.as_ref().map_or(0, |body| body.len()),
+        };
+        records.map(|record| u32::try_from(size(record)).unwrap_or(u32::MAX)).collect()
     }
 
     /// How often messages may be sent: again, where each has a deduplication id that the queue
@@ -173,6 +195,7 @@ impl Queues {
 }
 
 type Storing = BoxFuture<'static, Result<Enqueued, Error>>;
+type Spilling = BoxFuture<'static, Result<Reply, Error>>;
 
 impl Batched for SendCall {
     fn pools(queues: &Queues) -> &Pools<Self> {
@@ -210,12 +233,15 @@ async fn store_all(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
         Err(error) if all.len() > 1 && may_be_one(error) => {
             store_each(queues, place, all).await;
         }
-        _ => {
+        Err(error) => {
+            let refused = all.into_iter().map(|parcel| (parcel, error.clone())).collect();
+            refuse(&queues, place, refused).await;
+        }
+        Ok(enqueued) => {
             let mut first = 0;
             for parcel in all {
                 let count = parcel.count();
-                parcel.spill(&queues, place, stored.as_ref().err()).await;
-                parcel.end(&queues, place, stored.as_ref(), first);
+                parcel.end(&queues, place, Ok(enqueued), first);
                 first += count;
             }
         }
@@ -231,13 +257,41 @@ async fn store_each(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
             (parcel, stored)
         })
         .collect();
+    let mut refused = Vec::new();
     for (parcel, stored) in begun {
         let stored = match stored {
             Ok(stored) => stored.await,
             Err(error) => Err(error),
         };
-        parcel.spill(&queues, place, stored.as_ref().err()).await;
-        parcel.end(&queues, place, stored.as_ref(), 0);
+        match stored {
+            Ok(enqueued) => parcel.end(&queues, place, Ok(&enqueued), 0),
+            Err(error) => refused.push((parcel, error)),
+        }
+    }
+    refuse(&queues, place, refused).await;
+}
+
+/// Answers calls that failed. If a full queue wants them as dead letters, they become so first.
+async fn refuse(queues: &Queues, place: Place, refused: Vec<(SendCall, Error)>) {
+    let spills = queues.queue_settings(place.partition).is_some_and(|settings| {
+        settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
+    });
+    let begun: Vec<_> = (refused.into_iter())
+        .map(|(parcel, error)| {
+            let is_full = error.kind == Kind::Throttled && may_be_one(&error);
+            let spilled = (spills && is_full).then(|| parcel.spill(queues, place));
+            (parcel, error, spilled)
+        })
+        .collect();
+    for (parcel, error, spilled) in begun {
+        // "Full" would tell an AMQP channel without confirms that the dead letters exist. Told of
+        // the failure instead, it sends them again.
+        let failure = match spilled {
+            Some(Ok(spilling)) => spilling.await.err(),
+            Some(Err(failure)) => Some(failure),
+            None => None,
+        };
+        parcel.end(queues, place, Err(&failure.unwrap_or(error)), 0);
     }
 }
 
@@ -262,27 +316,15 @@ impl SendCall {
         u32::try_from(self.records.len()).expect("bounded")
     }
 
-    /// Makes dead letters of the messages, where a full queue has refused them and wants that.
-    async fn spill(&self, queues: &Queues, place: Place, refusal: Option<&Error>) {
-        let is_full = |error: &Error| error.kind == Kind::Throttled && may_be_one(error);
-        let spills = |settings: Arc<QueueSettings>| {
-            settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
-        };
+    /// Proposes to make dead letters of the messages.
+    fn spill(&self, queues: &Queues, place: Place) -> Result<Spilling, Error> {
         let (node, queue) = (&queues.node, place.partition);
-        if !refusal.is_some_and(is_full) || !queues.queue_settings(queue).is_some_and(spills) {
-            return;
-        }
-        let spilled = Box::pin(async {
-            let settings = node.catalog.settings_of(place.topic);
-            let (header, payload) = batch::own(&self.records, &node.options.produce, &settings)?;
-            let enqueue =
-                Enqueue { queue, payload: 0, header, attributes: Vec::new(), origin: None };
-            node.ask_queue(place.shard, Command::Spill(enqueue), vec![payload], self.deadline).await
-        });
-        if let Err(error) = spilled.await {
-            // Their sender is told that they are refused, so nothing is lost.
-            tracing::debug!(%queue, %error, "refused messages don't become dead letters");
-        }
+        let settings = node.catalog.settings_of(place.topic);
+        let (header, payload) = batch::own(&self.records, &node.options.produce, &settings)?;
+        let (attributes, sizes) = (Vec::new(), Vec::new());
+        let spill =
+            Command::Spill(Enqueue { queue, payload: 0, header, attributes, origin: None, sizes });
+        Ok(Box::pin(node.ask_queue(place.shard, spill, vec![payload], self.deadline)))
     }
 
     /// Answers; `first` is the number of its first message in the batch.

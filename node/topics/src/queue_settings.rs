@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use kontiki_domain::queue::{
-    Backoff, Breaker, Counter, Deduplication, LengthCounted, Overflow, PriorityOrder, PurgeScope,
-    QueueSettings, Scope,
+    Backoff, Breaker, Counter, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
+    PurgeScope, QueueSettings, Scope,
 };
 use kontiki_domain::settings::{Settings, UNLIMITED, Unit};
 use kontiki_shards::Error;
@@ -14,7 +14,7 @@ use kontiki_shards::Error;
 use crate::{error_classes as classes, settings as topics};
 
 /// Every name, in the order in which they are shown.
-const NAMES: [&str; 43] = [
+const NAMES: [&str; 44] = [
     "attempts_counted",
     "attempts_max",
     "auto_delete",
@@ -46,6 +46,7 @@ const NAMES: [&str; 43] = [
     "lease_ms",
     "length_counted",
     "length_max",
+    "limit_scope",
     "overflow",
     "priority_max",
     "priority_min",
@@ -72,6 +73,8 @@ const SCOPE: [(&str, Scope); 2] = [("queue", Scope::Queue), ("group", Scope::Gro
 const PURGE: [(&str, PurgeScope); 2] = [("waiting", PurgeScope::Waiting), ("all", PurgeScope::All)];
 const LENGTH: [(&str, LengthCounted); 2] =
     [("all", LengthCounted::All), ("waiting", LengthCounted::Waiting)];
+const LIMIT: [(&str, LimitScope); 2] =
+    [("stored", LimitScope::Stored), ("ready", LimitScope::Ready)];
 const DEDUPLICATION: [(&str, Deduplication); 2] =
     [("explicit", Deduplication::Explicit), ("content", Deduplication::Content)];
 const BOOL: [(&str, bool); 2] = [("false", false), ("true", true)];
@@ -141,6 +144,7 @@ pub fn set(
         "rejected_may_return" => settings.rejected_may_return = word(name, value, &BOOL)?,
         "deduplication_scope" => settings.deduplication_scope = word(name, value, &SCOPE)?,
         "length_counted" => settings.length_counted = word(name, value, &LENGTH)?,
+        "limit_scope" => settings.limit_scope = word(name, value, &LIMIT)?,
         "purge_interval_ms" => settings.purge_interval_ms = number(name, value)?,
         "purge_scope" => settings.purge_scope = word(name, value, &PURGE)?,
         "send_rate_max" => settings.send_rate_max = number(name, value)?,
@@ -270,6 +274,7 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
         "rejected_may_return" => word_of(&BOOL, settings.rejected_may_return),
         "deduplication_scope" => word_of(&SCOPE, settings.deduplication_scope),
         "length_counted" => word_of(&LENGTH, settings.length_counted),
+        "limit_scope" => word_of(&LIMIT, settings.limit_scope),
         "purge_interval_ms" => settings.purge_interval_ms.to_string(),
         "purge_scope" => word_of(&PURGE, settings.purge_scope),
         "send_rate_max" => settings.send_rate_max.to_string(),
@@ -393,6 +398,7 @@ mod tests {
             purge_interval_ms: 60_000,
             purge_scope: PurgeScope::All,
             length_counted: LengthCounted::Waiting,
+            limit_scope: LimitScope::Ready,
             rejected_may_return: true,
             priority_min: 5,
             deduplication_header: Some("order".to_owned()),

@@ -75,6 +75,14 @@ impl BatchBuilder {
             .saturating_add(headers)
     }
 
+    /// The encoded size of a record as the first of a batch, before compression.
+    #[must_use]
+    pub fn record_bytes(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
+        let headers = headers.iter().map(|header| (&header.name[..], header.value.as_deref()));
+        let (body, _) = body_bytes(0, 0, key, value, headers);
+        body.saturating_add(varint::size(body as i64))
+    }
+
     /// Adds a record and returns its position in the batch, from 0. `timestamp` is in ms since
     /// 1970.
     ///

@@ -124,3 +124,20 @@ async fn a_queue_takes_as_many_as_there_is_room_for() {
     let refused = sent.into_iter().find_map(Result::err).expect("the others are refused");
     assert_eq!(refused.kind, Kind::Throttled, "{refused}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_byte_limit_keeps_the_same_messages_of_one_call_as_of_many() {
+    let mut kept = Vec::new();
+    for call in [1, 7, 150] {
+        let node = node().await;
+        node.queue_with(&[("bytes_max", "1000"), ("overflow", "drop-head")]).await;
+        let all: Vec<Outgoing> = (100..250).map(numbered).collect();
+        for messages in all.chunks(call).map(<[Outgoing]>::to_vec) {
+            let send = Send { queue: "q".to_owned(), messages, timeout: Duration::from_secs(10) };
+            node.broker.send(send).await.expect("room is made");
+        }
+        kept.push(node.broker.describe_queue("q").await.expect("it is described").available);
+    }
+    // A record with a body of 3 bytes takes 10.
+    assert_eq!(kept, [100; 3]);
+}

@@ -50,6 +50,9 @@ impl FeatureLevel {
     pub const DEDUPLICATION_HEADER: Self = Self(7);
     /// From this level on, a command can change single limits of a user.
     pub const QUOTA_CHANGES: Self = Self(8);
+    /// From this level on, queue limits apply to each message by its own size, however messages
+    /// are batched, and queues have the setting `limit_scope`.
+    pub const MESSAGE_LIMITS: Self = Self(8);
     /// From this level on, nodes sync small writes in a journal, which older releases would ignore.
     pub const JOURNAL: Self = Self(7);
     /// From this level on, all nodes hold leases on their copies of the catalog.

@@ -1,6 +1,6 @@
 //! Settings that a cluster takes only when all of its nodes know them.
 
-use super::{LengthCounted, Overflow, PurgeScope, QueueSettings, Scope};
+use super::{LengthCounted, LimitScope, Overflow, PurgeScope, QueueSettings, Scope};
 use crate::catalog::{FeatureLevel, validate_name};
 use crate::rejection::Rejection;
 
@@ -31,6 +31,7 @@ impl QueueSettings {
         let later = [
             (("priority_min", self.priority_min > 0), FeatureLevel::PRIORITY_MIN),
             (("deduplication_header", has_header), FeatureLevel::DEDUPLICATION_HEADER),
+            (("limit_scope", self.limit_scope != LimitScope::Stored), FeatureLevel::MESSAGE_LIMITS),
         ];
         let mut all = later.into_iter().chain(for_gateways.map(|it| (it, FeatureLevel::SQS_AMQP)));
         let too_new = all.find(|((_, used), needed)| *used && level < *needed);

@@ -12,7 +12,7 @@ mod scopes;
 
 pub use self::breaker::Breaker;
 pub use self::classes::{CLASS_BYTES_MAX, CLASSES_MAX, Retry, is_class};
-pub use self::scopes::{LengthCounted, PurgeScope, Scope};
+pub use self::scopes::{LengthCounted, LimitScope, PurgeScope, Scope};
 use crate::catalog::{FeatureLevel, check_long_name, check_text, validate_queue_name};
 use crate::rejection::Rejection;
 use crate::settings::UNLIMITED;
@@ -50,7 +50,7 @@ pub struct QueueSettings {
     /// queue; -1 = any number.
     #[n(3)]
     pub length_max: i64,
-    /// How many bytes of record batches there may be; -1 = any number.
+    /// How many bytes those messages may have, as `limit_scope` counts them; -1 = any number.
     #[n(4)]
     pub bytes_max: i64,
     /// What happens at `length_max` or `bytes_max`.
@@ -158,6 +158,9 @@ pub struct QueueSettings {
     /// The header whose value is the deduplication id of a message that says none.
     #[n(39)]
     pub deduplication_header: Option<String>,
+    /// The messages and bytes that count for `length_max` and `bytes_max`.
+    #[cbor(n(40), with = "crate::codec::unset", has_nil)]
+    pub limit_scope: LimitScope,
 }
 
 /// How deliveries are divided between priorities.
@@ -339,6 +342,7 @@ impl Default for QueueSettings {
             rejected_may_return: false,
             priority_min: 0,
             deduplication_header: None,
+            limit_scope: LimitScope::Stored,
         }
     }
 }
@@ -352,6 +356,23 @@ impl QueueSettings {
     /// The priority that counts here for a message that was sent with this one.
     pub fn priority(&self, sent: u8) -> u8 {
         if sent < self.priority_min { 0 } else { sent.min(self.priority_max) }
+    }
+
+    /// Whether `length_max` or `bytes_max` is set.
+    pub fn is_limited(&self) -> bool {
+        self.length_max != UNLIMITED || self.bytes_max != UNLIMITED
+    }
+
+    /// Whether the limits exempt messages that waiting consumers can take. In a FIFO queue that
+    /// depends on the groups of the messages, so all of them count.
+    pub fn exempts_demand(&self) -> bool {
+        self.limit_scope == LimitScope::Ready && self.is_limited() && !self.fifo
+    }
+
+    /// Whether a message can be refused for `length_max` or `bytes_max`.
+    pub fn may_refuse(&self) -> bool {
+        let always_has_room = self.overflow.makes_room() && self.limit_scope == LimitScope::Ready;
+        self.is_limited() && !always_has_room
     }
 
     /// The breaker, if it can open.
@@ -373,7 +394,9 @@ impl QueueSettings {
         within("delay_ms", self.delay_ms, 0, SPAN_MS_MAX)?;
         or_unlimited("time_to_live_ms", self.time_to_live_ms, 0, HORIZON_MS_MAX)?;
         or_unlimited("length_max", self.length_max, 0, i64::MAX)?;
-        or_unlimited("bytes_max", self.bytes_max, 1, i64::MAX)?;
+        // A body may be empty, a stored record can't.
+        let bytes_min = i64::from(self.limit_scope == LimitScope::Stored);
+        or_unlimited("bytes_max", self.bytes_max, bytes_min, i64::MAX)?;
         within("deduplication_window_ms", self.deduplication_window_ms, 1, WINDOW_MS_MAX)?;
         within("in_flight_max", i64::from(self.in_flight_max), 1, i64::from(IN_FLIGHT_MAX))?;
         self.backoff.validate("backoff")?;

@@ -40,3 +40,16 @@ pub enum LengthCounted {
     #[n(1)]
     Waiting,
 }
+
+/// The messages and bytes that `length_max` and `bytes_max` apply to.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum LimitScope {
+    /// Unsettled messages, with their keys, headers and encoding.
+    #[default]
+    #[n(0)]
+    Stored,
+    /// As in RabbitMQ: the bodies of messages that no consumer has or is waiting for.
+    #[n(1)]
+    Ready,
+}

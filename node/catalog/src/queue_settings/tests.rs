@@ -148,3 +148,13 @@ fn a_lowest_priority_and_a_deduplication_header_have_limits_and_a_level() {
         assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &right)), Ok(right));
     }
 }
+
+#[test]
+fn limits_of_ready_messages_need_their_level_and_may_allow_no_bytes() {
+    let stored = QueueSettings { bytes_max: 0, ..QueueSettings::default() };
+    let ready = QueueSettings { limit_scope: LimitScope::Ready, ..stored.clone() };
+    assert!(stored.validate().is_err());
+    let created = |level| crate::catalog::validate_new("q", Some(&ready), FeatureLevel(level));
+    assert!(created(7).is_err() && created(8).is_ok());
+    assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &ready)), Ok(ready));
+}

@@ -25,21 +25,14 @@ pub(super) fn containing(work: &mut Work<'_>, offset: Offset) -> Result<Batch, E
         .ok_or_else(|| work.corrupt("batch", format!("none has message {offset} of {}", work.id)))
 }
 
-fn at(work: &mut Work<'_>, base: Offset) -> Result<Batch, Error> {
-    let row_key = key::batch(work.space, work.id, base);
-    let row = work.get(&row_key)?;
-    let row = row.ok_or_else(|| work.corrupt("batch", format!("{} lacks {base}", work.id)))?;
-    decode_batch(work.space.shard, &(row_key, row))
-}
-
 /// Notes that messages of one batch are settled, and removes the batch if they are the last ones.
 pub(super) fn settle(
     work: &mut Work<'_>,
     partition: &mut PartitionState,
-    base: Offset,
+    batch: &Batch,
     messages: u32,
 ) -> Result<(), Error> {
-    let batch = at(work, base)?;
+    let base = batch.base_offset;
     let row_key = keys::settled(work.space, work.id, base);
     let known = match batch.row.record_count {
         1 => None,
@@ -58,7 +51,7 @@ pub(super) fn settle(
     if known.is_some() {
         work.delete(row_key);
     }
-    remove(work, partition, &batch)
+    remove(work, partition, batch)
 }
 
 /// How many messages of a batch are settled, of one that is still there.

@@ -149,6 +149,17 @@ pub enum Command {
     /// Makes dead letters of messages that the queue had no room for.
     #[n(13)]
     Spill(#[n(0)] Enqueue),
+    /// Records how many messages waiting consumers can take, see [`super::Demand`]. Only from
+    /// [`MESSAGE_LIMITS`](crate::catalog::FeatureLevel::MESSAGE_LIMITS) on.
+    #[n(14)]
+    SetDemand {
+        /// The queue.
+        #[cbor(n(0), with = "crate::codec::id")]
+        queue: PartitionId,
+        /// Replaces the earlier number.
+        #[n(1)]
+        messages: u64,
+    },
 }
 
 /// See [`Command::Park`].
@@ -212,6 +223,7 @@ impl Command {
             | Self::Reacquire { .. }
             | Self::BeginPurge { .. }
             | Self::Spill(_)
+            | Self::SetDemand { .. }
             | Self::Park(_) => None,
         }
     }
@@ -242,6 +254,10 @@ pub struct Enqueue {
     /// Set where the messages come from another queue's outbox.
     #[n(4)]
     pub origin: Option<Origin>,
+    /// The bytes that each message counts for in `bytes_max`; empty: equal shares of the batch.
+    /// Ignored before [`MESSAGE_LIMITS`](crate::catalog::FeatureLevel::MESSAGE_LIMITS).
+    #[cbor(n(5), with = "crate::codec::unset", has_nil)]
+    pub sizes: Vec<u32>,
 }
 
 /// What one message of a batch asks for.

@@ -88,6 +88,11 @@ impl Work<'_> {
         self.level < FeatureLevel::QUEUE_SETTINGS
     }
 
+    /// Whether limits apply to each message by its own size.
+    pub(super) fn has_sizes(&self) -> bool {
+        self.level >= FeatureLevel::MESSAGE_LIMITS
+    }
+
     pub(super) fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.pending.get(self.view, self.batch, key)
     }

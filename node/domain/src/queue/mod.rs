@@ -69,11 +69,12 @@ pub use self::redrive::{
 };
 pub use self::reply::{Enqueued, Grant, Reply, Settled};
 pub use kontiki_catalog::queue_settings::{
-    Backoff, Breaker, CLASS_BYTES_MAX, CLASSES_MAX, Counter, Deduplication, LengthCounted,
-    Overflow, PriorityOrder, PurgeScope, QueueSettings, Retry, Scope, is_class,
+    Backoff, Breaker, CLASS_BYTES_MAX, CLASSES_MAX, Counter, Deduplication, HORIZON_MS_MAX,
+    LengthCounted, LimitScope, Overflow, PriorityOrder, PurgeScope, QueueSettings, Retry, Scope,
+    is_class,
 };
 
-pub use self::state::{Counts, QueueState, Totals};
+pub use self::state::{Counts, Demand, QueueState, Totals};
 
 #[cfg(test)]
 mod tests;

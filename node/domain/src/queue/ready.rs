@@ -102,6 +102,11 @@ impl Search {
         self.patience = self.patience.saturating_sub(1);
     }
 
+    /// Allows this many more messages to be passed over.
+    pub(super) fn set_patience(&mut self, patience: u32) {
+        self.patience = patience;
+    }
+
     /// As many were passed over, or found in vain, as may be in one command.
     pub(super) fn is_out_of_patience(&self) -> bool {
         self.patience == 0

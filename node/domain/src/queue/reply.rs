@@ -71,6 +71,9 @@ pub enum Reply {
         #[n(0)]
         wait_ms: i64,
     },
+    /// The demand of consumers is recorded.
+    #[n(9)]
+    DemandSet,
 }
 
 /// Where messages are.

@@ -99,6 +99,47 @@ pub struct QueueState {
     /// Deduplication ids of messages before this offset don't count: they were purged.
     #[cbor(n(27), with = "crate::codec::unset", has_nil)]
     pub seen_from: u64,
+    /// The sizes of all unsettled messages that are not on their way to another queue. This and
+    /// the following: from [`MESSAGE_LIMITS`](crate::catalog::FeatureLevel::MESSAGE_LIMITS) on.
+    #[cbor(n(28), with = "crate::codec::unset", has_nil)]
+    pub bytes: u64,
+    /// The part of `bytes` that is leased.
+    #[cbor(n(29), with = "crate::codec::unset", has_nil)]
+    pub leased_bytes: u64,
+    /// The size of each message that was stored before that level, without one.
+    #[cbor(n(30), with = "crate::codec::unset", has_nil)]
+    pub estimated_size: u64,
+    /// Set while consumers wait, in a queue whose limits exempt the messages that they can take.
+    #[n(31)]
+    pub demand: Option<Demand>,
+}
+
+/// How many messages consumers can take at once. The leader reports it and leases reduce it, so a
+/// burst for a waiting consumer doesn't overflow the queue between its storage and its lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Demand {
+    /// At least 1.
+    #[n(0)]
+    pub messages: u64,
+    /// The sizes of the messages that were admitted for these consumers and are not leased yet.
+    #[n(1)]
+    pub bytes: u64,
+    /// The term of the leader that reported it: the next one knows of no consumers.
+    #[n(2)]
+    pub term: u64,
+    /// It is void from then on, in milliseconds since 1970: a restored cluster repeats terms.
+    #[n(3)]
+    pub until_ms: i64,
+}
+
+impl Demand {
+    /// How long a report counts, in milliseconds.
+    pub const VALID_MS: i64 = 180_000;
+
+    /// Whether it counts in this term, at this time.
+    pub fn is_valid(&self, term: u64, time_ms: i64) -> bool {
+        self.term == term && time_ms < self.until_ms
+    }
 }
 
 /// How many messages came and went.

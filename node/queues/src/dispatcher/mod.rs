@@ -8,6 +8,7 @@
 //! Memory: some 300 bytes for each receiver that waits, of whom there are at most
 //! `broker.fetch.waiting_max` on a node.
 
+mod demand;
 mod rest;
 
 use std::collections::VecDeque;
@@ -26,6 +27,7 @@ use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use self::demand::Credits;
 use self::rest::Event;
 use crate::consumers::{OfQueue, Plan};
 use crate::leased::Leased;
@@ -90,6 +92,7 @@ impl Queues {
             held_up: false,
             prioritized: false,
             served: None,
+            credits: Credits::default(),
             consumers: self.consumers.of(queue, replica.id(), term),
             place: self.prepared.open(queue),
             term,
@@ -115,6 +118,7 @@ struct Dispatcher {
     prioritized: bool,
     /// The highest priority that was served last, and how long it has to ask again.
     served: Option<(i32, Instant)>,
+    credits: Credits,
     consumers: Arc<OfQueue>,
     /// Where its next command waits for what brings something.
     place: Place,
@@ -160,7 +164,8 @@ impl Dispatcher {
             }
             match self.look() {
                 Ok(Some(looked)) => {
-                    let plan = self.plan(looked.settings.as_deref(), &looked.state);
+                    let mut plan = self.plan(looked.settings.as_deref(), &looked.state);
+                    self.report_demand(&mut plan, &looked).await;
                     let same = self.empty_at.as_ref() == Some(&looked.state);
                     self.held_up = !self.waiting.iter().any(|waiter| self.may(waiter, &plan));
                     if self.waiting.is_empty() {
@@ -228,10 +233,12 @@ impl Dispatcher {
                 return true;
             }
             self.empty_at = None;
+            self.report_idle().await;
             match tokio::time::timeout(IDLE, self.waiters.recv()).await {
                 Ok(Some(waiter)) => self.take(waiter),
                 Ok(None) => return false,
                 Err(_) => {
+                    self.report_idle().await;
                     let mut dispatchers =
                         self.queues.dispatchers.0.lock().expect("nothing panics under it");
                     // Nobody can send another waiter while the lock is held.
@@ -273,6 +280,7 @@ impl Dispatcher {
             let _ = waiter.answer.send(Err(error));
             return;
         }
+        self.credits.forget(&waiter.consumer);
         self.prioritized |= waiter.priority != 0;
         let before = |other: &ReceiveWaiter| other.priority >= waiter.priority;
         if self.waiting.back().is_none_or(before) {
@@ -284,13 +292,16 @@ impl Dispatcher {
     }
 
     /// Answers a waiter. Whoever asked may have gone: others may have the messages then.
-    fn answer(&self, waiter: ReceiveWaiter, answer: Result<Vec<Grant>, Error>) {
+    fn answer(&mut self, waiter: ReceiveWaiter, answer: Result<Vec<Grant>, Error>) {
         let mut attached = self.consumers.of_term(self.term);
         let grants = answer.as_deref().unwrap_or(&[]);
         if !waiter.passing {
             attached.answered(Instant::now(), &waiter.consumer, grants);
         }
         drop(attached);
+        if answer.is_ok() {
+            self.credits.keep(&waiter, grants.len());
+        }
         let shard = self.replica.id();
         let leased = answer.map(|grants| Leased::new(&self.queues.node, shard, self.queue, grants));
         // What nobody takes is given back as it is dropped.

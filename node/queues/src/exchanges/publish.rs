@@ -9,7 +9,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_domain::catalog::host;
 use kontiki_domain::mutant::{self, Mutant};
-use kontiki_domain::queue::{Overflow, QueueSettings};
+use kontiki_domain::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_records::Header;
 use kontiki_shards::filters::Turn;
 use kontiki_shards::options::bounds;
@@ -202,9 +202,12 @@ fn delay(message: &mut Outgoing) {
     }
 }
 
-fn refuses_when_full(settings: &QueueSettings) -> bool {
-    let drops = matches!(settings.overflow, Overflow::DropHead | Overflow::DeadLetterHead);
-    !drops && (settings.length_max >= 0 || settings.bytes_max >= 0)
+/// Whether a queue may refuse a message, for lack of room or for its times. A batch is stored
+/// whole or not at all, so such a message is a call of its own. Calls still share commands.
+fn may_be_refused(message: &Outgoing, settings: &QueueSettings) -> bool {
+    let is_delayed = message.delay_ms.is_some() || message.deliver_at_ms.is_some();
+    let may_be_invalid = |lives_ms| lives_ms > HORIZON_MS_MAX || settings.delay_ms > 0;
+    settings.may_refuse() || is_delayed || message.time_to_live_ms.is_some_and(may_be_invalid)
 }
 
 /// The catalog has this queue, and its shard has not opened it.
@@ -307,8 +310,7 @@ impl Queues {
         let Delivery { to: Destination { name, place, settings, bytes_max }, messages } = delivery;
         let mut outcomes = Vec::with_capacity(messages.len());
         let mut batches: Vec<(usize, Vec<usize>)> = Vec::new();
-        // A batch is stored whole or not at all, and a queue that is nearly full takes the first.
-        let singly = settings.as_deref().is_some_and(refuses_when_full);
+        let mut is_open = false;
         for at in messages {
             let message = &all[at].message;
             // One that this queue can't have must not keep others from it.
@@ -319,8 +321,10 @@ impl Queues {
                 continue;
             }
             let bytes = bytes_of(message);
+            let alone = settings.as_deref().is_some_and(|queue| may_be_refused(message, queue));
+            let joins = std::mem::replace(&mut is_open, !alone) && !alone;
             match batches.last_mut() {
-                Some((sum, batch)) if !singly && *sum + bytes <= bytes_max => {
+                Some((sum, batch)) if joins && *sum + bytes <= bytes_max => {
                     *sum += bytes;
                     batch.push(at);
                 }

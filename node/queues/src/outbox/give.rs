@@ -218,7 +218,8 @@ async fn give_one(
             attributes.push(own);
         }
     }
-    let (header, payload) = batch::moved(records)?;
+    let (header, payload) = batch::moved(records.clone())?;
+    let sizes = queues.sizes(partition, records);
     let (first, last) = (&run.messages[0].0, &run.messages[run.messages.len() - 1].0);
     let gapped = Gapped { through: last.known_as, renumbered: way.renumbered };
     let origin = Some(Origin {
@@ -227,7 +228,7 @@ async fn give_one(
         shared: stays(way, run),
         gapped: way.parked.map(|_| gapped),
     });
-    let enqueue = Enqueue { queue: partition, payload: 0, header, attributes, origin };
+    let enqueue = Enqueue { queue: partition, payload: 0, header, attributes, origin, sizes };
     let bytes = payload.len();
     let asked = queues.node.ask_queue(shard, Command::Enqueue(enqueue), vec![payload], deadline);
     asked.await.map_err(|error| error.about(format_args!("queue {}", target.name)))?;

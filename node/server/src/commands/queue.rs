@@ -23,6 +23,8 @@ Settings (times in milliseconds or such as 30s and 7d, sizes in bytes or such as
   length_max          unsettled messages that there may be; -1: any number (default)
   length_counted      all (default) | waiting: leased messages don't count for length_max
   bytes_max           bytes of stored messages that there may be; -1: any number (default)
+  limit_scope         stored (default) | ready: both limits count as in RabbitMQ: only bodies, and
+                      no messages that consumers have or are waiting for
   overflow            reject (default) | drop-head | dead-letter-head | reject-dead-letter
   send_rate_max       messages that each node takes in a second; 0: any number (default)
   send_rate_scope     queue (default) | group: that limit holds for each group

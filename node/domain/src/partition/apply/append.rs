@@ -4,7 +4,7 @@ use kontiki_storage::Family;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key;
 use kontiki_storage::payload::PayloadRef;
-use kontiki_storage::row::{BatchRow, RowProducer};
+use kontiki_storage::row::{BatchRow, RowProducer, Sizes};
 
 use super::{Context, Stop};
 use crate::effect::Effect;
@@ -67,6 +67,8 @@ pub(crate) struct New<'a> {
     payload: &'a PayloadRef,
     next_offset: Offset,
     producer: Option<ProducerState>,
+    /// Set by queues.
+    pub sizes: Sizes,
 }
 
 /// Whether an append can be done. Changes nothing.
@@ -105,7 +107,7 @@ pub(crate) fn check<'a>(
     }
     let next_offset = advance(state.log_end_offset, header.record_count)
         .ok_or(Rejection::InvalidRecord { partition, fault: BatchFault::OffsetsExhausted })?;
-    Ok(Checked::New(New { payload, next_offset, producer: known }))
+    Ok(Checked::New(New { payload, next_offset, producer: known, sizes: Sizes::default() }))
 }
 
 /// Stores a batch that has been checked. The caller puts the partition's row.
@@ -116,11 +118,11 @@ pub(crate) fn perform(
     new: New<'_>,
 ) -> Appended {
     let Append { partition, header, .. } = append;
-    let New { payload, next_offset, producer: known } = new;
+    let New { payload, next_offset, producer: known, sizes } = new;
     if let Some(producer) = header.producer {
         note_producer(machine, &mut context, *partition, known, producer, header.record_count);
     }
-    store(machine, context, *partition, header, payload, next_offset)
+    store(machine, context, *partition, header, payload, next_offset, sizes)
 }
 
 fn check_payload<'a>(
@@ -264,6 +266,7 @@ fn store(
     header: &BatchHeader,
     payload: &PayloadRef,
     next_offset: Offset,
+    sizes: Sizes,
 ) -> Appended {
     let Context { stamp, batch, effects, .. } = context;
     let space = machine.space;
@@ -292,6 +295,7 @@ fn store(
             epoch: producer.epoch.0,
             base_sequence: producer.base_sequence.0,
         }),
+        sizes,
     };
     let reply = Appended {
         base_offset,

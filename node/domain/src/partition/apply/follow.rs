@@ -19,6 +19,9 @@ pub(super) fn apply(
         if before < FeatureLevel::QUEUE_SETTINGS && level >= FeatureLevel::QUEUE_SETTINGS {
             machine.follow_queue_settings(context.again())?;
         }
+        if before < FeatureLevel::MESSAGE_LIMITS && level >= FeatureLevel::MESSAGE_LIMITS {
+            machine.estimate_message_sizes(context.again());
+        }
     }
     Ok(Reply::Follows { level: machine.level })
 }

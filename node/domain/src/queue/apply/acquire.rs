@@ -3,13 +3,13 @@
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::Parts;
+use super::{Parts, limits};
 use crate::catalog::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::partition::{Context, Partitions, Stop};
 use crate::queue::held::{Held, Place};
 use crate::queue::ready::{Next, Search};
-use crate::queue::{Acquire, Counter, Grant, Message, PriorityOrder, Reply, Transfer, batches};
+use crate::queue::{Acquire, Counter, Grant, Message, PriorityOrder, Reply, Transfer};
 use crate::rejection::Rejection;
 use crate::settings::UNLIMITED;
 
@@ -57,10 +57,16 @@ pub(super) fn apply(
                 search.found_in_vain();
                 continue;
             }
+            let size = parts.size(&next)?;
+            parts.queue.state.leased_bytes += size;
+            if !request.polls {
+                limits::meet_demand(&mut parts.queue.state, size);
+            }
             grants.push(lease(&mut parts, &current, next, request));
         }
         granted.push(grants);
     }
+    limits::trim_ready(&mut parts, &mut { limits::DROPPED_MAX })?;
     if search.is_out_of_patience() {
         // There may be more: whoever waits is to ask again, and a tick tells them.
         parts.queue.state.wake_at(parts.work.stamp.time_ms);
@@ -94,7 +100,7 @@ fn next(
         };
         let Some(mut next) = found else { return Ok(None) };
         if !(current.base..current.to).contains(&next.offset) {
-            let batch = batches::containing(&mut parts.work, next.offset)?;
+            let batch = parts.batch(next.offset)?;
             current.base = batch.base_offset;
             current.to = batch.next_offset();
             current.append_time_ms = batch.row.append_time;

@@ -1,4 +1,5 @@
-//! Room in bytes, in a queue that drops messages for what is sent.
+//! Room in bytes, in a queue that drops messages for what is sent: only before the feature
+//! level [`MESSAGE_LIMITS`](crate::catalog::FeatureLevel::MESSAGE_LIMITS).
 //!
 //! A record batch has its bytes until the last of its messages is settled. So single messages make
 //! no room: whole batches do, and those that a consumer has something of don't. Of them, the lowest

@@ -19,18 +19,17 @@ use crate::settings::UNLIMITED;
 impl Parts<'_> {
     /// The message is done with. It has left its place already.
     pub(super) fn settle(&mut self, next: &Next) -> Result<(), Error> {
+        self.release_bytes(next)?;
+        self.settle_moved(next)
+    }
+
+    /// The same for a message from the outbox, whose bytes were released when it went there.
+    pub(super) fn settle_moved(&mut self, next: &Next) -> Result<(), Error> {
         let offset = next.offset;
         if next.message.history {
             self.work.delete(keys::history(self.work.space, self.work.id, offset));
         }
-        let base = match next.base {
-            Some(base) => base,
-            None => batches::containing(&mut self.work, offset)?.base_offset,
-        };
-        match &mut self.gathered {
-            Some(gathered) => *gathered.entry(base).or_default() += 1,
-            None => batches::settle(&mut self.work, self.partition, base, 1)?,
-        }
+        self.settle_in_batch(next.base.unwrap_or(offset), 1)?;
         self.queue.state.unsettled -= 1;
         if offset >= self.queue.state.cursor {
             let mark = Mark { message: crate::queue::Message::plain(), waiting: Waiting::Gone };
@@ -46,6 +45,7 @@ impl Parts<'_> {
         let moves = transfer.wanted().is_some()
             || self.settings.has_dead_letter() && !(exhausted && mutant::is(Mutant::DropExhausted));
         if moves {
+            self.release_bytes(&next)?;
             self.send_away(next, transfer);
             self.unblock(next.message.group)
         } else {
@@ -133,14 +133,20 @@ impl Parts<'_> {
     }
 
     /// Takes a held message out of its place.
-    pub(super) fn let_go(&mut self, offset: Offset) -> Next {
+    pub(super) fn let_go(&mut self, offset: Offset) -> Result<Next, Error> {
         let held = self.queue.let_go(offset);
+        let next = Next { offset, message: held.message, base: Some(held.base) };
         match held.place {
-            Place::Leased { .. } => self.queue.state.leased -= 1,
+            Place::Leased { .. } => {
+                let size = self.size(&next)?;
+                let state = &mut self.queue.state;
+                state.leased -= 1;
+                state.leased_bytes = state.leased_bytes.saturating_sub(size);
+            }
             Place::Returned { .. } => self.queue.state.returned -= 1,
         }
         self.work.delete(keys::held(self.work.space, self.work.id, offset));
-        Next { offset, message: held.message, base: Some(held.base) }
+        Ok(next)
     }
 
     /// A delivery ended without success. `next` has left its place already.

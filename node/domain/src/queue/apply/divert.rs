@@ -35,7 +35,7 @@ pub(super) fn apply(
 pub(super) fn take(parts: &mut Parts<'_>, offset: Offset) -> Result<Option<Next>, Error> {
     if let Some(held) = parts.queue.held.get(&offset) {
         return Ok(match held.place {
-            Place::Returned { .. } => Some(parts.let_go(offset)),
+            Place::Returned { .. } => Some(parts.let_go(offset)?),
             Place::Leased { .. } => None,
         });
     }

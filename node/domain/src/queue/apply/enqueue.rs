@@ -8,16 +8,15 @@ use kontiki_storage::id::Offset;
 use kontiki_storage::key::queue as keys;
 
 use super::age::lifetime_ms;
+use super::limits::{self, Admission};
 use super::room::{self, Load};
-use super::{Parts, seen, transferred};
+use super::{Parts, seen, sizes, transferred};
 use crate::catalog::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::partition::{Append, Checked, Context, Giver, Partitions, Stop, append};
 use crate::queue::mark::{LAST_CLASS, Mark, Waiting};
 use crate::queue::ready;
-use crate::queue::{
-    Attributes, Enqueue, Enqueued, Gapped, Message, Origin, QueueSettings, Reply, batches,
-};
+use crate::queue::{Attributes, Enqueue, Enqueued, Gapped, Message, Origin, QueueSettings, Reply};
 use crate::rejection::{Rejection, TransferOverlap};
 use crate::settings::UNLIMITED;
 use kontiki_catalog::queue_settings::HORIZON_MS_MAX;
@@ -33,6 +32,7 @@ pub(super) fn apply(
     // What was sent once is taken, however late it comes: elsewhere it would wait for ever.
     let may_be_late = enqueue.origin.is_some() && machine.level >= FeatureLevel::QUEUE_SETTINGS;
     check_attributes(&settings, enqueue, context.stamp.time_ms, may_be_late)?;
+    sizes::check(machine.level, enqueue)?;
     let append = Append {
         partition: id,
         payload: enqueue.payload,
@@ -57,28 +57,44 @@ pub(super) fn apply(
         }
         Checked::New(new) => new,
     };
+    store(machine, context, enqueue, (&append, new), &duplicates)
+}
+
+/// Stores a batch that is valid and new, if there is room for it.
+fn store(
+    machine: &mut Partitions,
+    mut context: Context<'_>,
+    enqueue: &Enqueue,
+    (append, mut new): (&Append, append::New<'_>),
+    duplicates: &BTreeMap<u32, Offset>,
+) -> Result<Reply, Stop> {
+    let id = enqueue.queue;
+    let settings = machine.live(id)?.queue.clone().ok_or(Rejection::NotAQueue(id))?;
+    let arrivals = arrivals(enqueue, duplicates);
     let fresh = u64::from(enqueue.header.record_count) - duplicates.len() as u64;
     let alone = enqueue.origin.is_some() && enqueue.header.record_count == 1;
     let load = Load { messages: fresh, bytes: enqueue.header.bytes, alone };
     // What comes back from its own outbox never left.
     let comes_back = enqueue.origin.is_some_and(|origin| origin.queue == id);
-    if !comes_back {
-        room::check(machine, id, &settings, load)?;
-    }
-
+    let has_sizes = machine.level >= FeatureLevel::MESSAGE_LIMITS;
     let mut dropped_left = room::dropped_max(load);
-    if settings.overflow.makes_room() {
-        room::make(machine, context.again(), id, load, comes_back, &mut dropped_left)?;
+    if !has_sizes {
+        if !comes_back {
+            room::check(machine, id, &settings, load)?;
+        }
+        if settings.overflow.makes_room() {
+            room::make(machine, context.again(), id, load, comes_back, &mut dropped_left)?;
+        }
+    } else if !comes_back && settings.may_refuse() {
+        limits::check(&Parts::of(machine, context.again(), id)?, arrivals.clone(), alone)?;
     }
-    let appended = append::perform(machine, context.again(), &append, new);
+    new.sizes = sizes::stored(machine.level, enqueue);
+    let appended = append::perform(machine, context.again(), append, new);
     let mut parts = Parts { appended: true, ..Parts::of(machine, context.again(), id)? };
-    place(&mut parts, enqueue, &duplicates, appended.base_offset)?;
-    count(&mut parts, fresh, duplicates.len() as u64);
-    if !duplicates.is_empty() {
-        let settled = u32::try_from(duplicates.len()).expect("at most the batch");
-        batches::settle(&mut parts.work, parts.partition, appended.base_offset, settled)?;
+    admit(&mut parts, arrivals, appended.base_offset)?;
+    if !has_sizes {
+        room::cut(&mut parts, &mut dropped_left)?;
     }
-    room::cut(&mut parts, &mut dropped_left)?;
     if let Some(origin) = enqueue.origin {
         let next = origin.last(enqueue.header.record_count) + 1;
         let row = known_from(&parts, origin);
@@ -88,7 +104,7 @@ pub(super) fn apply(
     if let Some(origin) = enqueue.origin {
         depart_here(machine, context.again(), enqueue, origin)?;
     }
-    Ok(stored(appended.base_offset, appended.append_time_ms, &duplicates))
+    Ok(stored(appended.base_offset, appended.append_time_ms, duplicates))
 }
 
 fn stored(base_offset: Offset, append_time_ms: i64, duplicates: &BTreeMap<u32, Offset>) -> Reply {
@@ -249,48 +265,99 @@ fn duplicates(
     Ok(found)
 }
 
-/// Gives marks to the messages of a batch that need one.
-fn place(
+/// One message of a batch.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Arrival {
+    pub attributes: Attributes,
+    /// The bytes that it counts for in `bytes_max`.
+    pub size: u64,
+    pub is_duplicate: bool,
+}
+
+fn arrivals<'a>(
+    enqueue: &'a Enqueue,
+    duplicates: &'a BTreeMap<u32, Offset>,
+) -> impl Iterator<Item = Arrival> + Clone + 'a {
+    let mut listed = enqueue.attributes.iter().peekable();
+    (0..enqueue.header.record_count).map(move |number| {
+        let own = listed.next_if(|attributes| attributes.number == number).copied();
+        Arrival {
+            attributes: own.unwrap_or_else(|| Attributes { number, ..Attributes::default() }),
+            size: sizes::of(enqueue, number).into(),
+            is_duplicate: duplicates.contains_key(&number),
+        }
+    })
+}
+
+/// Takes the messages of a stored batch into the queue, one after the other.
+fn admit(
     parts: &mut Parts<'_>,
-    enqueue: &Enqueue,
-    duplicates: &BTreeMap<u32, Offset>,
+    arrivals: impl Iterator<Item = Arrival>,
     base: Offset,
 ) -> Result<(), Error> {
-    let settings = &parts.settings;
-    let all = settings.delay_ms > 0 || settings.fifo;
-    if !all && enqueue.attributes.is_empty() {
-        return Ok(());
-    }
-    let mut attributes = enqueue.attributes.iter().copied().peekable();
-    for number in 0..enqueue.header.record_count {
-        let own = attributes.next_if(|attributes| attributes.number == number);
-        if !all && own.is_none() {
-            continue;
-        }
-        let own = own.unwrap_or(Attributes { number, ..Attributes::default() });
-        let offset = Offset(base.0 + u64::from(number));
-        if duplicates.contains_key(&number) {
+    let end = parts.partition.log_end_offset;
+    let mut admission = Admission::begin(parts, end.0 - base.0);
+    parts.gathered = Some(BTreeMap::new());
+    for arrival in arrivals {
+        let offset = Offset(base.0 + u64::from(arrival.attributes.number));
+        if arrival.is_duplicate {
             let mark = Mark { message: Message::plain(), waiting: Waiting::Gone };
             ready::wait(parts.queue, &mut parts.work, offset, &mark);
+            parts.queue.state.totals.duplicates += 1;
+            parts.settle_in_batch(base, 1)?;
             continue;
         }
-        if let Some(id) = own.deduplication {
-            seen::note(parts, offset, id)?;
+        // The log ends where it would if this message came alone, so that the search for one to
+        // drop doesn't see those that follow.
+        parts.partition.log_end_offset = offset;
+        if let Some(admission) = &mut admission {
+            admission.before(parts, &arrival)?;
         }
-        if let Some(mark) = mark(parts, &own) {
-            ready::wait(parts.queue, &mut parts.work, offset, &mark);
+        parts.partition.log_end_offset.0 += 1;
+        place(parts, &arrival, offset)?;
+        if let Some(admission) = &mut admission {
+            admission.after(parts)?;
         }
     }
+    parts.partition.log_end_offset = end;
+    for span in [lifetime_ms(parts.settings.time_to_live_ms), parts.settings.retention_ms] {
+        if span != UNLIMITED {
+            parts.queue.state.wake_at(parts.work.stamp.time_ms.saturating_add(span));
+        }
+    }
+    parts.count_gathered()
+}
+
+/// Counts a new message, and gives it a mark if it needs one.
+fn place(parts: &mut Parts<'_>, arrival: &Arrival, offset: Offset) -> Result<(), Error> {
+    if let Some(id) = arrival.attributes.deduplication {
+        seen::note(parts, offset, id)?;
+    }
+    if let Some(mark) = mark(parts, &arrival.attributes) {
+        ready::wait(parts.queue, &mut parts.work, offset, &mark);
+    }
+    let state = &mut parts.queue.state;
+    state.unsettled += 1;
+    state.totals.enqueued += 1;
+    if parts.work.has_sizes() {
+        state.bytes += arrival.size;
+    }
     Ok(())
+}
+
+/// When a message can be delivered; `None`: at once.
+pub(super) fn due_ms(parts: &Parts<'_>, own: &Attributes) -> Option<i64> {
+    let now_ms = parts.work.stamp.time_ms;
+    let delay_ms = own.delay_ms.unwrap_or(parts.settings.delay_ms);
+    let due_ms = own.deliver_at_ms.unwrap_or_else(|| now_ms.saturating_add(delay_ms));
+    (due_ms > now_ms && !mutant::is(Mutant::DeliverEarly)).then_some(due_ms)
 }
 
 fn mark(parts: &Parts<'_>, own: &Attributes) -> Option<Mark> {
     let settings = &parts.settings;
     let now_ms = parts.work.stamp.time_ms;
     let class = LAST_CLASS - settings.priority(own.priority);
-    let delay_ms = own.delay_ms.unwrap_or(settings.delay_ms);
-    let due_ms = own.deliver_at_ms.unwrap_or_else(|| now_ms.saturating_add(delay_ms));
-    let due_ms = (due_ms > now_ms && !mutant::is(Mutant::DeliverEarly)).then_some(due_ms);
+    let due_ms = due_ms(parts, own);
     let group = if settings.fifo { Some(own.group.unwrap_or(0)) } else { own.group };
     let group = group.filter(|_| settings.fifo || settings.fair_groups);
     let immediate = own.time_to_live_ms == Some(0) && parts.work.level >= FeatureLevel::SQS_AMQP;
@@ -315,16 +382,4 @@ fn mark(parts: &Parts<'_>, own: &Attributes) -> Option<Mark> {
         message: Message { class, group, expires_ms, immediate, ..Message::plain() },
         waiting,
     })
-}
-
-fn count(parts: &mut Parts<'_>, fresh: u64, duplicates: u64) {
-    let state = &mut parts.queue.state;
-    state.unsettled += fresh;
-    state.totals.enqueued += fresh;
-    state.totals.duplicates += duplicates;
-    for span in [lifetime_ms(parts.settings.time_to_live_ms), parts.settings.retention_ms] {
-        if span != UNLIMITED {
-            state.wake_at(parts.work.stamp.time_ms.saturating_add(span));
-        }
-    }
 }

@@ -8,6 +8,7 @@ mod depart;
 mod divert;
 mod enqueue;
 mod follow;
+mod limits;
 mod park;
 mod purge;
 mod redrive;
@@ -15,6 +16,7 @@ mod retain;
 mod room;
 mod seen;
 mod settle;
+mod sizes;
 mod spill;
 mod tick;
 mod transferred;
@@ -28,6 +30,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use super::machine::{Queue, Work};
 use super::{Command, QueueSettings, Reply, batches};
 use crate::effect::Effect;
+use crate::partition::read::Batch;
 use crate::partition::{Context, PartitionState, Partitions, Stop};
 use crate::rejection::Rejection;
 
@@ -71,6 +74,9 @@ impl Partitions {
             Command::Reacquire { queue, wanted } => acquire::again(self, context, *queue, wanted),
             Command::BeginPurge { queue } => purge::begin(self, context, *queue),
             Command::Spill(enqueue) => spill::apply(self, context, enqueue),
+            Command::SetDemand { queue, messages } => {
+                limits::set_demand(self, context, *queue, *messages)
+            }
             Command::Park(park) => {
                 in_list("the queues to wait for", park.targets.len() as u64)?;
                 park::apply(self, context, park)
@@ -96,6 +102,9 @@ struct Parts<'a> {
     /// What was settled, by batch, where it is to be counted at the end: many of one command are
     /// of one batch.
     gathered: Option<BTreeMap<Offset, u32>>,
+    /// Batches that were read, by base offset: all of them while `gathered` is set, otherwise the
+    /// last one.
+    loaded: BTreeMap<Offset, Batch>,
     /// A batch was appended before.
     appended: bool,
     /// How many batches there were: all that is changed of the partition from here on is that
@@ -120,8 +129,8 @@ impl<'a> Parts<'a> {
         let (space, level) = (*space, *level);
         let work = Work { space, id, view, stamp, level, batch, pending, effects };
         let batches = partition.batches;
-        let (gathered, appended) = (None, false);
-        Ok(Self { queue, partition, settings, work, gathered, appended, batches })
+        let (gathered, loaded, appended) = (None, BTreeMap::new(), false);
+        Ok(Self { queue, partition, settings, work, gathered, loaded, appended, batches })
     }
 
     /// Counts what is settled from here on when [`count_gathered`](Self::count_gathered) is called.
@@ -133,7 +142,30 @@ impl<'a> Parts<'a> {
 
     fn count_gathered(&mut self) -> Result<(), Error> {
         for (base, messages) in self.gathered.take().unwrap_or_default() {
-            batches::settle(&mut self.work, self.partition, base, messages)?;
+            batches::settle(&mut self.work, self.partition, &self.loaded[&base], messages)?;
+        }
+        Ok(())
+    }
+
+    /// The batch that contains a message. Its base offset, if known, finds it faster.
+    fn batch(&mut self, offset: Offset) -> Result<&Batch, Error> {
+        let known = self.loaded.range(..=offset).next_back();
+        if let Some((&base, _)) = known.filter(|(_, batch)| offset < batch.next_offset()) {
+            return Ok(&self.loaded[&base]);
+        }
+        let batch = batches::containing(&mut self.work, offset)?;
+        if self.gathered.is_none() {
+            self.loaded.pop_first();
+        }
+        Ok(self.loaded.entry(batch.base_offset).or_insert(batch))
+    }
+
+    /// Counts messages as settled in the batch that contains `offset`.
+    fn settle_in_batch(&mut self, offset: Offset, messages: u32) -> Result<(), Error> {
+        let base = self.batch(offset)?.base_offset;
+        match &mut self.gathered {
+            Some(gathered) => *gathered.entry(base).or_default() += messages,
+            None => batches::settle(&mut self.work, self.partition, &self.loaded[&base], messages)?,
         }
         Ok(())
     }
@@ -148,6 +180,7 @@ impl<'a> Parts<'a> {
         if queue.state.unsettled == 0 {
             queue.state.copied = None;
             queue.state.unordered = None;
+            queue.state.estimated_size = 0;
         }
         queue.put(&mut work);
         if appended || partition.batches != batches {

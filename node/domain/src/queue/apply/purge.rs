@@ -98,7 +98,7 @@ fn returned(
     });
     let offsets: Vec<Offset> = waiting.map(|(offset, _)| *offset).take(*left as usize).collect();
     for offset in &offsets {
-        let next = parts.let_go(*offset);
+        let next = parts.let_go(*offset)?;
         remove(parts, next, why)?;
         *left -= 1;
     }

@@ -4,6 +4,9 @@
 //! nothing waits, what is scheduled for the earliest time. What consumers have can't be dropped:
 //! where they have as much as there may be, what is sent is refused, whatever the queue's policy.
 //! What is on its way to another queue doesn't count, and its bytes are free when it is there.
+//!
+//! From [`FeatureLevel::MESSAGE_LIMITS`] on, [`super::limits`] decides how much is dropped, and
+//! only [`Head`] is used of this module.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +50,7 @@ impl Load {
     }
 }
 
-fn over(count: u64, limit: i64) -> bool {
+pub(super) fn over(count: u64, limit: i64) -> bool {
     u64::try_from(limit).is_ok_and(|limit| count > limit)
 }
 
@@ -195,7 +198,7 @@ impl Parts<'_> {
 }
 
 /// Finds what makes room, through one command.
-struct Head {
+pub(super) struct Head {
     search: Search,
     /// Where marks of a FIFO queue begin: what this command has dropped lies before.
     marks_from: Offset,
@@ -204,7 +207,7 @@ struct Head {
 }
 
 impl Head {
-    fn of(parts: &Parts<'_>) -> Self {
+    pub(super) fn of(parts: &Parts<'_>) -> Self {
         Self {
             search: Search::new(parts.partition.log_end_offset, false, PATIENCE),
             marks_from: parts.partition.first_base_offset,
@@ -221,6 +224,29 @@ impl Head {
             Some(next) => Ok(Some(next)),
             None => self.scheduled(parts),
         }
+    }
+
+    /// Like [`next`](Self::next), but each call may pass over as much as a command of its own,
+    /// and nothing else is taken in place of a message that was not reached.
+    pub(super) fn next_exact(&mut self, parts: &mut Parts<'_>) -> Result<Option<Next>, Error> {
+        self.marks_left = PATIENCE;
+        self.search.set_patience(PATIENCE);
+        let waiting =
+            if parts.settings.fifo { self.in_fifo(parts)? } else { self.by_priority(parts)? };
+        if waiting.is_none() && !self.gave_up() {
+            return self.scheduled(parts);
+        }
+        // Otherwise the cursor of a FIFO queue without consumers would leave a mark behind for
+        // each dropped message, and every search would read those.
+        if waiting.is_some_and(|next| next.offset == parts.queue.state.cursor) {
+            parts.queue.state.cursor.0 += 1;
+        }
+        Ok(waiting)
+    }
+
+    /// Whether the last search ended before it had seen everything. The next one continues it.
+    pub(super) fn gave_up(&self) -> bool {
+        self.search.is_out_of_patience()
     }
 
     /// The oldest of the lowest priority that waits.

@@ -3,7 +3,7 @@
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::{Parts, divert};
+use super::{Parts, divert, limits};
 use crate::mutant::{self, Mutant};
 use crate::partition::{Context, Partitions, Stop};
 use crate::queue::held::{Held, Place};
@@ -42,10 +42,14 @@ pub(super) fn apply(
     let mut parts = Parts::of(machine, context, id)?.gather();
     let mut reasons = reasons.iter().peekable();
     let mut settled = Vec::with_capacity(settlements.len());
+    let mut dropped_left = limits::DROPPED_MAX;
     for (number, settlement) in (0..).zip(settlements) {
         while reasons.next_if(|said| said.first + said.count <= number).is_some() {}
         let said = reasons.peek().copied().filter(|said| said.first <= number);
         settled.push(settle(&mut parts, settlement, said)?);
+        if matches!(settlement.action, Action::Release { .. } | Action::Return) {
+            limits::requeued(&mut parts, settlement.action, &mut dropped_left)?;
+        }
     }
     parts.count_gathered()?;
     parts.finish();
@@ -124,11 +128,11 @@ fn settle(
     let Some(held) = held.copied() else { return Ok(Settled::LeaseEnded) };
     match action {
         Action::Acknowledge if mutant::is(Mutant::AcknowledgedComesBack) && offset.0 % 5 == 2 => {
-            let next = parts.let_go(offset);
+            let next = parts.let_go(offset)?;
             parts.return_or_dispose(next, Ended::Released, None)?;
         }
         Action::Acknowledge | Action::Delete | Action::Withdraw => {
-            let next = parts.let_go(offset);
+            let next = parts.let_go(offset)?;
             acknowledge(parts, &next)?;
         }
         Action::Release { delay_ms, failed } => {
@@ -137,7 +141,7 @@ fn settle(
             release(parts, offset, ended, delay_ms)?;
         }
         Action::Return => {
-            let mut next = parts.let_go(offset);
+            let mut next = parts.let_go(offset)?;
             if !mutant::is(Mutant::ReturnCounts) {
                 next.message.acquired = next.message.acquired.saturating_sub(1);
             }
@@ -148,7 +152,7 @@ fn settle(
             totals.released = totals.released.saturating_sub(1);
         }
         Action::Reject => {
-            let mut next = parts.let_go(offset);
+            let mut next = parts.let_go(offset)?;
             parts.note_failure(&mut next, Failure { how: How::Rejected, said })?;
             parts.queue.state.totals.failed += 1;
             parts.dispose(next, Transfer::Rejected)?;
@@ -171,7 +175,7 @@ fn release(
     ended: Ended<'_>,
     delay_ms: Option<i64>,
 ) -> Result<(), Error> {
-    let mut next = parts.let_go(offset);
+    let mut next = parts.let_go(offset)?;
     if mutant::is(Mutant::RequeueDrops) && offset.0 % 5 == 2 {
         return parts.discard(next);
     }
@@ -196,7 +200,7 @@ fn delete(parts: &mut Parts<'_>, offset: Offset) -> Result<Settled, Error> {
         Place::Leased { .. } => true,
         Place::Returned { .. } => false,
     });
-    let next = if leased { Some(parts.let_go(offset)) } else { divert::take(parts, offset)? };
+    let next = if leased { Some(parts.let_go(offset)?) } else { divert::take(parts, offset)? };
     if let Some(next) = next {
         acknowledge(parts, &next)?;
     }

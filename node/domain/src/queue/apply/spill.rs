@@ -2,7 +2,7 @@
 
 use kontiki_storage::id::Offset;
 
-use super::Parts;
+use super::{Parts, sizes};
 use crate::partition::{Append, Checked, Context, Giver, Partitions, Stop, append};
 use crate::queue::ready::Next;
 use crate::queue::{Enqueue, Message, Reply, Transfer};
@@ -15,10 +15,13 @@ pub(super) fn apply(
 ) -> Result<Reply, Stop> {
     let Enqueue { queue, payload, header, .. } = *enqueue;
     machine.live(queue)?.queue.as_ref().ok_or(Rejection::NotAQueue(queue))?;
+    sizes::check(machine.level, enqueue)?;
     let append = Append { partition: queue, payload, header, leader_term: None };
-    let Checked::New(new) = append::check(machine, &mut context, &append, Giver::Sender)? else {
+    let Checked::New(mut new) = append::check(machine, &mut context, &append, Giver::Sender)?
+    else {
         return Ok(Reply::Diverted { messages: 0 });
     };
+    new.sizes = sizes::stored(machine.level, enqueue);
     let base = append::perform(machine, context.again(), &append, new).base_offset;
     let mut parts = Parts { appended: true, ..Parts::of(machine, context, queue)? };
     let messages = u64::from(header.record_count);
@@ -26,6 +29,8 @@ pub(super) fn apply(
     parts.queue.state.totals.enqueued += messages;
     for offset in (base.0..base.0 + messages).map(Offset) {
         let next = Next { offset, message: Message::plain(), base: Some(base) };
+        let size = parts.size(&next)?;
+        parts.queue.state.bytes += size;
         parts.dispose(next, Transfer::MaxLength)?;
     }
     parts.finish();

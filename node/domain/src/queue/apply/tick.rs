@@ -6,7 +6,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, queue as keys};
 
 use super::settle::{Ended, Failure};
-use super::{Parts, age, retain, room, seen, transferred};
+use super::{Parts, age, limits, retain, room, seen, transferred};
 use crate::partition::{Context, Partitions, Stop};
 use crate::queue::groups;
 use crate::queue::held::{Held, Place};
@@ -41,12 +41,17 @@ pub(super) fn apply(
     } else {
         age::apply(&mut parts, &mut left)?;
     }
-    let more_dropped = !parts.work.is_old() && room::shrink(&mut parts, &mut left)?;
+    let trim_ms = if parts.work.has_sizes() {
+        limits::trim(&mut parts, &mut left)?
+    } else {
+        let more = !parts.work.is_old() && room::shrink(&mut parts, &mut left)?;
+        more.then_some(parts.work.stamp.time_ms)
+    };
     let more_abandoned = transferred::abandon(&mut parts, &mut left)?;
     seen::forget(&mut parts, &mut left)?;
     let due = match next_due(&mut parts)? {
-        _ if more_abandoned || more_dropped => Some(parts.work.stamp.time_ms),
-        due => due,
+        _ if more_abandoned => Some(parts.work.stamp.time_ms),
+        due => due.into_iter().chain(trim_ms).min(),
     };
     parts.queue.state.due_ms = due;
     let more = due.is_some_and(|due| due <= parts.work.stamp.time_ms);
@@ -66,13 +71,13 @@ fn end_leases(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
         let held = *parts.queue.held.get(&offset).expect("deadlines are of held messages");
         match held.place {
             Place::Leased { .. } => {
-                let next = parts.let_go(offset);
+                let next = parts.let_go(offset)?;
                 parts.queue.state.totals.leases_ended += 1;
                 let failure = Failure { how: How::LeaseEnded, said: None };
                 parts.return_or_dispose(next, Ended::Failed(failure), None)?;
             }
             Place::Returned { due_ms } if !parts.work.is_old() => {
-                let mut next = parts.let_go(offset);
+                let mut next = parts.let_go(offset)?;
                 if let Some(over) = parts.over(&mut next, None)? {
                     parts.end(next, over)?;
                     continue;
@@ -86,7 +91,7 @@ fn end_leases(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
             Place::Returned { .. }
                 if held.message.expires_ms.is_some_and(|expires| expires <= now_ms) =>
             {
-                let next = parts.let_go(offset);
+                let next = parts.let_go(offset)?;
                 parts.expire(next)?;
             }
             Place::Returned { .. } => {

@@ -100,5 +100,5 @@ pub(super) fn leave(
         None => parts.queue.state.totals.moved += 1,
         Some(Dropped::Unroutable) => parts.queue.state.totals.dropped += 1,
     }
-    parts.settle(&Next { offset, message: mark.message, base: None })
+    parts.settle_moved(&Next { offset, message: mark.message, base: None })
 }

@@ -79,6 +79,7 @@ fn commands() -> Vec<(&'static str, Command)> {
         header,
         attributes: vec![Attributes { number: 1, ..spans }],
         origin: None,
+        sizes: Vec::new(),
     };
     let shared = Some(Origin { queue, first_sequence: 4, shared: Some(Shared::Yes), gapped: None });
     let dropped = Some(Dropped::Unroutable);
@@ -89,9 +90,19 @@ fn commands() -> Vec<(&'static str, Command)> {
     let parked = Some(ParkedFor { target: other, first: 4 });
     let gapped = Some(Gapped { through: 9, renumbered: true });
     let gapped = Some(Origin { queue, first_sequence: 4, shared: Some(Shared::Yes), gapped });
-    let plain = Enqueue { attributes: Vec::new(), ..spans };
+    let plain = Enqueue { attributes: Vec::new(), ..spans.clone() };
     vec![
-        ("enqueue", Command::Enqueue(Enqueue { queue, payload: 0, header, attributes, origin })),
+        (
+            "enqueue",
+            Command::Enqueue(Enqueue {
+                queue,
+                payload: 0,
+                header,
+                attributes,
+                origin,
+                sizes: Vec::new(),
+            }),
+        ),
         ("acquire", Command::Acquire { queue, wanted }),
         ("settle", Command::Settle { queue, settlements, reasons: Vec::new() }),
         ("tick", Command::Tick { queue, limit: 10 }),

@@ -2,11 +2,13 @@
 
 mod altered;
 mod attempts;
+mod batching;
 mod costs;
 mod done;
 mod failures;
 mod frozen;
 mod immediate;
+mod limits;
 mod model;
 mod moved;
 mod parking;
@@ -55,6 +57,13 @@ impl Bench {
     /// As releases before [`FeatureLevel::QUEUE_SETTINGS`] did it.
     fn old(settings: QueueSettings) -> Self {
         let mut bench = Self::at(FeatureLevel::OLDEST);
+        bench.create(QUEUE, settings);
+        bench
+    }
+
+    /// At the last level at which `bytes_max` counted whole batches.
+    fn by_batches(settings: QueueSettings) -> Self {
+        let mut bench = Self::at(FeatureLevel::JOURNAL);
         bench.create(QUEUE, settings);
         bench
     }
@@ -119,7 +128,14 @@ impl Bench {
         attributes: Vec<Attributes>,
     ) -> Result<Enqueued, Rejection> {
         let header = header(count, self.now());
-        self.enqueue(Enqueue { queue, payload: 0, header, attributes, origin: None })
+        self.enqueue(Enqueue {
+            queue,
+            payload: 0,
+            header,
+            attributes,
+            origin: None,
+            sizes: Vec::new(),
+        })
     }
 
     fn send(&mut self, count: u32) -> Offset {

@@ -9,6 +9,7 @@ use proptest::prelude::*;
 use super::reason;
 use super::{Bench, QUEUE};
 use crate::Rejection;
+use crate::catalog::FeatureLevel;
 use crate::queue::read::{self, Standing};
 use crate::queue::{
     Action, Attributes, Backoff, Command, Counts, Grant, LengthCounted, Overflow, Park, ParkedFor,
@@ -190,8 +191,8 @@ impl Model {
     }
 }
 
-fn run(settings: &QueueSettings, steps: &[Step], reload: bool) -> (Vec<Grant>, u64) {
-    let mut bench = Bench::new(settings.clone());
+fn run(settings: &QueueSettings, steps: &[Step], sized: bool, reload: bool) -> (Vec<Grant>, u64) {
+    let mut bench = (if sized { Bench::new } else { Bench::by_batches })(settings.clone());
     bench.create(PartitionId(8), QueueSettings::default());
     bench.reload = reload;
     let mut model = Model { settings: settings.clone(), ..Model::default() };
@@ -200,9 +201,9 @@ fn run(settings: &QueueSettings, steps: &[Step], reload: bool) -> (Vec<Grant>, u
         check(&mut bench, &model);
         let state = bench.state();
         let partition = bench.shard.machine.partitions().unwrap().get(QUEUE).unwrap();
-        let bytes = i64::try_from(partition.bytes).unwrap();
+        let bytes = i64::try_from(if sized { state.bytes } else { partition.bytes }).unwrap();
         let fits = settings.bytes_max == UNLIMITED || bytes <= settings.bytes_max;
-        assert!(fits || state.moving() > 0, "there are {bytes} bytes");
+        assert!(fits || !sized && state.moving() > 0, "there are {bytes} bytes");
         let length = i64::try_from(state.unsettled - state.moving()).unwrap();
         // Leased messages that don't count may come back, and wait beyond the limit.
         let counts_all = settings.length_counted == LengthCounted::All;
@@ -361,8 +362,14 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
         Step::Spill(count) => {
             let end = bench.shard.machine.partitions().unwrap().get(QUEUE).unwrap().log_end_offset;
             let (header, attributes) = (super::header(*count, bench.now()), Vec::new());
-            let spill =
-                super::Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None };
+            let spill = super::Enqueue {
+                queue: QUEUE,
+                payload: 0,
+                header,
+                attributes,
+                origin: None,
+                sizes: Vec::new(),
+            };
             let payload = super::PayloadRef::Inline(vec![b'x'; 100].into());
             bench.apply(Command::Spill(spill), &[payload]).unwrap();
             let never = |number| (Offset(end.0 + u64::from(number)), (i64::MAX, None));
@@ -388,6 +395,9 @@ fn full(bench: &mut Bench, settings: &QueueSettings, refused: &Rejection) {
     let leased = i64::try_from(state.leased).unwrap();
     let all_leased = match refused.code() {
         152 => leased >= settings.length_max,
+        153 if bench.shard.machine.partitions().unwrap().level >= FeatureLevel::MESSAGE_LIMITS => {
+            i64::try_from(state.leased_bytes).unwrap() + 100 > settings.bytes_max
+        }
         153 => {
             // Of a hundred bytes each; those stay of which something is leased.
             let stays = batches_with_leases(bench);
@@ -492,6 +502,7 @@ fn drain(bench: &mut Bench, model: &mut Model) {
     assert_eq!((state.leased, state.returned, state.scheduled), (0, 0, 0), "{state:?}");
     assert_eq!(state.paused, 0, "{state:?}");
     assert_eq!((state.marks, state.ready.len()), (0, 0), "{state:?}");
+    assert_eq!((state.bytes, state.leased_bytes), (0, 0), "{state:?}");
     assert_eq!(state.passed, 0, "{state:?}");
     bench.shard.write();
     let of_kind = |(key, _): &(Bytes, Bytes)| matches!(key[8], 34..=39 | 45 | 47);
@@ -507,9 +518,10 @@ proptest! {
     fn any_order_keeps_the_promises(
         settings in settings(),
         steps in prop::collection::vec(step(), 1..60),
+        sized in any::<bool>(),
     ) {
-        let late = run(&settings, &steps, false);
-        let reload = run(&settings, &steps, true);
+        let late = run(&settings, &steps, sized, false);
+        let reload = run(&settings, &steps, sized, true);
         prop_assert_eq!(late, reload, "another outcome when loaded after each command");
     }
 

@@ -19,7 +19,14 @@ fn origin(first_sequence: u64) -> Option<Origin> {
 fn offer(bench: &mut Bench, bytes: u32, origin: Option<Origin>) -> Result<Reply, Rejection> {
     let payload = PayloadRef::Inline(Bytes::from(vec![0; bytes as usize]));
     let header = BatchHeader { bytes, ..header(1, bench.now()) };
-    let enqueue = Enqueue { queue: OTHER, payload: 0, header, attributes: Vec::new(), origin };
+    let enqueue = Enqueue {
+        queue: OTHER,
+        payload: 0,
+        header,
+        attributes: Vec::new(),
+        origin,
+        sizes: Vec::new(),
+    };
     bench.apply(Command::Enqueue(enqueue), &[payload])
 }
 
@@ -56,6 +63,7 @@ fn what_can_go_nowhere_comes_back_once_though_its_queue_is_full() {
         header: header(1, 1_000),
         attributes: vec![Attributes { expires_at_ms: Some(5_000), ..Attributes::default() }],
         origin: origin(first_sequence),
+        sizes: Vec::new(),
     };
     for first in [0, 0, 1] {
         bench.enqueue(back(first)).unwrap();

@@ -66,7 +66,8 @@ impl Bench {
         let shared = Some(Shared::Yes);
         let origin = Some(Origin { queue: QUEUE, first_sequence: number, shared, gapped });
         let (header, attributes) = (header(1, self.now()), Vec::new());
-        self.enqueue(Enqueue { queue, payload: 0, header, attributes, origin }).unwrap();
+        self.enqueue(Enqueue { queue, payload: 0, header, attributes, origin, sizes: Vec::new() })
+            .unwrap();
         self.shard.machine.partitions().unwrap().queues().get(queue).unwrap().unsettled
     }
 }

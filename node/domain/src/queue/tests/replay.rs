@@ -116,7 +116,14 @@ impl Run {
         });
         let attributes = attributes.collect();
         let header = header(count, now);
-        let enqueue = Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None };
+        let enqueue = Enqueue {
+            queue: QUEUE,
+            payload: 0,
+            header,
+            attributes,
+            origin: None,
+            sizes: Vec::new(),
+        };
         let payload = PayloadRef::Inline(vec![b'x'; 100].into());
         self.apply(Command::Enqueue(enqueue), &[payload]);
     }

@@ -17,7 +17,14 @@ impl Bench {
     fn send_bytes(&mut self, count: u32, bytes: u32) -> Result<u64, Rejection> {
         let header = BatchHeader { bytes, ..header(count, self.now()) };
         let attributes = Vec::new();
-        let enqueue = Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None };
+        let enqueue = Enqueue {
+            queue: QUEUE,
+            payload: 0,
+            header,
+            attributes,
+            origin: None,
+            sizes: Vec::new(),
+        };
         let payload = PayloadRef::Inline(vec![b'x'; bytes as usize].into());
         let reply = self.apply(Command::Enqueue(enqueue), &[payload])?;
         let crate::queue::Reply::Enqueued(Enqueued { base_offset, .. }) = reply else {
@@ -53,7 +60,7 @@ fn dropping(bytes_max: i64) -> QueueSettings {
 #[test]
 fn many_small_messages_of_one_call_go_together_and_no_more_than_needed() {
     for fifo in [false, true] {
-        let mut bench = Bench::new(QueueSettings { fifo, ..dropping(1_000) });
+        let mut bench = Bench::by_batches(QueueSettings { fifo, ..dropping(1_000) });
         bench.reload = true;
         bench.send_bytes(300, 300).unwrap();
         bench.send_bytes(1, 400).unwrap();
@@ -69,7 +76,7 @@ fn many_small_messages_of_one_call_go_together_and_no_more_than_needed() {
 #[test]
 fn a_batch_of_which_something_is_leased_makes_no_room_and_stays() {
     for fifo in [false, true] {
-        let mut bench = Bench::new(QueueSettings { fifo, ..dropping(1_000) });
+        let mut bench = Bench::by_batches(QueueSettings { fifo, ..dropping(1_000) });
         bench.send_bytes(300, 300).unwrap();
         let held = bench.receive(1);
         bench.send_bytes(1, 400).unwrap();
@@ -107,7 +114,14 @@ fn what_another_queue_hands_over_is_taken_though_it_never_fits() {
             expires_at_ms: Some(bench.now() + 100),
             ..Attributes::default()
         }];
-        let enqueue = Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: Some(FROM) };
+        let enqueue = Enqueue {
+            queue: QUEUE,
+            payload: 0,
+            header,
+            attributes,
+            origin: Some(FROM),
+            sizes: Vec::new(),
+        };
         let payload = PayloadRef::Inline(vec![b'x'; 1_200].into());
         bench.apply(Command::Enqueue(enqueue), &[payload]).unwrap();
         bench.tick();

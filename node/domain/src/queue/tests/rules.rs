@@ -221,6 +221,7 @@ fn what_has_had_its_attempts_goes_to_the_dead_letter_queue_once() {
         header: header(count, 1_000),
         attributes: Vec::new(),
         origin: Some(Origin { queue: QUEUE, first_sequence, shared: None, gapped: None }),
+        sizes: Vec::new(),
     };
     bench.enqueue(hand_over(0, 1)).unwrap();
     assert_eq!(bench.state().counts().moving, 1, "the move is one command");
@@ -255,6 +256,7 @@ fn what_goes_to_several_queues_leaves_when_all_have_it() {
             shared: Some(Shared::Yes),
             gapped: None,
         }),
+        sizes: Vec::new(),
     };
     // The first two go to both, and once each; the third goes to one that has not got all before.
     for queue in [DEAD, other, DEAD, other] {

@@ -5,5 +5,6 @@ mod client;
 mod connections;
 mod consuming;
 mod credentials;
+mod limits;
 mod node;
 mod publishing;

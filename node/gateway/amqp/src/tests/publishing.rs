@@ -10,7 +10,7 @@ use super::client::{Client, hear, say, table, text};
 use super::node::TestNode;
 use crate::message::REPLY_QUEUE;
 
-async fn confirming(node: &TestNode) -> Client {
+pub(super) async fn confirming(node: &TestNode) -> Client {
     let mut client = node.connect().await;
     say!(client, Confirm, confirm::Select);
     hear!(client, Confirm, confirm::SelectOk);
@@ -18,7 +18,7 @@ async fn confirming(node: &TestNode) -> Client {
 }
 
 /// `+` for each message that is confirmed, `-` for each that isn't.
-async fn confirms(client: &mut Client, count: usize) -> String {
+pub(super) async fn confirms(client: &mut Client, count: usize) -> String {
     let mut all = String::new();
     while all.len() < count {
         let next = client.next().await;

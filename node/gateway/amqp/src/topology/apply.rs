@@ -4,7 +4,7 @@
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::exchanges::AlterExchange;
-use kontiki_broker::{Error, Kind};
+use kontiki_broker::{Error, FeatureLevel, Kind};
 
 use super::exchange::DeclareExchange;
 use super::queue::{DECLARED, Declaration};
@@ -16,6 +16,11 @@ const AT_ONCE: usize = 16;
 const ATTEMPTS: usize = 8;
 
 impl VirtualHost {
+    /// Whether the limits of a queue of this type can count as in RabbitMQ.
+    pub(super) fn limits_ready(&self, kind: QueueType) -> bool {
+        kind != QueueType::Stream && self.session.is_at(FeatureLevel::MESSAGE_LIMITS)
+    }
+
     /// Applies the policies as they are now, whatever the client may do itself.
     ///
     /// # Errors
@@ -26,7 +31,8 @@ impl VirtualHost {
         let mut changes = Vec::new();
         for queue in host.queues()?.into_iter().filter(Queue::is_declared) {
             let policy = policies.of_queue(&queue.name, queue.kind).definition;
-            if policy != queue.declaration.policy {
+            let is_outdated = !queue.declaration.limits_ready && host.limits_ready(queue.kind);
+            if policy != queue.declaration.policy || is_outdated {
                 changes.push(queue.name);
             }
         }
@@ -62,7 +68,8 @@ impl VirtualHost {
         let Some(queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
         let policy = self.policies().of_queue(name, queue.kind).definition;
         let before = queue.declaration.settings(self.name());
-        let declaration = Declaration { policy, ..queue.declaration };
+        let limits_ready = queue.declaration.limits_ready || self.limits_ready(queue.kind);
+        let declaration = Declaration { policy, limits_ready, ..queue.declaration };
         let mut set = declaration.settings(self.name());
         let reset = before.keys().filter(|name| !set.contains_key(*name)).cloned().collect();
         set.retain(|name, value| before.get(name) != Some(value));

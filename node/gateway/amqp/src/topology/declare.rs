@@ -133,6 +133,7 @@ impl VirtualHost {
             owner,
             arguments,
             default_priorities,
+            limits_ready: self.limits_ready(kind),
             ..Declaration::default()
         })
     }

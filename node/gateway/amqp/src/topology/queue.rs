@@ -59,6 +59,10 @@ pub(super) struct Declaration {
     /// A quorum queue that has priorities without `x-max-priority`. Those from before the feature
     /// level for it have none.
     pub(super) default_priorities: bool,
+    /// Its limits count as in RabbitMQ. A queue from before the feature level for that follows
+    /// when the cluster reaches it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) limits_ready: bool,
     /// Nothing was declared: another protocol has created the queue.
     #[serde(skip)]
     pub(super) foreign: bool,

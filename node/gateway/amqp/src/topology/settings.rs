@@ -80,6 +80,7 @@ impl Declaration {
         let lease_ms = self.number("consumer-disconnected-timeout").map(|ms| ms.max(1_000));
         let (lowest, highest) = self.default_priorities.then_some(QUORUM_PRIORITIES).unzip();
         let stored = |name| if name == MESSAGE_ID.0 { MESSAGE_ID.1 } else { name };
+        let bytes_min = i64::from(!self.limits_ready);
         vec![
             ("attempts_counted", "failures".into()),
             ("attempts_max", attempts.into()),
@@ -87,7 +88,7 @@ impl Declaration {
             ("backoff_base_ms", retry_ms("delayed-retry-min").unwrap_or(0).into()),
             ("backoff_factor", retry_ms("delayed-retry-max").map(|_| 2).into()),
             ("backoff_max_ms", retry_ms("delayed-retry-max").into()),
-            ("bytes_max", self.number("max-length-bytes").map(|bytes| bytes.max(1)).into()),
+            ("bytes_max", self.number("max-length-bytes").map(|bytes| bytes.max(bytes_min)).into()),
             ("dead_letter_exchange", exchange.map(|name| host::native(host, name)).into()),
             ("dead_letter_routing_key", exchange.and(self.word("dead-letter-routing-key")).into()),
             ("deduplication_header", self.word("deduplicate-by").map(stored).into()),
@@ -97,6 +98,7 @@ impl Declaration {
             ("lease_ms", lease_ms.into()),
             ("length_counted", "waiting".into()),
             ("length_max", self.number("max-length").into()),
+            ("limit_scope", self.limits_ready.then_some("ready").into()),
             ("overflow", overflow.into()),
             ("priority_max", self.number("max-priority").or(highest).into()),
             ("priority_min", lowest.into()),

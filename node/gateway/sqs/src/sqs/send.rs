@@ -1,5 +1,6 @@
 //! `SendMessage` and `SendMessageBatch`.
 
+use futures_util::future::join_all;
 use kontiki_broker::Principal;
 use kontiki_broker::queues::{Deduplication, Header, Outgoing, Send, Sent};
 use md5::{Digest as _, Md5};
@@ -54,19 +55,43 @@ pub(super) async fn many(
         let Checked { message, bytes, digests } = checked?;
         batch::check_message_bytes(bytes, bytes_max)?;
         messages.push(message);
-        Ok((digests, messages.len() - 1))
+        Ok(digests)
     };
     let outcomes: Vec<_> = all.into_iter().map(accept).collect();
-    let sent = if messages.is_empty() { Vec::new() } else { store(queue, messages).await? };
-    BATCH.write(out, &ids, &outcomes, |out, (digests, at)| {
-        write(call, queue, digests, &sent[*at], out);
-    });
+    let mut sent = store_entries(queue, messages).await?.into_iter();
+    let with_result = |outcome: Result<Digests, Fault>| -> Result<(Digests, Sent), Fault> {
+        Ok((outcome?, sent.next().expect("there is a result for each message")?))
+    };
+    let outcomes: Vec<_> = outcomes.into_iter().map(with_result).collect();
+    BATCH
+        .write(out, &ids, &outcomes, |out, (digests, sent)| write(call, queue, digests, sent, out));
     Ok(())
 }
 
-async fn store(queue: &Queue<'_>, messages: Vec<Outgoing>) -> Result<Vec<Sent>, Fault> {
+/// Stores the entries of a batch. A queue that is nearly full takes those that it has room for.
+async fn store_entries(
+    queue: &Queue<'_>,
+    messages: Vec<Outgoing>,
+) -> Result<Vec<Result<Sent, Fault>>, Fault> {
+    if messages.is_empty() {
+        return Ok(Vec::new());
+    }
+    if !queue.info.settings.may_refuse() {
+        return Ok(store(queue, messages).await?.into_iter().map(Ok).collect());
+    }
+    // Each call takes its place in the queue when it is made.
+    let calls = messages.into_iter().map(|message| store(queue, vec![message]));
+    let results = join_all(calls.collect::<Vec<_>>()).await;
+    Ok(results.into_iter().map(|sent| sent.map(|mut sent| sent.remove(0))).collect())
+}
+
+fn store(
+    queue: &Queue<'_>,
+    messages: Vec<Outgoing>,
+) -> impl Future<Output = Result<Vec<Sent>, Fault>> + use<> {
     let send = Send { queue: queue.info.name.clone(), messages, timeout: TIMEOUT };
-    Ok(queue.session.send(send).await?)
+    let sent = queue.session.send(send);
+    async move { Ok(sent.await?) }
 }
 
 fn order(queue: &Queue<'_>) -> Order {

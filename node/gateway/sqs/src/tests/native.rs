@@ -85,3 +85,15 @@ async fn messages_in_flight_are_limited_in_number_and_to_twelve_hours() {
         assert_eq!(node.call("ChangeMessageVisibility", change).await.outcome(), outcome);
     }
 }
+
+#[tokio::test]
+async fn a_batch_fills_a_limited_queue_and_fails_only_for_the_other_entries() {
+    let node = TestNode::start(Options::default()).await;
+    let set = [("length_max".to_owned(), "2".to_owned())].into();
+    node.session().alter_queue("jobs", set, Vec::new(), false).await.unwrap();
+    let entries = ["a", "b", "c"].map(|id| json!({"Id": id, "MessageBody": id}));
+    let answer = node.call("SendMessageBatch", json!({"Entries": entries})).await.json();
+    assert_eq!([&answer["Successful"][0]["Id"], &answer["Successful"][1]["Id"]], ["a", "b"]);
+    let failed = &answer["Failed"][0];
+    assert_eq!([&failed["Id"], &failed["Code"]], ["c", "RequestThrottled"]);
+}

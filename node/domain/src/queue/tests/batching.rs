@@ -1,0 +1,204 @@
+//! Any grouping of the same sends has the same outcome as sending them one by one.
+
+use kontiki_storage::id::Offset;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::{Bench, QUEUE};
+use crate::queue::read::{self, Standing};
+use crate::queue::{
+    Action, Attributes, Command, Grant, LengthCounted, LimitScope, Overflow, QueueSettings, Totals,
+};
+
+#[derive(Debug, Clone, Copy)]
+struct Sent {
+    size: u32,
+    attributes: Attributes,
+    /// In the batched run, it is the last one of its batch.
+    ends_batch: bool,
+}
+
+#[derive(Debug, Clone)]
+enum Step {
+    Send(Vec<Sent>),
+    Receive(u32),
+    Settle(usize, Action),
+    Demand(u64),
+    Later(i64),
+    Purge,
+}
+
+fn sent() -> impl Strategy<Value = Sent> {
+    let size = prop_oneof![12 => 0..40_u32, 1 => 40..250_u32];
+    let delay_ms = prop::option::weighted(0.15, 1..200_i64);
+    let id = prop::option::weighted(0.2, 0..4_u8);
+    (size, 0..3_u8, delay_ms, 0..3_u64, id, prop::bool::weighted(0.2)).prop_map(
+        |(size, priority, delay_ms, group, id, ends_batch)| {
+            let (group, deduplication) = (Some(group), id.map(|id| [id; 16]));
+            let attributes =
+                Attributes { priority, delay_ms, group, deduplication, ..Attributes::default() };
+            Sent { size, attributes, ends_batch }
+        },
+    )
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let release = |delay_ms| Action::Release { delay_ms, failed: false };
+    let actions = vec![Action::Acknowledge, Action::Reject, release(None), release(Some(50))];
+    prop_oneof![
+        6 => prop::collection::vec(sent(), 1..14).prop_map(Step::Send),
+        3 => (1..5_u32).prop_map(Step::Receive),
+        5 => (0..8_usize, prop::sample::select(actions)).prop_map(|(at, how)| Step::Settle(at, how)),
+        1 => (0..5_u64).prop_map(Step::Demand),
+        2 => (1..200_i64).prop_map(Step::Later),
+        1 => Just(Step::Purge),
+    ]
+}
+
+fn settings() -> impl Strategy<Value = QueueSettings> {
+    use Overflow::{DeadLetterHead, DropHead, Reject, RejectDeadLetter};
+    let overflow = prop::sample::select(vec![Reject, RejectDeadLetter, DropHead, DeadLetterHead]);
+    let limits = (prop_oneof![Just(-1), 0..9_i64], prop_oneof![Just(-1), 1..200_i64]);
+    (limits, overflow, 0..4_u8, 0..3_u8, prop::bool::weighted(0.2)).prop_map(
+        |((length_max, bytes_max), overflow, order, counted, is_delayed)| QueueSettings {
+            length_max,
+            bytes_max,
+            overflow,
+            fifo: order == 1,
+            fair_groups: order == 2,
+            priority_max: if order == 3 { 2 } else { 0 },
+            length_counted: if counted == 1 { LengthCounted::Waiting } else { LengthCounted::All },
+            limit_scope: if counted == 2 { LimitScope::Ready } else { LimitScope::Stored },
+            delay_ms: if is_delayed { 60 } else { 0 },
+            lease_ms: 400,
+            deduplication_window_ms: 300,
+            dead_letter: Some("dead".to_owned()),
+            ..QueueSettings::default()
+        },
+    )
+}
+
+/// All that clients can observe of a queue.
+#[derive(Debug, Default, PartialEq)]
+struct Outcome {
+    /// For each message sent: its offset or that of its original, or the code of its refusal.
+    answers: Vec<Result<u64, String>>,
+    grants: Vec<Grant>,
+    standings: Vec<(u64, Standing)>,
+    dead_letters: Vec<u64>,
+    totals: Totals,
+}
+
+struct Run {
+    bench: Bench,
+    is_fifo: bool,
+    /// By offset.
+    sizes: Vec<u64>,
+    outcome: Outcome,
+}
+
+impl Run {
+    fn new(settings: &QueueSettings) -> Self {
+        let (bench, is_fifo) = (Bench::new(settings.clone()), settings.fifo);
+        Self { bench, is_fifo, sizes: Vec::new(), outcome: Outcome::default() }
+    }
+
+    /// Sends a batch as a node does: if that is refused, each of its messages.
+    fn send(&mut self, batch: &[Sent]) {
+        let sizes: Vec<u32> = batch.iter().map(|sent| sent.size).collect();
+        let attributes = (0..).zip(batch).map(|(number, sent)| {
+            let delay_ms = sent.attributes.delay_ms.filter(|_| !self.is_fifo);
+            Attributes { number, delay_ms, ..sent.attributes }
+        });
+        let attributes: Vec<Attributes> = attributes.collect();
+        match self.bench.send_sized(&sizes, attributes) {
+            Ok(enqueued) => {
+                for (number, size) in (0..).zip(sizes) {
+                    let original = enqueued.duplicates.iter().find(|(at, _)| *at == number);
+                    let own = enqueued.base_offset.0 + u64::from(number);
+                    self.outcome.answers.push(Ok(original.map_or(own, |(_, offset)| *offset)));
+                    self.sizes.push(size.into());
+                }
+            }
+            Err(refusal) if batch.len() == 1 => {
+                self.outcome.answers.push(Err(refusal.code().to_string()));
+            }
+            Err(refusal) => {
+                let before = self.outcome.answers.len();
+                batch.chunks(1).for_each(|one| self.send(one));
+                let is_justified = self.outcome.answers[before..].iter().any(Result::is_err);
+                assert!(is_justified, "each message is accepted, but not their batch: {refusal}");
+            }
+        }
+    }
+
+    fn step(&mut self, step: &Step, is_batched: bool) {
+        match step {
+            Step::Send(messages) => {
+                for batch in messages.split_inclusive(|sent| sent.ends_batch || !is_batched) {
+                    self.send(batch);
+                }
+            }
+            Step::Receive(max) => self.outcome.grants.extend(self.bench.receive(*max)),
+            Step::Settle(back, action) => {
+                if let Some(grant) = self.outcome.grants.iter().rev().nth(*back) {
+                    self.bench.settle(grant, *action);
+                }
+            }
+            Step::Demand(messages) => self.bench.set_demand(*messages),
+            Step::Later(milliseconds) => {
+                self.bench.later(*milliseconds);
+                while self.bench.tick() {}
+            }
+            Step::Purge => {
+                let purge = Command::Purge { queue: QUEUE, before: Offset(u64::MAX), limit: 9_999 };
+                self.bench.apply(purge, &[]).unwrap();
+            }
+        }
+        self.observe();
+    }
+
+    fn observe(&mut self) {
+        self.outcome.dead_letters = self.bench.dead_letters();
+        let (state, shard) = (self.bench.state(), &self.bench.shard);
+        let standing = |offset| {
+            let found = read::standing(&shard.rows, shard.space, QUEUE, &state, Offset(offset));
+            found.unwrap().map(|(standing, _)| (offset, standing))
+        };
+        let batches = read::batches(&shard.rows, shard.space, QUEUE, Offset(0), 1_000).unwrap();
+        let offsets = batches.iter().flat_map(|batch| batch.base_offset.0..batch.next_offset().0);
+        self.outcome.standings = offsets.filter_map(standing).collect();
+        self.outcome.totals = state.totals;
+        let bytes = |counts: fn(&Standing) -> bool| -> u64 {
+            let counted = self.outcome.standings.iter().filter(|(_, standing)| counts(standing));
+            counted.map(|(offset, _)| self.sizes[usize::try_from(*offset).unwrap()]).sum()
+        };
+        assert_eq!(state.bytes, bytes(|standing| *standing != Standing::Moving));
+        assert_eq!(state.leased_bytes, bytes(|standing| matches!(standing, Standing::Leased(_))));
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 400,
+        rng_seed: RngSeed::Fixed(31),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn batches_have_the_outcome_of_single_sends(
+        settings in settings(),
+        steps in prop::collection::vec(step(), 1..25),
+    ) {
+        let (mut single, mut batched) = (Run::new(&settings), Run::new(&settings));
+        batched.bench.reload = steps.len() % 2 == 0;
+        for step in &steps {
+            single.step(step, false);
+            batched.step(step, true);
+            prop_assert_eq!(&single.outcome, &batched.outcome, "after {:?}", step);
+        }
+        if settings.overflow != Overflow::DropHead {
+            prop_assert_eq!(batched.outcome.totals.dropped, 0, "there is a dead-letter queue");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Length and byte limits count as in RabbitMQ, however the gateway gathers a burst.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use amq_protocol::types::AMQPValue;
+use kontiki_broker::queues::{Create, LimitScope};
+
+use super::client::{Client, hear, say, text};
+use super::node::TestNode;
+use super::publishing::{confirming, confirms};
+use crate::topology::VirtualHost;
+
+/// Both allow ten of the bodies below.
+const LIMITS: [(&str, i32); 2] = [("x-max-length", 10), ("x-max-length-bytes", 40)];
+
+fn bodies(numbers: Range<usize>) -> Vec<String> {
+    numbers.map(|number| format!("{number:04}")).collect()
+}
+
+impl Client {
+    /// Declares `limited`, whose dead letters go to `q`.
+    async fn declare_limited(&mut self, (name, limit): (&str, i32), overflow: &str) {
+        let arguments = [
+            (name, AMQPValue::LongInt(limit)),
+            ("x-overflow", text(overflow)),
+            ("x-dead-letter-exchange", text("")),
+            ("x-dead-letter-routing-key", text("q")),
+        ];
+        self.declare("limited", &arguments).await;
+    }
+
+    /// Returns how many are confirmed, which are the first ones.
+    async fn burst(&mut self, count: usize) -> usize {
+        let bodies = bodies(0..count);
+        self.publish("limited", &Vec::from_iter(bodies.iter().map(String::as_str))).await;
+        let answers = confirms(self, count).await;
+        assert!(!answers.contains("-+"), "{answers}");
+        answers.matches('+').count()
+    }
+
+    async fn expect_numbers(&mut self, numbers: Range<usize>) {
+        self.expect(&Vec::from_iter(bodies(numbers).iter().map(String::as_str))).await;
+    }
+}
+
+async fn expect_in(node: &TestNode, queue: &str, numbers: Range<usize>) {
+    let mut client = node.connect().await;
+    client.consume(queue, &[]).await;
+    client.expect_numbers(numbers).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_message_of_a_burst_is_kept_or_dead_lettered() {
+    let cases = [
+        ("drop-head", 100, 90..100, 0..90),
+        ("reject-publish", 10, 0..10, 0..0),
+        ("reject-publish-dlx", 10, 0..10, 10..100),
+    ];
+    for limit in LIMITS {
+        for (overflow, confirmed, kept, dead) in cases.clone() {
+            let node = TestNode::start().await;
+            let mut client = confirming(&node).await;
+            client.declare_limited(limit, overflow).await;
+            assert_eq!(client.burst(100).await, confirmed, "{limit:?} {overflow}");
+            expect_in(&node, "limited", kept).await;
+            expect_in(&node, "q", dead).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_a_waiting_consumer_can_take_do_not_count() {
+    let cases = [("drop-head", 100, 90..100, 30..90), ("reject-publish-dlx", 40, 30..40, 40..100)];
+    for limit in LIMITS {
+        for (overflow, confirmed, kept, dead) in cases.clone() {
+            let node = TestNode::start().await;
+            let (mut publisher, mut consumer) = (confirming(&node).await, node.connect().await);
+            publisher.declare_limited(limit, overflow).await;
+            consumer.qos(30, false).await;
+            consumer.consume("limited", &[]).await;
+            // Longer than one report of demand counts.
+            tokio::time::sleep(Duration::from_secs(200)).await;
+            assert_eq!(publisher.burst(100).await, confirmed, "{limit:?} {overflow}");
+            consumer.expect_numbers(0..30).await;
+            expect_in(&node, "limited", kept).await;
+            expect_in(&node, "q", dead).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_consumer_makes_no_room() {
+    let node = TestNode::start().await;
+    let mut client = confirming(&node).await;
+    client.declare_limited(LIMITS[0], "reject-publish").await;
+    client.consume("limited", &[]).await;
+    client.silence().await;
+    say!(client, Basic, basic::Cancel, consumer_tag = "limited".into());
+    hear!(client, Basic, basic::CancelOk);
+    assert_eq!(client.burst(20).await, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_declared_by_an_earlier_release_follows_and_a_native_one_does_not() {
+    let node = TestNode::start().await;
+    let session = node.session();
+    for (queue, label) in [("earlier", "label.amqp.declared"), ("native", "label.other")] {
+        let (queue, settings) = (queue.to_owned(), [(label.to_owned(), "{}".to_owned())].into());
+        let create = Create { queue, settings, validate_only: false, if_not_exists: false };
+        session.create_queue(create).await.unwrap();
+    }
+    let host = VirtualHost::open(&node.0.broker, node.session(), "/").unwrap();
+    host.apply_policies().await.unwrap();
+    let scope = |queue| session.queue_info(queue).unwrap().settings.limit_scope;
+    assert_eq!([scope("earlier"), scope("native")], [LimitScope::Ready, LimitScope::Stored]);
+}
