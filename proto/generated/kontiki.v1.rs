@@ -3323,10 +3323,11 @@ pub mod pub_sub_server {
 /// default).
 /// length_max          unsettled messages that there may be, leased and scheduled ones included,
 /// those on their way to another queue not; -1: any number (the default).
-/// bytes_max           bytes of stored batches that there may be; -1: any number (the default). A
-/// batch (about what one call has sent) has its bytes until its last message is
-/// settled, so where messages are dropped for others it is whole batches: of the
-/// 256 oldest of which nothing is leased, those of the lowest priority.
+/// bytes_max           bytes of stored messages (key, headers, body) that there may be; -1: any
+/// number (the default). Below feature level 8, whole batches are counted and
+/// dropped.
+/// limit_scope         stored (the default) | ready: as in RabbitMQ, bytes_max counts only bodies,
+/// and neither limit counts messages that consumers have or are waiting for.
 /// overflow            at length_max or bytes_max: reject (the default): what is sent is refused |
 /// reject-dead-letter: it is refused, and becomes a dead letter |
 /// drop-head: it is stored, and another one is dropped for it: of those that

@@ -48,7 +48,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => prop::collection::vec(sent(), 1..14).prop_map(Step::Send),
         3 => (1..5_u32).prop_map(Step::Receive),
-        5 => (0..8_usize, prop::sample::select(actions)).prop_map(|(at, how)| Step::Settle(at, how)),
+        5 => (0..8_usize, prop::sample::select(actions)).prop_map(|(n, it)| Step::Settle(n, it)),
         1 => (0..5_u64).prop_map(Step::Demand),
         2 => (1..200_i64).prop_map(Step::Later),
         1 => Just(Step::Purge),

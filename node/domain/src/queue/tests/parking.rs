@@ -16,8 +16,12 @@ const OTHER: PartitionId = PartitionId(9);
 
 /// A queue with so many messages on their way to others.
 fn moving(count: u32) -> Bench {
+    moving_in(Bench::new, count)
+}
+
+fn moving_in(new: fn(QueueSettings) -> Bench, count: u32) -> Bench {
     let settings = QueueSettings { dead_letter: Some("dead".to_owned()), ..Default::default() };
-    let mut bench = Bench::new(settings);
+    let mut bench = new(settings);
     bench.reload = true;
     bench.create(FULL, QueueSettings::default());
     bench.create(OTHER, QueueSettings::default());
@@ -140,7 +144,8 @@ fn a_deleted_queue_leaves_nothing_that_was_parked() {
 /// One message in every place that there is.
 #[test]
 fn rows_keep_their_bytes() {
-    let mut bench = moving(3);
+    // At the level of the release that wrote them.
+    let mut bench = moving_in(Bench::by_batches, 3);
     bench.park(None, (0, 1), &[FULL, OTHER]);
     bench.park(None, (2, 2), &[FULL]);
     bench.park(Some(FULL), (4, 4), &[OTHER]);

@@ -146,7 +146,10 @@ impl Channel {
 
     fn is_due(&self, command: &Command) -> bool {
         let waits = matches!(&command.request, Request::Method(method) if methods::waits(method));
-        !self.is_committing() && (!waits || self.is_idle())
+        // A requeued message counts for the limits of its queue before a later publish does.
+        let overtakes =
+            matches!(command.request, Request::Publish(_)) && self.unacked.settling.is_requeueing();
+        !self.is_committing() && !overtakes && (!waits || self.is_idle())
     }
 
     /// Executes the commands that are due. Breaks at `channel.close`.

@@ -68,7 +68,7 @@ pub(super) struct Settling {
     gathered: BTreeMap<Arc<str>, Vec<Settle>>,
     calls: FuturesUnordered<BoxFuture<'static, (Vec<Settle>, bool)>>,
     under_way: usize,
-    /// Those of them that put their message back.
+    /// Settlements that put their message back, gathered or under way.
     going_back: usize,
     /// A call was given up since this was reset.
     pub(super) has_failed: bool,
@@ -84,12 +84,18 @@ impl Settling {
     pub(super) fn add(&mut self, queue: &Arc<str>, receipt: Option<String>, action: Action) {
         if let Some(receipt) = receipt {
             let settlements = self.gathered.entry(Arc::clone(queue)).or_default();
-            settlements.push(Settle { receipt, action, said: None });
+            let settlement = Settle { receipt, action, said: None };
+            self.going_back += usize::from(goes_back(&&settlement));
+            settlements.push(settlement);
         }
     }
 
     pub(super) fn is_idle(&self) -> bool {
         self.gathered.is_empty() && self.calls.is_empty()
+    }
+
+    pub(super) fn is_requeueing(&self) -> bool {
+        self.going_back > 0
     }
 
     pub(super) fn permits_receiving(&self) -> bool {
@@ -100,7 +106,6 @@ impl Settling {
     pub(super) fn start(&mut self) {
         for (queue, all) in std::mem::take(&mut self.gathered) {
             self.under_way += all.len();
-            self.going_back += all.iter().filter(goes_back).count();
             let mut all = all.into_iter();
             while all.len() > 0 {
                 let some: Vec<Settle> = all.by_ref().take(MESSAGES_MAX).collect();

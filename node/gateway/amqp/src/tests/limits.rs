@@ -102,6 +102,20 @@ async fn a_cancelled_consumer_makes_no_room() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_requeued_message_counts_before_a_later_publish() {
+    let node = TestNode::start().await;
+    let mut client = confirming(&node).await;
+    client.declare_limited(("x-max-length", 1), "reject-publish").await;
+    assert_eq!(client.burst(1).await, 1);
+    say!(client, Basic, basic::Get, queue = "limited".into());
+    hear!(client, Basic, basic::GetOk);
+    client.content().await;
+    say!(client, Basic, basic::Nack, delivery_tag = 1, requeue = true);
+    client.publish("limited", &["late"]).await;
+    assert_eq!(hear!(client, Basic, basic::Nack).delivery_tag, 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_queue_declared_by_an_earlier_release_follows_and_a_native_one_does_not() {
     let node = TestNode::start().await;
     let session = node.session();
