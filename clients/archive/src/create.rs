@@ -142,7 +142,7 @@ impl Source<'_> {
 }
 
 /// A time as a name that sorts: 20261224T180000Z.
-fn moment(time_ms: i64) -> String {
+pub(crate) fn moment(time_ms: i64) -> String {
     let seconds = time_ms.div_euclid(1_000);
     let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
     let (year, month, day) = date(days);

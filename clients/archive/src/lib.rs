@@ -5,7 +5,8 @@
 //! | `target` | a folder or a bucket: puts, gets and lists objects |
 //! | `manifest` | what a backup consists of; written last, and without it there is no backup |
 //! | `file` | parts of a shard in one file, compressed, with its checksum |
-//! | `create`, `verify`, `restore` | what is done with backups; `manifest` lists them |
+//! | `listing` | the backups in a target, and which one is the newest |
+//! | `create`, `verify`, `restore` | what is done with backups |
 //!
 //! ```text
 //! TARGET/20261224T180000Z-0a1b2c3d/manifest.json
@@ -18,6 +19,7 @@
 mod create;
 mod error;
 mod file;
+mod listing;
 mod manifest;
 mod restore;
 mod target;
@@ -25,7 +27,8 @@ mod verify;
 
 pub use self::create::{Created, create};
 pub use self::error::Error;
-pub use self::manifest::{Listed, Manifest, State, list};
+pub use self::listing::{Listed, Newest, State, list, newest};
+pub use self::manifest::Manifest;
 pub use self::restore::restore;
 pub use self::target::Target;
 pub use self::verify::verify;

@@ -1,17 +1,13 @@
 //! What a backup consists of, with the checksum of each file. It is written when everything else is
 //! there: what was interrupted has none, and is no backup.
 
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::v1::BeginBackupResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::file::hex_digest;
-use crate::{Error, Target};
 
 /// Of the layout of backups; a release reads those up to its own.
 const FORMAT: u32 = 1;
-/// Manifests that are read at once.
-const AT_ONCE: usize = 8;
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,7 +109,7 @@ impl Manifest {
     }
 
     /// Reads what [`seal`](Self::seal) has made.
-    fn read(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         /// What every format has.
         #[derive(Deserialize)]
         struct Any {
@@ -136,64 +132,6 @@ impl Manifest {
 
 pub(crate) fn path(name: &str) -> String {
     format!("{name}/manifest.json")
-}
-
-/// What is in a target under one name.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
-    /// Its name.
-    pub name: String,
-    /// Whether it is a backup.
-    pub state: State,
-}
-
-/// See [`Listed`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum State {
-    /// It is one, as far as can be seen without reading all of it.
-    Complete(Manifest),
-    /// It was interrupted, or is being made; or it is something else.
-    Incomplete,
-    /// It was one: why it can't be used.
-    Damaged(String),
-}
-
-async fn look(target: &Target, name: String) -> Result<Listed, Error> {
-    let state = match target.get(&path(&name)).await? {
-        None => State::Incomplete,
-        Some(bytes) => Manifest::read(&bytes).map_or_else(State::Damaged, State::Complete),
-    };
-    Ok(Listed { name, state })
-}
-
-/// All backups of a target, the oldest first, and what was not completed.
-///
-/// # Errors
-/// It can't be read.
-pub async fn list(target: &Target) -> Result<Vec<Listed>, Error> {
-    let names = target.folders().await?;
-    let looked = stream::iter(names).map(|name| look(target, name));
-    looked.buffered(AT_ONCE).try_collect().await
-}
-
-/// The backup of this name, or the newest one.
-pub(crate) async fn find(target: &Target, name: Option<&str>) -> Result<(String, Manifest), Error> {
-    let Some(name) = name else {
-        let mut complete = list(target).await?.into_iter().filter_map(|one| match one.state {
-            State::Complete(manifest) => Some((one.name, manifest)),
-            State::Incomplete | State::Damaged(_) => None,
-        });
-        let newest = complete.next_back();
-        return newest.ok_or_else(|| Error::NotFound(format!("{target} has no backup")));
-    };
-    match look(target, name.to_owned()).await?.state {
-        State::Complete(manifest) => Ok((name.to_owned(), manifest)),
-        State::Damaged(why) => Err(Error::Damaged(vec![format!("{}: {why}", path(name))])),
-        State::Incomplete => {
-            let text = format!("{target} has no complete backup {name}: `kontiki backup list`");
-            Err(Error::NotFound(text))
-        }
-    }
 }
 
 #[cfg(test)]
@@ -223,23 +161,5 @@ mod tests {
         assert!(!why(&text[..text.len() / 2]).is_empty());
         let newer = text.replace("\"format\": 1", "\"format\": 2");
         assert!(why(&newer).contains("reads up to 1"), "{}", why(&newer));
-    }
-
-    #[tokio::test]
-    async fn only_what_is_complete_is_a_backup() {
-        let folder = tempfile::tempdir().expect("there is room");
-        let target = Target::open(&folder.path().display().to_string(), true).expect("it is there");
-        assert!(matches!(find(&target, None).await, Err(Error::NotFound(_))));
-        let (sealed, bytes) = manifest().seal();
-        target.put(&path("1"), bytes.clone().into()).await.expect("there is room");
-        target.put("2/shard-0/000000.zst", "rows".into()).await.expect("there is room");
-        target.put(&path("3"), bytes[1..].to_vec().into()).await.expect("there is room");
-        let states: Vec<State> =
-            list(&target).await.expect("it is there").into_iter().map(|one| one.state).collect();
-        assert_eq!(states[..2], [State::Complete(sealed.clone()), State::Incomplete]);
-        assert!(matches!(states[2], State::Damaged(_)));
-        assert_eq!(find(&target, None).await.expect("there is one"), ("1".to_owned(), sealed));
-        assert!(matches!(find(&target, Some("2")).await, Err(Error::NotFound(_))));
-        assert!(matches!(find(&target, Some("3")).await, Err(Error::Damaged(_))));
     }
 }

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::{Admin, v1};
 
-use crate::manifest::{ShardFiles, find};
+use crate::listing::find;
+use crate::manifest::ShardFiles;
 use crate::verify::read;
 use crate::{Error, Manifest, SHARDS_AT_ONCE, Target, file};
 

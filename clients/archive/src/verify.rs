@@ -3,7 +3,8 @@
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::v1::BackupPart;
 
-use crate::manifest::{File, find};
+use crate::listing::find;
+use crate::manifest::File;
 use crate::{Error, Manifest, SHARDS_AT_ONCE, Target, file};
 
 /// Reads a backup whole: the one of this name, or the newest.

@@ -1,7 +1,7 @@
 //! Backups: a whole cluster into a folder or a store, and into a new cluster.
 
 use clap::{Args, Subcommand};
-use kontiki_archive::{Error, Listed, Manifest, State, Target};
+use kontiki_archive::{Error, Listed, Manifest, Newest, State, Target};
 use serde_json::{Value, json};
 
 use super::output::{self, line};
@@ -63,17 +63,33 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
         }
         BackupCommand::Verify(OneBackup { target, backup }) => {
             let target = Target::open(&target, false)?;
-            let (name, manifest) = kontiki_archive::verify(&target, backup.as_deref()).await?;
+            let name = choose(&target, backup).await?;
+            let (name, manifest) = kontiki_archive::verify(&target, Some(&name)).await?;
             say(json, &name, &manifest, "every file is as it was written")
         }
         BackupCommand::Restore(OneBackup { target, backup }) => {
             let target = Target::open(&target, false)?;
             let admin = globals.client()?.admin();
-            let restored = kontiki_archive::restore(&admin, &target, backup.as_deref()).await;
-            let (name, manifest) = restored?;
+            let name = choose(&target, backup).await?;
+            let (name, manifest) = kontiki_archive::restore(&admin, &target, Some(&name)).await?;
             say(json, &name, &manifest, "it is restored, and the cluster can be used")
         }
     }
+}
+
+/// The backup that was named, or else the newest one.
+async fn choose(target: &Target, named: Option<String>) -> Result<String, Error> {
+    if let Some(name) = named {
+        return Ok(name);
+    }
+    let Newest { name, incomplete, .. } = kontiki_archive::newest(target).await?;
+    for later in incomplete {
+        eprintln!(
+            "kontiki: warning: using {name}, because the later backup {later} has no manifest: it \
+             is still running, was interrupted, or has lost the file"
+        );
+    }
+    Ok(name)
 }
 
 fn say(json: bool, name: &str, manifest: &Manifest, what: &str) -> Result<(), CommandError> {
