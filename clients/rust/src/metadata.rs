@@ -30,6 +30,7 @@ struct Topic {
 
 #[derive(Debug, Default)]
 struct State {
+    cluster_id: String,
     nodes: HashMap<u32, Arc<str>>,
     topics: HashMap<Arc<str>, Topic>,
     version: u64,
@@ -124,6 +125,12 @@ impl Metadata {
     pub(crate) fn learn(&self, answer: &v1::MetadataResponse) {
         let now = Instant::now();
         self.write(|state| {
+            if state.cluster_id != answer.cluster_id {
+                // A restored cluster has the same topic ids, but its epochs start again.
+                state.cluster_id.clone_from(&answer.cluster_id);
+                state.topics.clear();
+                state.version = 0;
+            }
             let outdated = answer.version < state.version;
             if !outdated {
                 state.version = answer.version;

@@ -25,6 +25,14 @@ fn metadata() -> Metadata {
 }
 
 #[tokio::test]
+async fn versions_and_epochs_of_another_cluster_are_forgotten() {
+    let metadata = metadata();
+    metadata.learn(&answer(5, 1, 9));
+    metadata.learn(&v1::MetadataResponse { cluster_id: "restored".to_owned(), ..answer(4, 2, 1) });
+    assert_eq!(metadata.leader("t", 0).as_deref(), Some("node-2:1"));
+}
+
+#[tokio::test]
 async fn an_older_answer_doesnt_replace_a_newer_one() {
     let metadata = metadata();
     metadata.learn(&answer(5, 1, 3));

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kontiki_domain::catalog::FeatureLevel;
-use kontiki_domain::restore::{BackupId, Restore, Restored, RestoredRow};
+use kontiki_domain::era::Era;
+use kontiki_domain::restore::{BackupId, NewEra, QueueEnds, Restore, Restored, RestoredRow};
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind};
@@ -117,17 +118,32 @@ impl Backups {
             Err(Error::invalid(&what, parts, &format!("{}, as many as it has", done.parts)))
         });
         try_join_all(known).await?;
-        let finish = |(shard, parts): (&ShardId, &u64)| {
-            self.ask(*shard, Restore::Finish { backup, parts: *parts })
-        };
-        let catalog = parts.get_key_value(&ShardId::CATALOG);
-        let catalog = catalog
+        let of_catalog = parts.get(&ShardId::CATALOG);
+        let of_catalog = *of_catalog
             .ok_or_else(|| Error::invalid("shards", "without the catalog", "all of them"))?;
-        finish(catalog).await?;
-        let others = parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
-        try_join_all(others.map(finish)).await?;
+        let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let mut era = None;
+        if self.node.is_at(FeatureLevel::RESTORE_ERAS) {
+            let ends = try_join_all(others().map(|(shard, _)| self.queue_ends(*shard, backup)));
+            let ends = ends.await?.into_iter().flatten().collect();
+            era = Some(NewEra { era: Era::at(self.node.time_ms()), ends });
+        }
+        self.ask(ShardId::CATALOG, Restore::Finish { backup, parts: of_catalog, era }).await?;
+        // An earlier, interrupted call may have chosen the era.
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let era = self.node.catalog.look(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
+        let finish = |(shard, parts): (&ShardId, &u64)| {
+            let era = era.map(|era| NewEra { era, ends: QueueEnds::new() });
+            self.ask(*shard, Restore::Finish { backup, parts: *parts, era })
+        };
+        try_join_all(others().map(finish)).await?;
         self.node.catalog_everywhere().await;
         Ok(())
+    }
+
+    async fn queue_ends(&self, shard: ShardId, backup: BackupId) -> Result<QueueEnds, Error> {
+        self.node.ask_queue_ends(shard, backup, self.node.default_deadline()).await
     }
 
     async fn ask(&self, shard: ShardId, asked: Restore) -> Result<Restored, Error> {

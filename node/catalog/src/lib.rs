@@ -8,6 +8,7 @@
 //! * [`header`]: what is known of a record batch without opening it
 //! * [`rejection`]: committed refusals with stable codes
 //! * [`restore`]: a backup on its way into the shards of a new cluster
+//! * [`era`]: how ids stay unique across restores
 //! * [`codec`]: how all of it becomes bytes
 //! * [`mutant`]: deliberate bugs, for the simulation
 //! * [`hash`]: one number for a whole state, to compare replicas
@@ -15,6 +16,7 @@
 pub mod catalog;
 pub mod codec;
 pub mod effect;
+pub mod era;
 pub mod filter;
 pub mod hash;
 pub mod header;

@@ -3,14 +3,16 @@
 //! A shard takes the rows of a backup in parts, each of them once, and in the end becomes what they
 //! say. Until then it serves nobody else.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
 use kontiki_storage::Error;
-use kontiki_storage::id::ShardId;
+use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use minicbor::{Decode, Encode};
 
 use crate::codec;
+use crate::era::Era;
 use crate::rejection::Rejection;
 
 const VERSION: u8 = 1;
@@ -57,15 +59,49 @@ pub enum Restore {
         /// How many parts there are.
         #[n(1)]
         parts: u64,
+        /// Set from [`RESTORE_ERAS`](crate::catalog::FeatureLevel::RESTORE_ERAS) on.
+        #[n(2)]
+        era: Option<NewEra>,
+    },
+    /// Asks a data shard for its [`QueueEnds`]; from
+    /// [`RESTORE_ERAS`](crate::catalog::FeatureLevel::RESTORE_ERAS) on.
+    #[n(3)]
+    QueueEnds {
+        /// Of this backup.
+        #[n(0)]
+        backup: BackupId,
     },
 }
 
+/// The next offset of each queue. Queues that never had a message are left out.
+pub type QueueEnds = BTreeMap<PartitionId, Offset>;
+
+/// The era that a restore starts.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct NewEra {
+    /// For the catalog, a proposal. For a data shard, the era that the catalog has chosen.
+    #[n(0)]
+    pub era: Era,
+    /// Of all shards; only the catalog needs them.
+    #[cbor(n(1), with = "crate::codec::id")]
+    pub ends: QueueEnds,
+}
+
 impl Restore {
+    /// The era that this command starts, if any.
+    pub fn new_era(&self) -> Option<&NewEra> {
+        match self {
+            Self::Finish { era, .. } => era.as_ref(),
+            Self::Begin { .. } | Self::Part { .. } | Self::QueueEnds { .. } => None,
+        }
+    }
+
     fn backup(&self) -> BackupId {
         match self {
-            Self::Begin { backup } | Self::Part { backup, .. } | Self::Finish { backup, .. } => {
-                *backup
-            }
+            Self::Begin { backup }
+            | Self::Part { backup, .. }
+            | Self::Finish { backup, .. }
+            | Self::QueueEnds { backup } => *backup,
         }
     }
 }
@@ -104,6 +140,9 @@ pub struct Progress {
     /// How far it is.
     #[n(1)]
     pub done: Restored,
+    /// The era that it has started, in a data shard that has finished.
+    #[n(2)]
+    pub era: Option<Era>,
 }
 
 /// What is to be done for a command.
@@ -129,9 +168,9 @@ impl Progress {
         let Some(known) = known else {
             return match asked {
                 Restore::Begin { .. } => {
-                    Ok((Step::Begin, Self { backup, done: Restored::default() }))
+                    Ok((Step::Begin, Self { backup, done: Restored::default(), era: None }))
                 }
-                Restore::Part { .. } | Restore::Finish { .. } => {
+                Restore::Part { .. } | Restore::Finish { .. } | Restore::QueueEnds { .. } => {
                     Err(Rejection::NotRestorable("no restore has begun: begin one".to_owned()))
                 }
             };
@@ -144,10 +183,10 @@ impl Progress {
             )));
         }
         let Restored { parts, finished } = known.done;
-        let at = |parts, finished| Self { backup, done: Restored { parts, finished } };
+        let at = |parts, finished| Self { done: Restored { parts, finished }, ..known };
         match asked {
             _ if finished => Ok((Step::Known, known)),
-            Restore::Begin { .. } => Ok((Step::Known, known)),
+            Restore::Begin { .. } | Restore::QueueEnds { .. } => Ok((Step::Known, known)),
             Restore::Part { number, .. } if *number < parts => Ok((Step::Known, known)),
             Restore::Part { number, .. } if *number == parts => {
                 Ok((Step::Take, at(parts + 1, false)))
@@ -192,7 +231,7 @@ mod tests {
     fn each_part_is_taken_once_and_in_order() {
         let begin = Restore::Begin { backup: BACKUP };
         let part = |number| Restore::Part { backup: BACKUP, number, rows: Vec::new() };
-        let finish = |parts| Restore::Finish { backup: BACKUP, parts };
+        let finish = |parts| Restore::Finish { backup: BACKUP, parts, era: None };
         let step = |known: Progress, asked: &Restore| Progress::step(Some(known), asked);
         assert!(Progress::step(None, &part(0)).is_err());
         let (first, begun) = Progress::step(None, &begin).unwrap();
@@ -210,5 +249,16 @@ mod tests {
         let other = Restore::Begin { backup: BackupId([8; 16]) };
         assert!(matches!(step(done, &other), Err(Rejection::NotRestorable(_))));
         assert_eq!(Progress::decode(ShardId(1), &done.encode()).unwrap(), done);
+    }
+
+    #[test]
+    fn without_an_era_the_bytes_are_those_of_earlier_releases() {
+        let id = [&[0x50][..], &[7; 16]].concat();
+        let finish = Restore::Finish { backup: BACKUP, parts: 5, era: None };
+        let bytes = [&[1, 0x82, 2, 0x82, 0x81][..], &id, &[5]].concat();
+        assert_eq!(codec::encode(1, &finish), bytes);
+        assert_eq!(codec::decode(1, &bytes), Ok(finish));
+        let progress = Progress { backup: BACKUP, done: Restored::default(), era: None };
+        assert_eq!(progress.encode(), [&[1, 0x82, 0x81][..], &id, &[0x82, 0, 0xf4]].concat());
     }
 }

@@ -31,6 +31,10 @@ impl Stored {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
+        // A restore removes the members without knowing this format.
+        if bytes.is_empty() {
+            return Ok(Self::Nobody);
+        }
         codec::decode(VERSION, bytes)
     }
 }
@@ -112,4 +116,14 @@ pub(crate) struct StoredReader {
     /// The last of the connections over which it was heard.
     #[n(12)]
     pub(crate) line: u32,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_empty_state_of_a_restored_group_has_no_members() {
+        assert_eq!(Stored::decode(&[]), Ok(Stored::Nobody));
+    }
 }

@@ -26,8 +26,8 @@ pub mod queue;
 pub mod shard;
 
 pub use kontiki_catalog::{
-    Effect, Rejection, Stamp, catalog, codec, effect, filter, hash, mutant, rejection, restore,
-    settings, stamp,
+    Effect, Rejection, Stamp, catalog, codec, effect, era, filter, hash, mutant, rejection,
+    restore, settings, stamp,
 };
 
 #[cfg(test)]

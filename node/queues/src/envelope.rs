@@ -8,11 +8,10 @@ use kontiki_domain::queue::read::Outgoing;
 use kontiki_domain::queue::{Attempt, History, How, RedriveSpec, Transfer};
 use kontiki_records::Header;
 use kontiki_shards::batch::Record;
-use kontiki_storage::id::PartitionId;
 
 use crate::deaths;
 use crate::message::{DELIVER_AT, EXPIRES_AT};
-use crate::receipt::message_id;
+use crate::receipt::Ids;
 use crate::requests::waits_until;
 
 /// Where a message was before its first move.
@@ -63,7 +62,7 @@ pub(crate) fn bare(record: kontiki_records::Record) -> Record {
 /// The record under which a message goes to another queue. `direct`: through no exchange.
 pub(crate) fn envelope(
     source: &str,
-    queue: PartitionId,
+    ids: &Ids,
     direct: bool,
     outgoing: &Outgoing,
     history: Option<&History>,
@@ -78,7 +77,7 @@ pub(crate) fn envelope(
     } else {
         let sent = record.timestamp_ms.to_string();
         let since = outgoing.since_ms.to_string();
-        let first = [message_id(queue, outgoing.offset), source.to_owned(), since.clone(), sent];
+        let first = [ids.message_id(outgoing.offset), source.to_owned(), since.clone(), sent];
         for (name, text) in FIRST.into_iter().zip(first) {
             if headers.iter().all(|header| header.name != name.as_bytes()) {
                 headers.push(Header::new(name, text));
@@ -155,7 +154,7 @@ fn json(attempts: &[Attempt]) -> String {
 #[cfg(test)]
 mod tests {
     use kontiki_domain::queue::Message;
-    use kontiki_storage::id::Offset;
+    use kontiki_storage::id::{Offset, PartitionId};
 
     use super::*;
     use crate::path::PATH;
@@ -180,8 +179,8 @@ mod tests {
         builder.push(1_000, None, Some(b"body"), headers).unwrap();
         let batch = builder.finish(kontiki_records::Compression::None, None).unwrap();
         let record = batch.records(limits).unwrap().next().unwrap().unwrap();
-        let record =
-            envelope("jobs", PartitionId(5), true, &outgoing(transfer), history, None, record);
+        let ids = Ids::without_eras(PartitionId(5));
+        let record = envelope("jobs", &ids, true, &outgoing(transfer), history, None, record);
         let shown = |header: &Header| {
             let value = header.value.as_deref().unwrap_or_default();
             format!("{} {}", header.name_lossy(), String::from_utf8_lossy(value))

@@ -77,7 +77,7 @@ pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_M
 pub use self::list::{Counts, List, Listed};
 pub use self::message::{Outgoing, Sent};
 pub use self::peek::{Peeked, Standing};
-pub use self::receipt::offset_of;
+pub use self::receipt::{offset_of, sequence_of};
 pub use self::receive::{Message, Receive};
 pub use self::redrive::{Language, Progress, Redrive, Redriving, Status, Task};
 pub use self::send::Send;

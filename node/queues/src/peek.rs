@@ -85,8 +85,9 @@ impl Queues {
             return Err(Error::internal("a peek was answered with something else"));
         };
         let records = records_of(&messages, &payloads)?;
+        let ids = self.ids(queue);
         let seen = messages.iter().zip(records).map(|(delivered, record)| {
-            let message = message(queue, delivered, record);
+            let message = message(&ids, delivered, record);
             let receipt = String::new();
             (Message { receipt, ..message }, Standing::from_number(delivered.standing))
         });

@@ -12,7 +12,7 @@ use kontiki_shards::Node;
 use kontiki_shards::Routing;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{self, Delivered};
-use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 
 use crate::attend;
@@ -20,7 +20,7 @@ use crate::leased::Leased;
 use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 use crate::lookup::of_queue;
 use crate::message::{GROUP, PRIORITY, group};
-use crate::receipt::{Receipt, message_id};
+use crate::receipt::Ids;
 use crate::state::Queues;
 
 /// A request for messages.
@@ -131,10 +131,11 @@ impl Queues {
         leased.given(|_| true);
         self.metrics.queue.delivered.inc_by(delivered.len() as u64);
         self.traffic.went(place.topic, records.iter().map(bytes_of).sum());
+        let ids = self.ids(place.partition);
         Ok(delivered
             .iter()
             .zip(records)
-            .map(|(delivered, record)| message(place.partition, delivered, record))
+            .map(|(delivered, record)| message(&ids, delivered, record))
             .collect())
     }
 
@@ -196,7 +197,7 @@ pub(crate) fn records_of(
 }
 
 pub(super) fn message(
-    queue: PartitionId,
+    ids: &Ids,
     delivered: &Delivered,
     record: kontiki_records::Record,
 ) -> Message {
@@ -206,8 +207,8 @@ pub(super) fn message(
     let group = text(GROUP).unwrap_or_default();
     let priority = text(PRIORITY).and_then(|text| text.parse().ok()).unwrap_or(0);
     Message {
-        message_id: message_id(queue, offset),
-        receipt: Receipt { queue, offset, lease: delivered.lease }.encode(),
+        message_id: ids.message_id(offset),
+        receipt: ids.receipt(offset, delivered.lease),
         key: record.key,
         body: record.value.unwrap_or_default(),
         headers: record.headers.iter().collect(),

@@ -34,7 +34,7 @@ use crate::message::Sent;
 use crate::message::{bytes_of, digest, group};
 use crate::pool::Pools;
 use crate::pooling::Batched;
-use crate::receipt::message_id;
+use crate::receipt::Ids;
 use crate::state::Queues;
 
 /// What a command that ends at its deadline has to say so.
@@ -329,7 +329,8 @@ impl SendCall {
 
     /// Answers; `first` is the number of its first message in the batch.
     fn end(self, queues: &Queues, place: Place, stored: Result<&Enqueued, &Error>, first: u32) {
-        let answer = stored.map(|enqueued| sent(place, first, self.count(), enqueued));
+        let ids = queues.ids(place.partition);
+        let answer = stored.map(|enqueued| sent(&ids, first, self.count(), enqueued));
         if let Ok(sent) = &answer {
             let duplicates = sent.iter().filter(|sent| sent.duplicate).count();
             queues.metrics.queue.sent.inc_by(sent.len() as u64);
@@ -344,14 +345,14 @@ impl SendCall {
     }
 }
 
-fn sent(place: Place, first: u32, count: u32, enqueued: &Enqueued) -> Vec<Sent> {
+fn sent(ids: &Ids, first: u32, count: u32, enqueued: &Enqueued) -> Vec<Sent> {
     let begin = enqueued.duplicates.partition_point(|(at, _)| *at < first);
     let mut duplicates = enqueued.duplicates[begin..].iter().peekable();
     (first..first + count)
         .map(|number| {
             let before = duplicates.next_if(|(at, _)| *at == number).map(|(_, offset)| *offset);
             let offset = before.unwrap_or(enqueued.base_offset.0 + u64::from(number));
-            let message_id = message_id(place.partition, Offset(offset));
+            let message_id = ids.message_id(Offset(offset));
             Sent { message_id, duplicate: before.is_some() }
         })
         .collect()

@@ -94,7 +94,7 @@ impl Queues {
         let (place, _) = self.queue(name)?;
         let mut answers: Vec<Result<Settled, Error>> = Vec::with_capacity(settlements.len());
         let mut asked: Vec<Settlement> = Vec::with_capacity(settlements.len());
-        let mut reasons = Reasons::default();
+        let (mut reasons, ids) = (Reasons::default(), self.ids(place.partition));
         for Settle { receipt, action, said } in &settlements {
             let checked = check(*action, said.as_deref()).and_then(|action| {
                 let receipt = Receipt::decode(receipt)?;
@@ -104,6 +104,11 @@ impl Queues {
                          settle it there, not in {name}"
                     );
                     return Err(Error::new(Kind::Invalid, Code::INVALID_RECEIPT, detail));
+                }
+                if receipt.era != ids.era_of(receipt.offset) {
+                    let detail = "the message of this receipt is not in the backup that this \
+                                  cluster was restored from: there is nothing to settle";
+                    return Err(Error::new(Kind::Conflict, Code::LEASE_ENDED, detail));
                 }
                 Ok(Settlement { offset: receipt.offset, lease: receipt.lease, action })
             });

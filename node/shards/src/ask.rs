@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kontiki_domain::catalog::{self, Catalog, FeatureLevel};
-use kontiki_domain::restore::{Restore, Restored};
+use kontiki_domain::restore::{BackupId, QueueEnds, Restore, Restored};
 use kontiki_domain::shard::{self, decode_outcome};
 use kontiki_domain::{group, partition, queue};
 use kontiki_storage::id::ShardId;
@@ -186,6 +186,25 @@ impl Node {
                 Err(Error::internal("the answer to a restore was expected"))
             }
         }
+    }
+
+    /// Where the queues of a shard end, once it has all parts of a backup.
+    ///
+    /// # Errors
+    /// No leader in time.
+    pub async fn ask_queue_ends(
+        &self,
+        shard: ShardId,
+        backup: BackupId,
+        deadline: Instant,
+    ) -> Result<QueueEnds, Error> {
+        let options = ProposeOptions::applied_by(deadline).of(Retries::Safe);
+        let command = shard::Command::from(Restore::QueueEnds { backup }).encode();
+        let reply = self.ask(shard, command, Vec::new(), options).await?;
+        let shard::Reply::Queue(queue::Reply::Ends(ends)) = reply else {
+            return Err(Error::internal("the ends of the queues were expected"));
+        };
+        Ok(ends)
     }
 
     fn ask(

@@ -112,6 +112,12 @@ impl Session {
         self.rooms.topics.cluster_id()
     }
 
+    /// The same, but a restored cluster has the id of the one in which its data began.
+    #[must_use]
+    pub fn origin_id(&self) -> Option<String> {
+        self.rooms.node.catalog.look(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
+    }
+
     /// How its requests are routed best, if it goes on to another node when it is told to: where it
     /// can't reach each node at an address of its own, they are forwarded.
     #[must_use]

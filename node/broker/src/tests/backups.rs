@@ -21,12 +21,12 @@ use crate::queues::{Outgoing, Redrive};
 use crate::{Code, Kind, Listener, Options, Protocol, Routing, Session};
 
 /// A backup as somebody has stored it.
-struct Stored {
+pub(super) struct Stored {
     begun: Begun,
     parts: BTreeMap<ShardId, Vec<Part>>,
 }
 
-async fn store(session: &Session) -> Stored {
+pub(super) async fn store(session: &Session) -> Stored {
     let begun = session.begin_backup().await.expect("all shards have leaders");
     let nodes: Vec<_> = begun.shards.values().copied().collect();
     session.keep_backup(begun.backup, nodes.clone()).await.expect("it was just begun");
@@ -69,7 +69,7 @@ impl Stored {
         }
     }
 
-    async fn restore(&self, session: &Session) {
+    pub(super) async fn restore(&self, session: &Session) {
         let begun = session.begin_restore(self.contents()).await.expect("it is new");
         assert!(begun.values().all(|done| done.parts == 0 && !done.finished), "{begun:?}");
         let backup = self.begun.backup;

@@ -5,6 +5,7 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
+use crate::era::Lineage;
 use crate::rejection::Rejection;
 
 /// Counts the changes of the catalog; a watcher that knows version `v` has seen them up to `v`.
@@ -40,6 +41,8 @@ impl FeatureLevel {
     pub const ACCESS: Self = Self(4);
     /// From this level on, a backup can be restored.
     pub const RESTORE: Self = Self(4);
+    /// From this level on, a restore starts an [era](crate::era).
+    pub const RESTORE_ERAS: Self = Self(8);
     /// From this level on, there are consumer groups.
     pub const GROUPS: Self = Self(5);
     /// From this level on, queues and exchanges have what clients of SQS and AMQP need of them.
@@ -115,6 +118,16 @@ pub struct Cluster {
     /// The limits in force.
     #[n(5)]
     pub limits: Limits,
+    /// Set by a restore, from [`FeatureLevel::RESTORE_ERAS`] on.
+    #[n(6)]
+    pub lineage: Option<Lineage>,
+}
+
+impl Cluster {
+    /// The id of the cluster in which this one's data began: its own, unless it was restored.
+    pub fn origin_id(&self) -> &str {
+        self.lineage.as_ref().map_or(&self.cluster_id, |lineage| &lineage.origin_id)
+    }
 }
 
 /// How much a cluster may hold: the catalog lives in memory on every node.

@@ -35,7 +35,7 @@ impl Catalog {
             catalog.counters = decode(space, "counters", &row)?;
         }
         if let Some(row) = single(key::cluster(space))? {
-            catalog.cluster = Some(decode(space, "cluster", &row)?);
+            catalog.cluster = Some(Box::new(decode(space, "cluster", &row)?));
         }
         each(view, key::nodes(space), |row| {
             let node: Node = decode(space, "node", row)?;
@@ -159,7 +159,7 @@ impl Catalog {
     pub(super) fn put_cluster(&mut self, cluster: Cluster, batch: &mut WriteBatch) {
         let row = codec::encode(VERSION, &cluster);
         batch.put(Family::State, key::cluster(self.space), row);
-        self.cluster = Some(cluster);
+        self.cluster = Some(Box::new(cluster));
         self.changed = true;
     }
 

@@ -68,7 +68,7 @@ pub struct PartitionRef {
 pub struct Catalog {
     pub(super) space: Space,
     pub(super) counters: Counters,
-    pub(super) cluster: Option<Cluster>,
+    pub(super) cluster: Option<Box<Cluster>>,
     pub(super) nodes: BTreeMap<NodeId, Node>,
     pub(super) placements: BTreeMap<ShardId, Placement>,
     pub(super) topics: BTreeMap<TopicId, Topic>,
@@ -145,7 +145,7 @@ impl Catalog {
 
     /// The cluster, once it is founded.
     pub fn cluster(&self) -> Option<&Cluster> {
-        self.cluster.as_ref()
+        self.cluster.as_deref()
     }
 
     /// Users, roles and rules.
@@ -262,7 +262,7 @@ impl Catalog {
     }
 
     pub(super) fn founded(&self) -> Result<&Cluster, Rejection> {
-        self.cluster.as_ref().ok_or(Rejection::NotFounded)
+        self.cluster.as_deref().ok_or(Rejection::NotFounded)
     }
 
     pub(super) fn known_node(&self, node: NodeId) -> Result<&Node, Rejection> {

@@ -6,6 +6,7 @@ use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
 
 use super::cluster::FeatureLevel;
+use crate::era::EraStarts;
 use crate::queue_settings::QueueSettings;
 use crate::rejection::{Rejection, TopicNameFault};
 use crate::settings::{Overrides, Settings};
@@ -72,6 +73,9 @@ pub struct Topic {
     /// Set where it is a queue: then it has one partition.
     #[cbor(n(8), with = "crate::codec::shared", has_nil)]
     pub queue: Option<Arc<QueueSettings>>,
+    /// Set for a queue that was restored from a backup.
+    #[cbor(n(9), with = "crate::codec::shared", has_nil)]
+    pub eras: Option<Arc<EraStarts>>,
 }
 
 impl Topic {

@@ -3,7 +3,8 @@
 //! Who gets which partition is decided by one node, the leader of the shard, and not again by each
 //! replica: what is decided comes here as a whole and replaces what was there, if that is what the
 //! decision was based on. So a leader that isn't one any more changes nothing, and what a later
-//! release decides otherwise is the same on all replicas. What the members are is bytes here.
+//! release decides otherwise is the same on all replicas. What the members are is bytes here;
+//! after a restore they are empty, which means that there are no members.
 //!
 //! There is nothing in memory: a group costs a row, and each partition in which it has committed an
 //! offset another one.
@@ -69,11 +70,11 @@ pub struct Head {
 }
 
 impl Head {
-    fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
     }
 
-    fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
             .map_err(|fault| Error::corrupt_row(shard, "group", fault.to_string()))
     }

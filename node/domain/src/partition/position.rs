@@ -28,11 +28,11 @@ pub struct Position {
 }
 
 impl Position {
-    pub(super) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
     }
 
-    pub(super) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
             .map_err(|fault| Error::corrupt_row(shard, "position", fault.to_string()))
     }

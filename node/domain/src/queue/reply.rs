@@ -4,6 +4,7 @@ use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
 
 use super::redrive::{RedriveProgress, RedriveStatus};
+use crate::restore::QueueEnds;
 
 /// The answer to a command for a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -74,6 +75,9 @@ pub enum Reply {
     /// The demand of consumers is recorded.
     #[n(9)]
     DemandSet,
+    /// Answers [`Restore::QueueEnds`](crate::restore::Restore::QueueEnds).
+    #[n(12)]
+    Ends(#[cbor(n(0), with = "crate::codec::id")] QueueEnds),
 }
 
 /// Where messages are.

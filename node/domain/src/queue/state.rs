@@ -252,11 +252,11 @@ impl QueueState {
         self.due_ms = Some(self.due_ms.map_or(time_ms, |known| known.min(time_ms)));
     }
 
-    pub(super) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
     }
 
-    pub(super) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         let state: Self = codec::decode(VERSION, row)
             .map_err(|fault| Error::corrupt_row(shard, "queue", fault.to_string()))?;
         let sound = state.outbox_first <= state.outbox_next

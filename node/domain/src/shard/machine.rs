@@ -7,11 +7,13 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
 use super::restore::{self, Restoring};
-use super::{Command, Outcome, Reply, encode_outcome};
+use super::{Command, Outcome, Reply, encode_outcome, era};
 use crate::catalog::Catalog;
 use crate::effect::Effect;
 use crate::partition::{Context, Partitions};
+use crate::queue;
 use crate::rejection::Rejection;
+use crate::restore::Restore;
 use crate::stamp::Stamp;
 
 /// What the Raft layer drives.
@@ -64,6 +66,11 @@ impl ShardMachine {
     ) -> Result<Bytes, Error> {
         let outcome: Outcome = match (Command::decode(command), &mut *self) {
             (Err(fault), _) => Err(fault.into()),
+            (
+                Ok(Command::Restore(Restore::QueueEnds { .. })),
+                Self::Restoring(Restoring { space, .. })
+                | Self::Partitions(Partitions { space, .. }),
+            ) => Ok(Reply::Queue(queue::Reply::Ends(era::queue_ends(view, batch, *space)?))),
             (Ok(Command::Restore(asked)), _) => {
                 let context = Context { view, stamp, payloads, batch, effects };
                 restore::apply(self, context, &asked)?.map(Reply::Restored)

@@ -4,6 +4,7 @@
 //! The Raft layer sees only bytes and [`ShardMachine`]; which of the two machines a shard has is
 //! decided by its id alone.
 
+mod era;
 mod machine;
 mod restore;
 

@@ -11,7 +11,7 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-use super::ShardMachine;
+use super::{ShardMachine, era};
 use crate::effect::Effect;
 use crate::group::Committed;
 use crate::partition::{Context, EpochStart, Merged, PartitionState, Partitions};
@@ -52,7 +52,7 @@ pub(super) fn apply(
     context: Context<'_>,
     asked: &Restore,
 ) -> Result<Result<Restored, Rejection>, Error> {
-    let Context { view, payloads, batch, effects, .. } = context;
+    let Context { view, stamp, payloads, batch, effects } = context;
     let (space, known) = match machine {
         ShardMachine::Catalog(catalog) => return Ok(catalog.restore(asked, batch, effects)),
         ShardMachine::Partitions(partitions) => {
@@ -61,7 +61,7 @@ pub(super) fn apply(
         }
         ShardMachine::Restoring(restoring) => (restoring.space, Some(restoring.progress)),
     };
-    let (step, progress) = match Progress::step(known, asked) {
+    let (step, mut progress) = match Progress::step(known, asked) {
         Ok(next) => next,
         Err(refused) => return Ok(Err(refused)),
     };
@@ -83,6 +83,10 @@ pub(super) fn apply(
             }
         },
         (Step::Finish, _) => {
+            progress.era = asked.new_era().map(|new| new.era);
+            if let Some(new) = progress.era {
+                era::enter(view, batch, space, new, stamp.time_ms)?;
+            }
             *machine = ShardMachine::Partitions(Partitions::load_with(view, batch, space)?);
             effects.push(Effect::Restored);
         }

@@ -1,7 +1,9 @@
 //! The rows of a shard go through a backup into a shard of another cluster.
 
 use bytes::Bytes;
-use kontiki_storage::id::{Offset, PartitionId, ProducerId, SegmentId, ShardId, TopicId};
+use kontiki_storage::id::{
+    Offset, PartitionId, ProducerId, SegmentId, ShardId, SubscriptionId, TopicId,
+};
 use kontiki_storage::key;
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::BatchRow;
@@ -11,13 +13,15 @@ use crate::catalog::{
     Bind, Command as C, Component, CreateExchange, CreateSubscription, CreateTopic, Destination,
     ExchangeKind, FeatureLevel, InitCluster, Limits, Parameter, ParameterKey, Route, Start,
 };
+use crate::era::Era;
 use crate::filter::PatternSyntax;
+use crate::group;
 use crate::partition::{
     self, Append, Attributes, BatchHeader, Partitions, ProducerEpoch, ProducerStamp, Sequence, read,
 };
 use crate::queue::QueueSettings;
 use crate::rejection::Rejection;
-use crate::restore::{BackupId, Restore, Restored, RestoredRow};
+use crate::restore::{BackupId, NewEra, QueueEnds, Restore, Restored, RestoredRow};
 use crate::settings::{Overrides, Settings};
 use crate::shard::{Outcome, Reply};
 
@@ -59,7 +63,11 @@ fn done(outcome: Outcome) -> Restored {
 impl Shard {
     /// What a backup of this shard makes of a new one. `loads`: that is loaded from its rows after
     /// every part; otherwise nothing is written before the end.
-    pub(crate) fn restored_into(&mut self, mut new: Self, loads: bool) -> Self {
+    pub(crate) fn restored_into(&mut self, new: Self, loads: bool) -> Self {
+        self.restored_in_era(new, loads, None)
+    }
+
+    fn restored_in_era(&mut self, mut new: Self, loads: bool, era: Option<NewEra>) -> Self {
         done(new.apply(Restore::Begin { backup: BACKUP }, &[]));
         let parts = parts(self);
         for (part, payloads) in &parts {
@@ -69,7 +77,7 @@ impl Shard {
             }
         }
         let parts = parts.len() as u64;
-        let all = done(new.apply(Restore::Finish { backup: BACKUP, parts }, &[]));
+        let all = done(new.apply(Restore::Finish { backup: BACKUP, parts, era }, &[]));
         assert_eq!(all, Restored { parts, finished: true });
         new
     }
@@ -155,7 +163,7 @@ fn until_all_is_there_a_shard_serves_nobody_else() {
     let expire = || partition::Command::Expire { limit: 1 };
     for (part, payloads) in parts(&mut old) {
         assert_eq!(new.apply(expire(), &[]), Err(Rejection::Restoring(ShardId(1))));
-        let early = new.apply(Restore::Finish { backup: BACKUP, parts: 99 }, &[]);
+        let early = new.apply(Restore::Finish { backup: BACKUP, parts: 99, era: None }, &[]);
         assert!(early.is_err());
         let taken = done(new.apply(part.clone(), &payloads));
         // Its answer was lost.
@@ -298,6 +306,73 @@ fn only_a_cluster_that_nobody_has_used_takes_a_backup() {
     assert!(new.machine.catalog().unwrap().is_restoring());
     // Nodes come and go.
     new.apply(C::JoinNode(spec(2, 2, None)), &[]).unwrap();
-    let none = new.apply(Restore::Finish { backup: BACKUP, parts: 0 }, &[]);
+    let none = new.apply(Restore::Finish { backup: BACKUP, parts: 0, era: None }, &[]);
     assert!(matches!(none, Err(Rejection::InvalidArgument { .. })), "{none:?}");
+}
+
+fn era(number: u64) -> Option<NewEra> {
+    Some(NewEra { era: Era(number), ends: QueueEnds::from([(PartitionId(1), Offset(4))]) })
+}
+
+#[test]
+fn a_catalog_skips_the_ids_of_earlier_eras_and_keeps_its_origin() {
+    let mut middle = catalog().restored_in_era(founded("middle"), false, era(9_000));
+    // This cluster's clock is behind.
+    let mut new = middle.restored_in_era(founded("new"), true, era(5_000));
+    new.reload();
+    let (theirs, ours) = (middle.machine.catalog().unwrap(), new.machine.catalog().unwrap());
+    let cluster = ours.cluster().unwrap();
+    assert_eq!((cluster.cluster_id.as_str(), cluster.origin_id()), ("new", "old"));
+    let now = cluster.lineage.as_ref().unwrap().era;
+    assert!(now > Era(9_000));
+    for (catalog, era) in [(theirs, Era(9_000)), (ours, now)] {
+        let next = [catalog.next_topic().0, catalog.next_producer().0, catalog.version().0];
+        assert!(next.iter().all(|id| *id >= era.first_id()), "{next:?}");
+        let eras = catalog.topic_named("jobs").unwrap().eras.as_ref().unwrap();
+        assert_eq!([3, 4].map(|offset| eras.era_of(Offset(offset))), [Era::FIRST, era]);
+    }
+}
+
+#[test]
+fn a_generation_of_the_old_cluster_fences_no_consumer() {
+    let subscription = SubscriptionId(1);
+    let commit = |offset, reset, term: u64| {
+        let (partition, offset, generation) = (PARTITION, Offset(offset), term << 32 | 1);
+        let one = partition::CommitPosition { partition, subscription, offset, reset, generation };
+        partition::Command::CommitPositions(vec![one])
+    };
+    let mut old = written();
+    old.apply(commit(2, true, 9), &[]).unwrap();
+    let mut new = old.restored_in_era(Shard::new(1), false, era(9_000));
+    let moved = new.apply(commit(5, false, 1), &[]);
+    assert_eq!(moved, Ok(Reply::Partition(partition::Reply::Positions { changed: 1 })));
+    new.reload();
+}
+
+#[test]
+fn groups_lose_their_members_and_keep_their_offsets() {
+    let (name, mut old) = ("billing".to_owned(), written());
+    let save = group::Save {
+        group: name.clone(),
+        version: 0,
+        kind: group::Kind::Classic,
+        epoch: 5,
+        members: 2,
+        protocol: "consumer".to_owned(),
+        state: vec![1, 2, 3],
+    };
+    old.apply(group::Command::Save(save), &[]).unwrap();
+    let at = group::TopicPartition { topic: TopicId(1), partition: 0 };
+    let offsets =
+        vec![group::Commit { at, offset: 3, leader_epoch: None, metadata: String::new() }];
+    old.apply(group::Command::Commit { group: name.clone(), version: 1, offsets }, &[]).unwrap();
+    let mut fresh = Shard::new(1);
+    fresh.stamp.time_ms = 9_000;
+    let mut new = old.restored_in_era(fresh, false, era(9_000));
+    new.reload();
+    let (head, members) = group::read::group(&new.rows, new.space, &name).unwrap().unwrap();
+    assert_eq!((head.members, members.len(), head.epoch), (0, 0, 5));
+    assert_eq!(head.saved_ms, 9_000, "the retention of its offsets starts now");
+    let committed = group::read::committed(&new.rows, new.space, &name, &[at]).unwrap();
+    assert_eq!(committed[0].as_ref().map(|one| one.offset), Some(3));
 }

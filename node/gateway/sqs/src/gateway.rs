@@ -59,10 +59,10 @@ impl Gateway {
     }
 
     /// The `MessageId` of a stored message. Programs keep these ids to notice repetitions, so they
-    /// must differ between clusters.
+    /// must differ between clusters and survive a restore.
     pub(crate) fn message_id(&self, native: &[u8]) -> Uuid {
         // Where there is a message, there is a cluster.
-        let cluster = self.cluster.get_or_init(|| self.catalog.cluster_id().unwrap_or_default());
+        let cluster = self.cluster.get_or_init(|| self.catalog.origin_id().unwrap_or_default());
         names::uuid(cluster.as_bytes(), native)
     }
 }

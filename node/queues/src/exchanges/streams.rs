@@ -8,7 +8,7 @@ use kontiki_storage::id::Offset;
 use tokio::time::{Instant, timeout_at};
 
 use crate::message::{Outgoing, Sent};
-use crate::receipt::message_id;
+use crate::receipt::Ids;
 use crate::state::Queues;
 
 impl Queues {
@@ -54,7 +54,8 @@ impl Queues {
             let shard::Reply::Partition(partition::Reply::Appended(appended)) = reply else {
                 return Err(Error::internal(format!("an append was answered with {reply:?}")));
             };
-            let id = |number| message_id(partition, Offset(appended.base_offset.0 + number));
+            let ids = Ids::without_eras(partition);
+            let id = |number| ids.message_id(Offset(appended.base_offset.0 + number));
             Ok((0..count).map(|number| Sent { message_id: id(number), duplicate: false }).collect())
         }
     }

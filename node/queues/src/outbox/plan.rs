@@ -122,6 +122,7 @@ async fn load(
         return Err(Error::internal("the outbox has messages whose records are not there"));
     }
     let records = records_of(&found, &payloads)?;
+    let ids = queues.ids(queue);
     let wrapped = messages.into_iter().zip(records).map(|(message, record)| {
         let Leaving { outgoing, history, .. } = &message;
         let edits = match outgoing.transfer {
@@ -137,7 +138,7 @@ async fn load(
             (Told::Nothing, _) => bare(record),
             (Told::Everything, goal) => {
                 let direct = matches!(goal, Goal::Queue(_));
-                envelope(&source.name, queue, direct, outgoing, history.as_ref(), edits, record)
+                envelope(&source.name, &ids, direct, outgoing, history.as_ref(), edits, record)
             }
         };
         (message, record)

@@ -69,6 +69,7 @@ pub(super) fn create(
         created_ms: stamp.time_ms,
         request: create.request,
         queue: create.queue.clone().map(Arc::new),
+        eras: None,
     };
     catalog.counters.next_topic.0 += 1;
     let reply = created(&topic, false);

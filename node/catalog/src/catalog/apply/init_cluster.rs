@@ -55,6 +55,7 @@ pub(super) fn apply(
         replication_factor: init.replication_factor,
         feature_level: init.feature_level,
         limits: init.limits,
+        lineage: None,
     };
     catalog.put_cluster(cluster, batch);
     Ok(Reply::Done)

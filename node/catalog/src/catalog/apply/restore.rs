@@ -1,17 +1,20 @@
 //! Takes the catalog of a backup into a cluster in which nothing has been created yet.
 
+use std::sync::Arc;
+
 use kontiki_storage::Family;
 use kontiki_storage::batch::WriteBatch;
-use kontiki_storage::id::ShardId;
+use kontiki_storage::id::{Offset, ShardId};
 use kontiki_storage::key;
 
 use super::restore_access::AccessRows;
 use crate::catalog::restoring::{Contents, Restoring, VERSION};
 use crate::catalog::state::Counters;
-use crate::catalog::{Catalog, Cluster, Command, FeatureLevel};
+use crate::catalog::{BindingId, Catalog, Cluster, Command, FeatureLevel, Topic};
 use crate::codec;
+use crate::era::{Era, Lineage};
 use crate::rejection::Rejection;
-use crate::restore::{Progress, Restore, Restored, Step};
+use crate::restore::{NewEra, Progress, QueueEnds, Restore, Restored, Step};
 
 /// Refuses what would get in the way of a restore.
 pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejection> {
@@ -51,7 +54,7 @@ pub(super) fn apply(
         Step::Known => return Ok(progress.done),
         Step::Begin => check_untouched(catalog)?,
         Step::Take => {}
-        Step::Finish => finish(catalog, batch)?,
+        Step::Finish => finish(catalog, asked.new_era(), batch)?,
     }
     let space = catalog.space;
     let restoring = catalog
@@ -87,11 +90,15 @@ fn check_untouched(catalog: &Catalog) -> Result<(), Rejection> {
 }
 
 /// Everything is there: from now on it is what clients see.
-fn finish(catalog: &mut Catalog, batch: &mut WriteBatch) -> Result<(), Rejection> {
+fn finish(
+    catalog: &mut Catalog,
+    new_era: Option<&NewEra>,
+    batch: &mut WriteBatch,
+) -> Result<(), Rejection> {
     let own = catalog.founded()?.clone();
     let parts = catalog.restoring.as_ref().map(|restoring| &restoring.parts);
     let rows = parts.into_iter().flatten().flatten();
-    let found = Contents::read(catalog.space, rows.clone())?;
+    let mut found = Contents::read(catalog.space, rows.clone())?;
     // Replicas of older releases would leave these rows out.
     let has_access = own.feature_level >= FeatureLevel::SQS_AMQP;
     let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
@@ -101,7 +108,13 @@ fn finish(catalog: &mut Catalog, batch: &mut WriteBatch) -> Result<(), Rejection
     check_fits(&own, &theirs)?;
     let version = catalog.counters.version.max(counters.version);
     catalog.counters = Counters { version, ..counters };
-    catalog.put_cluster(Cluster { limits: theirs.limits, ..own }, batch);
+    let lineage = new_era.map(|NewEra { era, ends }| {
+        let era = era.after(theirs.lineage.as_ref().map_or(Era::FIRST, |lineage| lineage.era));
+        skip_ids(&mut catalog.counters, era);
+        found.topics.values_mut().for_each(|topic| begin_era(topic, era, ends));
+        Lineage { origin_id: theirs.origin_id().to_owned(), era }
+    });
+    catalog.put_cluster(Cluster { limits: theirs.limits, lineage, ..own }, batch);
     found.topics.into_values().for_each(|topic| catalog.put_topic(topic, batch));
     found.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
     found.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
@@ -113,6 +126,25 @@ fn finish(catalog: &mut Catalog, batch: &mut WriteBatch) -> Result<(), Rejection
     }
     batch.delete_range(Family::State, key::all_restored(catalog.space));
     Ok(())
+}
+
+/// Skips every id that the old cluster may have issued after the backup. Subscriptions and rules
+/// are numbered by the version.
+fn skip_ids(counters: &mut Counters, era: Era) {
+    let Counters { version, next_topic, next_partition, next_producer, last_binding } = counters;
+    let binding = &mut last_binding.get_or_insert(BindingId(0)).0;
+    for counter in
+        [&mut version.0, &mut next_topic.0, &mut next_partition.0, &mut next_producer.0, binding]
+    {
+        *counter = era.first_id().max(*counter);
+    }
+}
+
+fn begin_era(topic: &mut Topic, era: Era, ends: &QueueEnds) {
+    if let (Some(_), Some(place)) = (&topic.queue, topic.partitions.first()) {
+        let start = ends.get(&place.partition).copied().unwrap_or(Offset(0));
+        Arc::make_mut(topic.eras.get_or_insert_default()).begin(era, start);
+    }
 }
 
 /// Partitions stay on the shards that they were on, and rows may be of any feature level that has

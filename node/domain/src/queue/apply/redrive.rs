@@ -2,18 +2,20 @@
 
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::queue as keys;
+use kontiki_storage::key::{self, queue as keys};
 
 use super::{LIST_MAX, Parts, divert};
 use crate::catalog::{FeatureLevel, validate_queue_name};
+use crate::era::Era;
 use crate::mutant::{self, Mutant};
-use crate::partition::{Context, Partitions, Stop};
+use crate::partition::{Context, Partitions, Stop, overlay};
 use crate::queue::redrive::limits;
 use crate::queue::{
     QueueState, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask, Reply,
     Transfer,
 };
 use crate::rejection::{RedriveUnfinished, Rejection};
+use crate::restore::Progress;
 
 pub(super) fn start(
     machine: &mut Partitions,
@@ -56,8 +58,17 @@ pub(super) fn start(
             .then_some(counts.available + counts.scheduled),
     };
     let number = parts.queue.redrives.last().map_or(1, |last| last + 1);
+    let number = number.max(era(&mut parts)?.0);
     parts.queue.redrives.insert(number);
     Ok(keep(parts, number, &task))
+}
+
+/// Numbers start at the shard's era, so that a handle from before a restore names no later task.
+fn era(parts: &mut Parts<'_>) -> Result<Era, Error> {
+    let space = parts.work.space;
+    let row = overlay::get(parts.work.view, parts.work.batch, &key::restore(space))?;
+    let progress = row.map(|row| Progress::decode(space.shard, &row)).transpose()?;
+    Ok(progress.and_then(|progress| progress.era).unwrap_or(Era::FIRST))
 }
 
 /// Ended tasks beyond those that are remembered, oldest first. One that the outbox still needs is

@@ -70,5 +70,5 @@ fn offset(message_id: &str) -> u64 {
 
 /// Twenty digits, the first of which is not 0: it sorts the same as text and as a number.
 fn sequence_number(message_id: &str) -> String {
-    format!("1{:019}", offset(message_id))
+    format!("1{:019}", kontiki_broker::queues::sequence_of(message_id).unwrap_or(0))
 }

@@ -4,3 +4,4 @@ mod access;
 mod malformed;
 mod native;
 mod node;
+mod restore;

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::Options;
 
-fn now_ms() -> i64 {
+pub(super) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
     i64::try_from(since.as_millis()).expect("it is before the year 292 million")
 }
@@ -42,11 +42,15 @@ impl TestNode {
     }
 
     pub(super) async fn start_with(options: Options, access: access::Options) -> Self {
+        Self::start_from(options, Start { access, ..testing::start(&Disk::new(), now_ms()) }).await
+    }
+
+    pub(super) async fn start_from(options: Options, start: Start) -> Self {
         let limits = AcceptOptions::new(64, 60_000);
         let bound = Acceptor::bind("sqs", "127.0.0.1:0", limits, Connections::default()).await;
         let acceptor = bound.expect("there is a free port");
         let address = acceptor.address().expect("it is bound");
-        let broker = testing::run(Start { access, ..testing::start(&Disk::new(), now_ms()) }).await;
+        let broker = testing::run(start).await;
         let (stop, stopped) = watch::channel(false);
         let serving = broker.clone();
         tokio::spawn(async move { crate::serve(serving, &options, None, acceptor, stopped).await });

@@ -1,0 +1,110 @@
+//! Clients that outlive a restore, holding ids that the old cluster issued after the backup.
+
+use std::collections::BTreeSet;
+
+use kontiki_storage::memory::Disk;
+
+use super::backups::{Stored, store};
+use super::failures::headers;
+use super::node::{BEGIN_MS, TestNode, node, node_at};
+use crate::Code;
+use crate::queues::{Action, Message, Redrive, Settle, sequence_of};
+
+/// A new cluster with this backup, some minutes after the first one was founded.
+async fn restored(backup: &Stored, minutes: i64) -> TestNode {
+    let new = node_at(Disk::new(), BEGIN_MS + minutes * 60_000).await;
+    backup.restore(&new.broker).await;
+    new
+}
+
+async fn with_jobs() -> TestNode {
+    let node = node().await;
+    node.create_queue("dead", &[]).await;
+    node.create_queue("jobs", &[("dead_letter", "dead"), ("lease_ms", "3600000")]).await;
+    node
+}
+
+async fn send_and_receive(node: &TestNode, queue: &str) -> Message {
+    node.send_one(queue, vec![1]).await;
+    node.receive_one(queue).await
+}
+
+async fn settle(node: &TestNode, queue: &str, of: &Message, action: Action) -> Result<(), Code> {
+    let settle = Settle { receipt: of.receipt.clone(), action, said: None };
+    let mut settled = node.broker.settle(queue, vec![settle]).await.unwrap();
+    settled.remove(0).map(drop).map_err(|error| error.code)
+}
+
+#[tokio::test(start_paused = true)]
+async fn receipts_and_ids_name_one_message_whichever_backups_are_restored() {
+    let old = with_jobs().await;
+    let early = store(&old.broker).await;
+    let mut lost = vec![send_and_receive(&old, "jobs").await];
+    // The same backup twice. Each cluster uses offset 0 for another message.
+    for minutes in [1, 2] {
+        let new = restored(&early, minutes).await;
+        new.send_one("jobs", vec![2]).await;
+        for message in &lost {
+            assert_eq!(settle(&new, "jobs", message, Action::Delete).await, Err(Code::LEASE_ENDED));
+        }
+        lost.push(new.receive_one("jobs").await);
+    }
+    let ids: BTreeSet<_> = lost.iter().map(|message| &message.message_id).collect();
+    assert_eq!(ids.len(), 3);
+    assert!(lost.is_sorted_by(|a, b| sequence_of(&a.message_id) < sequence_of(&b.message_id)));
+    // A later backup of the first cluster has the first of them, and only that one.
+    let new = restored(&store(&old.broker).await, 3).await;
+    assert_eq!(settle(&new, "jobs", &lost[2], Action::Delete).await, Err(Code::LEASE_ENDED));
+    assert_eq!(settle(&new, "jobs", &lost[0], Action::Acknowledge).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_lease_does_not_end_a_new_one_of_the_same_message() {
+    let old = with_jobs().await;
+    old.send_one("jobs", vec![1]).await;
+    let backup = store(&old.broker).await;
+    let before = old.receive_one("jobs").await;
+    let new = restored(&backup, 1).await;
+    let after = new.receive_one("jobs").await;
+    assert_eq!(after.message_id, before.message_id);
+    assert_eq!(settle(&new, "jobs", &before, Action::Reject).await, Err(Code::LEASE_ENDED));
+    assert_eq!(settle(&new, "jobs", &after, Action::Acknowledge).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_keep_ids_and_receipts_through_two_restores() {
+    let old = with_jobs().await;
+    let first = send_and_receive(&old, "jobs").await;
+    let middle = restored(&store(&old.broker).await, 1).await;
+    let second = send_and_receive(&middle, "jobs").await;
+    let new = restored(&store(&middle.broker).await, 2).await;
+    for message in [first, second] {
+        assert_eq!(settle(&new, "jobs", &message, Action::Reject).await, Ok(()));
+        let dead = new.receive_one("dead").await;
+        assert_eq!(headers(&dead)["kontiki.dlq.original-id"], message.message_id);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn producers_queues_and_redrives_get_ids_that_no_other_cluster_has_issued() {
+    let old = with_jobs().await;
+    let backup = store(&old.broker).await;
+    let mut earlier: Vec<(u64, Message, u64)> = Vec::new();
+    for node in [old, restored(&backup, 1).await, restored(&backup, 2).await] {
+        let (producer, _) = node.broker.init_producer(None).await.unwrap();
+        node.create_queue("later", &[]).await;
+        let message = send_and_receive(&node, "later").await;
+        let (queue, target) = ("dead".to_owned(), "jobs".to_owned());
+        let redrive = Redrive { queue, target, ..Redrive::default() };
+        let redrive = node.broker.start_redrive(redrive).await.unwrap();
+        for (old_producer, old_message, old_redrive) in &earlier {
+            assert!(producer > *old_producer && redrive > *old_redrive);
+            let next_epoch = node.broker.init_producer(Some((*old_producer, 0))).await;
+            assert_eq!(next_epoch.unwrap(), (*old_producer, 1), "it can continue");
+            let deleted = settle(&node, "later", old_message, Action::Delete).await;
+            assert_eq!(deleted, Err(Code::INVALID_RECEIPT));
+            assert!(node.broker.cancel_redrive("dead", *old_redrive).await.is_err());
+        }
+        earlier.push((producer, message, redrive));
+    }
+}

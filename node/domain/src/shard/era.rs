@@ -1,0 +1,88 @@
+//! Moves the restored rows of a data shard into a new [era](crate::era).
+
+use bytes::Bytes;
+use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
+use kontiki_storage::key::{self, Space};
+use kontiki_storage::{Error, Family, View, WriteBatch};
+
+use crate::era::Era;
+use crate::group::{Head, Kind};
+use crate::partition::{Merged, PartitionState, Position};
+use crate::queue::QueueState;
+use crate::restore::QueueEnds;
+
+/// Rows read in one step.
+const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
+
+/// The next offset of each queue that has ever had a message.
+pub(super) fn queue_ends(
+    view: &dyn View,
+    batch: &WriteBatch,
+    space: Space,
+) -> Result<QueueEnds, Error> {
+    let mut ends = QueueEnds::new();
+    each(&Merged::new(view, batch), key::partitions(space), |row_key, value| {
+        let state = PartitionState::decode(space.shard, value)?;
+        if state.queue.is_some() && state.log_end_offset.0 > 0 {
+            ends.extend(key::partition_of(row_key).map(|queue| (queue, state.log_end_offset)));
+        }
+        Ok(())
+    })?;
+    Ok(ends)
+}
+
+/// Rewrites the rows that clients of the old cluster could otherwise act on.
+pub(super) fn enter(
+    view: &dyn View,
+    batch: &mut WriteBatch,
+    space: Space,
+    era: Era,
+    now_ms: i64,
+) -> Result<(), Error> {
+    let (rows, shard) = (Merged::new(view, batch), space.shard);
+    let mut changed: Vec<(Bytes, Bytes)> = Vec::new();
+    each(&rows, key::queue::queues(space), |row_key, value| {
+        let mut state = QueueState::decode(shard, value)?;
+        state.next_lease = state.next_lease.max(era.first_sequence());
+        changed.push((row_key.clone(), state.encode()));
+        Ok(())
+    })?;
+    each(&rows, key::all_positions(space), |row_key, value| {
+        // It contains a Raft term. Terms restart here, so it would fence every new consumer.
+        // These rows were not checked on their way in, and a bad one must not stop the replicas.
+        let position = Position::decode(shard, value).ok();
+        if let Some(position) = position.filter(|position| position.generation != 0) {
+            changed.push((row_key.clone(), Position { generation: 0, ..position }.encode()));
+        }
+        Ok(())
+    })?;
+    each(&rows, key::group::groups(space), |row_key, value| {
+        // A member that stayed in its group would continue at, and commit, offsets that now belong
+        // to other records. Joining again makes it resume at the restored offsets.
+        let head = Head::decode(shard, value)?;
+        if let Some(name) = key::group::name_of(row_key).filter(|_| head.members > 0) {
+            let (kind, protocol) = (Kind::Offsets, String::new());
+            let head = Head { kind, members: 0, protocol, saved_ms: now_ms, ..head };
+            changed.push((row_key.clone(), head.encode()));
+            changed.push((key::group::state(space, name), Bytes::new()));
+        }
+        Ok(())
+    })?;
+    for (row_key, value) in changed {
+        batch.put(Family::State, row_key, value);
+    }
+    Ok(())
+}
+
+fn each(
+    view: &dyn View,
+    mut range: KeyRange,
+    mut visit: impl FnMut(&Bytes, &[u8]) -> Result<(), Error>,
+) -> Result<(), Error> {
+    loop {
+        let rows = view.scan(Family::State, range.clone(), Order::Forward, STEP)?;
+        let Some((last, _)) = rows.last() else { return Ok(()) };
+        range = range.after(last);
+        rows.iter().try_for_each(|(row_key, value)| visit(row_key, value))?;
+    }
+}
