@@ -228,7 +228,8 @@ impl Queues {
         })
     }
 
-    /// Deletes a queue with its messages; when it returns, its name is free.
+    /// Deletes a queue with its messages; when it returns, its name is free. Messages that it
+    /// has given up are still moved to their targets.
     ///
     /// # Errors
     /// No such queue, or the catalog can't be asked.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 
+use kontiki_domain::catalog::Catalog;
 use kontiki_domain::partition::read as partitions;
 use kontiki_domain::queue::{QueueState, read as rows};
 use kontiki_raft::Shard;
@@ -84,12 +85,7 @@ impl Gauges {
         let Some(queues) = self.queues.upgrade() else { return Vec::new() };
         let most = queues.node.options.queues.gauges_max;
         let counts = &queues.metrics.queue.dead_letters;
-        queues.node.catalog.look(|catalog| {
-            counts.shown(most, |queue| {
-                let topic = catalog.partition(queue)?.topic;
-                catalog.topic(topic).map(|topic| topic.name.clone())
-            })
-        })
+        queues.node.catalog.look(|catalog| counts.shown(most, |queue| name_of(catalog, queue)))
     }
 
     fn figures(&self, queues: &Queues) -> Vec<Figures> {
@@ -101,10 +97,7 @@ impl Gauges {
         let now = Instant::now();
         let figures = round.longest.iter().filter_map(|(queue, (shard, _))| {
             let shard = shards.get(shard)?;
-            let name = queues.node.catalog.look(|catalog| {
-                let found = catalog.partition(*queue)?;
-                catalog.topic(found.topic).map(|topic| topic.name.clone())
-            })?;
+            let name = queues.node.catalog.look(|catalog| name_of(catalog, *queue))?;
             let (view, space) = shard.view();
             let partition = partitions::partition(view.as_ref(), space, *queue).ok()??;
             let state = rows::queue(view.as_ref(), space, *queue).ok()??;
@@ -129,6 +122,12 @@ impl Gauges {
         figures.sort_by(|one, other| one.queue.cmp(&other.queue));
         figures
     }
+}
+
+/// A deleted queue has no name: another one may have taken it.
+fn name_of(catalog: &Catalog, queue: PartitionId) -> Option<String> {
+    let topic = catalog.topic(catalog.partition(queue)?.topic)?;
+    topic.is_active().then(|| topic.name.clone())
 }
 
 impl Round {

@@ -39,7 +39,7 @@ pub(crate) async fn go_on(
 ) -> Result<Option<Duration>, Error> {
     let name = queues.node.catalog.look(|catalog| {
         let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
-        topic.map(|topic| topic.name.clone())
+        topic.filter(|topic| topic.is_active()).map(|topic| topic.name.clone())
     });
     // It is being deleted, or this node's catalog doesn't know it yet.
     let Some(name) = name else { return Ok(None) };

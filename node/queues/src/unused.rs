@@ -166,6 +166,7 @@ pub(crate) async fn delete(
     let found = queues.node.catalog.look(|catalog| {
         let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
         let stays = |topic: &Topic| topic.queue.as_ref().is_some_and(|q| !q.is_transient());
+        let topic = topic.filter(|topic| topic.is_active());
         topic.map(|topic| (topic.topic, topic.name.clone(), stays(topic)))
     });
     let (topic, name) = match found {

@@ -235,6 +235,7 @@ fn served(command: &partition::Command) -> Retries {
     match command {
         Command::CreatePartition { .. }
         | Command::DeletePartition { .. }
+        | Command::DrainPartition { .. }
         | Command::UpdateSettings { .. }
         | Command::Retain { .. }
         | Command::DeleteRecords { before: Some(_), .. }

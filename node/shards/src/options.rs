@@ -223,6 +223,12 @@ pub struct TimerOptions {
     pub refused_again_ms: u64,
     /// The longest of these pauses. 10 ..= 600,000; default 8,000.
     pub refused_again_ms_max: u64,
+    /// How long a deleted queue keeps its messages in transit while their targets take none, for
+    /// example because they are full. At least 1,000; default 86,400,000 (24 hours).
+    pub drain_stalled_ms: u64,
+    /// The same where all of them wait for a queue or exchange that doesn't exist. At least 1,000;
+    /// default 600,000 (10 minutes).
+    pub drain_missing_ms: u64,
 }
 
 impl Default for TimerOptions {
@@ -237,6 +243,8 @@ impl Default for TimerOptions {
             partitions_at_once: 256,
             refused_again_ms: 1_000,
             refused_again_ms_max: 8_000,
+            drain_stalled_ms: 86_400_000,
+            drain_missing_ms: 600_000,
         }
     }
 }
@@ -348,6 +356,8 @@ impl Options {
             ("timers.partitions_at_once", timers.partitions_at_once as u64, 1, ANY),
             ("timers.refused_again_ms", timers.refused_again_ms, 10, 60_000),
             ("timers.refused_again_ms_max", timers.refused_again_ms_max, 10, 600_000),
+            ("timers.drain_stalled_ms", timers.drain_stalled_ms, 1_000, ANY),
+            ("timers.drain_missing_ms", timers.drain_missing_ms, 1_000, ANY),
             ("topics.partitions_at_once", topics.partitions_at_once as u64, 1, 4_096),
             ("topics.visible_ms", topics.visible_ms, 0, 60_000),
             ("topics.producer_ids", topics.producer_ids.into(), 1, 1_000_000),

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
+use kontiki_domain::Rejection;
 use kontiki_domain::catalog::{Command, PartitionPlacement, Reply, Topic};
-use kontiki_domain::{Rejection, partition};
 use kontiki_shards::{Asked, Code, Error, Repeat};
 use kontiki_storage::id::TopicId;
 use tokio::time::Instant;
 
 use crate::create::unexpected;
-use crate::{Topics, no_queue, of_topic};
+use crate::{Topics, drain, no_queue, of_topic};
 
 impl Topics {
     /// Deletes a topic; when it returns, its name is free.
@@ -58,10 +58,9 @@ impl Topics {
     /// didn't reach.
     async fn close_partitions(&self, partitions: Vec<PartitionPlacement>) {
         let deadline = Instant::now() + Duration::from_millis(self.node.options.topics.visible_ms);
-        let limit = self.node.options.timers.purge_rows;
         let closed = partitions.into_iter().map(|at| async move {
             let PartitionPlacement { partition, shard } = at;
-            let command = partition::Command::DeletePartition { partition, limit };
+            let command = drain::command(&self.node, partition);
             if let Err(error) = self.node.ask_partitions(shard, command, deadline).await {
                 tracing::debug!(%partition, %error, "a deleted partition is still there for now");
             }

@@ -7,6 +7,7 @@
 //! * `create`, `alter`, `delete`: the changes; `describe`, `list`: what there is
 //! * [`settings`], [`queue_settings`], `error_classes`: settings as texts
 //! * [`metadata`]: nodes, topics, partitions and who leads them
+//! * `drain`: deleted queues that still hand over messages
 //! * `sizes`: what is in partitions
 //! * `reconcile`: partitions become what the catalog says; `retention`: records leave
 
@@ -14,6 +15,7 @@ mod alter;
 mod create;
 mod delete;
 mod describe;
+mod drain;
 mod error_classes;
 mod list;
 pub mod metadata;
@@ -46,6 +48,7 @@ const AT_ONCE: usize = 16;
 pub struct Topics {
     node: Arc<Node>,
     retained_batches: Counter,
+    drains: drain::Drains,
 }
 
 /// A topic to be created.
@@ -115,13 +118,17 @@ impl Topics {
     /// Those that a node knows.
     #[must_use]
     pub fn new(node: &Arc<Node>) -> Self {
-        Self { node: Arc::clone(node), retained_batches: Counter::default() }
+        Self {
+            node: Arc::clone(node),
+            retained_batches: Counter::default(),
+            drains: drain::Drains::default(),
+        }
     }
 
     /// What leaders do for partitions in the background. Ends never.
     pub async fn run(&self) {
         tokio::join!(
-            reconcile::run(&self.node),
+            reconcile::run(&self.node, &self.drains),
             retention::run(&self.node, &self.retained_batches)
         );
     }
@@ -138,6 +145,8 @@ impl Topics {
     pub fn register(&self, broker: &mut Registry) {
         let help = "Batches removed by retention, on the leaders of this node";
         broker.register("retained_batches", help, self.retained_batches.clone());
+        let help = "Messages in transit that deleted queues discarded because no target took them";
+        broker.register("drain_discarded_messages", help, self.drains.discarded.clone());
     }
 
     /// Brings a command to each of a topic's partitions, some at a time; ends with the first that

@@ -21,15 +21,16 @@ use tokio::time::Instant;
 use kontiki_shards::{Error, Node, leads, sound};
 
 use crate::AT_ONCE;
+use crate::drain::{self, Drains, Next};
 
 /// How often everything is compared although nothing seems to have changed.
 const ALL_AGAIN: Duration = Duration::from_secs(300);
 
-pub(crate) async fn run(node: &Arc<Node>) {
+pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
     let mut reconciler = Reconciler::default();
     loop {
         tokio::time::sleep(Duration::from_millis(node.options.timers.topics_check_ms)).await;
-        reconciler.check(node).await;
+        reconciler.check(node, drains).await;
     }
 }
 
@@ -62,7 +63,7 @@ struct Item {
 }
 
 impl Reconciler {
-    async fn check(&mut self, node: &Arc<Node>) {
+    async fn check(&mut self, node: &Arc<Node>, drains: &Drains) {
         let shards = node.led();
         let term = |shard: &Shard| (shard.id(), shard.role().term);
         let terms: BTreeMap<ShardId, u64> = shards.iter().map(term).collect();
@@ -78,25 +79,27 @@ impl Reconciler {
             return;
         }
         // What another leader may have changed is looked at anew.
-        self.known.retain(|id, _| state.1.get(id).is_some_and(|t| self.terms.get(id) == Some(t)));
+        let is_same = |id: &ShardId| state.1.get(id).is_some_and(|t| self.terms.get(id) == Some(t));
+        self.known.retain(|id, _| is_same(id));
+        drains.retain(is_same);
         self.terms.clone_from(&state.1);
         let mut settled = true;
         for shard in &shards {
             settled &= follow(node, shard).await;
-            settled &= self.bring(node, shard).await;
+            settled &= self.bring(node, shard, drains).await;
         }
         self.settled = settled.then_some(state);
     }
 
     /// Brings one shard's partitions to what they should be; returns whether they all are.
-    async fn bring(&mut self, node: &Arc<Node>, shard: &Shard) -> bool {
+    async fn bring(&mut self, node: &Arc<Node>, shard: &Shard, drains: &Drains) -> bool {
         let known = self.known.entry(shard.id()).or_default();
         let items = node.catalog.look(|catalog| unsettled(catalog, shard.id(), known));
         let mut settled = true;
         let mut purged: BTreeMap<TopicId, Vec<PartitionId>> = BTreeMap::new();
         for some in items.chunks(node.options.timers.partitions_at_once) {
             let done = stream::iter(some.to_vec())
-                .map(|item| async move { (item, bring_one(node, shard, item).await) });
+                .map(|item| async move { (item, bring_one(node, shard, drains, item).await) });
             let mut done = done.buffer_unordered(AT_ONCE);
             while let Some((item, done)) = done.next().await {
                 match (done, item.wanted) {
@@ -166,10 +169,10 @@ fn unsettled(catalog: &Catalog, shard: ShardId, known: &HashMap<PartitionId, u64
 }
 
 /// Returns whether the partition is now what it should be.
-async fn bring_one(node: &Arc<Node>, shard: &Shard, item: Item) -> bool {
+async fn bring_one(node: &Arc<Node>, shard: &Shard, drains: &Drains, item: Item) -> bool {
     let done = match item.wanted {
         Wanted::Live { settings_version } => make(node, shard, item, settings_version).await,
-        Wanted::Gone => purge(node, shard, item.partition).await,
+        Wanted::Gone => purge(node, shard, drains, item.partition).await,
     };
     done.unwrap_or_else(|error| {
         let (shard, partition) = (shard.id(), item.partition);
@@ -228,12 +231,23 @@ fn settings(
     })
 }
 
-/// Removes a partition's rows, some at a time.
-async fn purge(node: &Arc<Node>, shard: &Shard, partition: PartitionId) -> Result<bool, Error> {
-    let limit = node.options.timers.purge_rows;
+/// Removes a partition's rows, some at a time, once it has no messages in transit.
+async fn purge(
+    node: &Arc<Node>,
+    shard: &Shard,
+    drains: &Drains,
+    partition: PartitionId,
+) -> Result<bool, Error> {
+    match sound(shard, drains.next(node, shard, partition)).await {
+        None | Some(Next::Wait) => return Ok(false),
+        Some(Next::Discard(messages)) => drains.discard(node, shard, partition, messages).await?,
+        Some(Next::Delete) => {}
+    }
     while leads(shard) {
-        let command = partition::Command::DeletePartition { partition, limit };
-        let reply = node.ask_in_time(shard.id(), command).await?;
+        let reply = node.ask_in_time(shard.id(), drain::command(node, partition)).await?;
+        if reply == partition::Reply::Draining {
+            return Ok(false);
+        }
         let partition::Reply::PartitionDeleted { remaining } = reply else {
             return Err(Error::internal(format!("a purge was answered with {reply:?}")));
         };

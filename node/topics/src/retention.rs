@@ -139,7 +139,7 @@ impl Sweep {
         let known = self.producers.entry(shard.id()).or_default();
         let settings_version = state.settings_version;
         let at_ms = match state.phase {
-            Phase::Deleting { .. } => i64::MAX,
+            Phase::Draining { .. } | Phase::Deleting { .. } => i64::MAX,
             Phase::Deleted { since_ms } => since_ms.saturating_add(DELETED_KEPT_MS),
             Phase::Live => match known.get(&id) {
                 // Who appends later is to be forgotten later.

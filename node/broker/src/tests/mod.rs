@@ -11,6 +11,7 @@ mod between_exchanges;
 mod cluster;
 mod consumers;
 mod credentials;
+mod draining;
 mod eras;
 mod exchanges;
 mod failures;

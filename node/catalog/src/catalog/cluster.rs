@@ -60,6 +60,11 @@ impl FeatureLevel {
     pub const JOURNAL: Self = Self(7);
     /// From this level on, all nodes hold leases on their copies of the catalog.
     pub const CATALOG_LEASES: Self = Self(8);
+    /// From this level on, a deleted queue still hands over its messages in transit.
+    pub const DRAINING: Self = Self(8);
+    /// From this level on, SNS subscriptions outlive their queues, and each FIFO topic has its own
+    /// deduplication ids.
+    pub const SNS_TOPICS: Self = Self(8);
     /// The newest level that this release speaks.
     pub const NEWEST: Self = Self(8);
 }

@@ -112,6 +112,18 @@ pub enum Command {
         #[n(0)]
         level: FeatureLevel,
     },
+    /// As [`Command::DeletePartition`], but a queue with messages in transit keeps its rows and
+    /// [drains](super::Phase::Draining): ask again later. Only from the feature level
+    /// [`DRAINING`](FeatureLevel::DRAINING) on.
+    #[n(10)]
+    DrainPartition {
+        /// The partition.
+        #[cbor(n(0), with = "crate::codec::id")]
+        partition: PartitionId,
+        /// How many rows to remove now, at least 1.
+        #[n(1)]
+        limit: u32,
+    },
 }
 
 /// Positions that one command may name.

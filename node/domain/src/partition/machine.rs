@@ -133,13 +133,22 @@ impl Partitions {
             Phase::Live => self.producers.oldest(id).is_some_and(|(last_ms, _)| {
                 last_ms.saturating_add(state.settings.producer_expiry_ms) <= now_ms
             }),
-            Phase::Deleting { .. } => false,
+            Phase::Draining { .. } | Phase::Deleting { .. } => false,
             Phase::Deleted { since_ms } => since_ms.saturating_add(DELETED_KEPT_MS) <= now_ms,
         }
     }
 
     pub(crate) fn live(&self, partition: PartitionId) -> Result<&PartitionState, Rejection> {
         live(&self.rows, partition)
+    }
+
+    pub(crate) fn live_or_draining(
+        &self,
+        partition: PartitionId,
+    ) -> Result<&PartitionState, Rejection> {
+        let found = self.get(partition);
+        let found = found.filter(|state| state.is_live() || state.draining_since_ms().is_some());
+        found.ok_or(Rejection::UnknownPartition { partition })
     }
 
     /// For commands that have checked that it exists.

@@ -66,6 +66,9 @@ pub enum Reply {
         #[n(0)]
         level: FeatureLevel,
     },
+    /// The queue is deleted, and keeps its rows for its messages in transit.
+    #[n(9)]
+    Draining,
 }
 
 /// Where a batch is.

@@ -37,6 +37,13 @@ pub enum Phase {
         #[n(0)]
         since_ms: i64,
     },
+    /// A deleted queue that still hands over its messages in transit. It is gone for clients.
+    #[n(3)]
+    Draining {
+        /// When it was deleted, in milliseconds since 1970. Nothing becomes due after that.
+        #[n(0)]
+        since_ms: i64,
+    },
 }
 
 /// The first offset that was written in a Raft term.
@@ -129,7 +136,15 @@ impl PartitionState {
     pub fn is_live(&self) -> bool {
         match self.phase {
             Phase::Live => true,
-            Phase::Deleting { .. } | Phase::Deleted { .. } => false,
+            Phase::Draining { .. } | Phase::Deleting { .. } | Phase::Deleted { .. } => false,
+        }
+    }
+
+    /// When the queue was deleted, if it is [draining](Phase::Draining).
+    pub fn draining_since_ms(&self) -> Option<i64> {
+        match self.phase {
+            Phase::Draining { since_ms } => Some(since_ms),
+            Phase::Live | Phase::Deleting { .. } | Phase::Deleted { .. } => None,
         }
     }
 

@@ -352,6 +352,14 @@ impl Queues {
         }
     }
 
+    /// A queue begins to drain: no tick is wanted for anything after `time_ms`.
+    pub(crate) fn close(&mut self, queue: PartitionId, time_ms: i64, batch: &mut WriteBatch) {
+        if let Some(known) = self.queues.get_mut(&queue) {
+            known.state.due_ms.take_if(|due_ms| *due_ms > time_ms);
+            batch.put(Family::State, keys::queue(self.space, queue), known.state.encode());
+        }
+    }
+
     /// Removes everything that a queue keeps besides its batches.
     pub(crate) fn delete(&mut self, queue: PartitionId, batch: &mut WriteBatch) {
         if self.queues.remove(&queue).is_some() {

@@ -13,6 +13,9 @@ use super::state::QueueState;
 use crate::partition::decode_batch;
 use crate::partition::read::Batch;
 
+/// The target of parked dead letters while their queue or exchange doesn't exist.
+pub const NOWHERE: PartitionId = PartitionId(0);
+
 /// The state of a queue.
 ///
 /// # Errors

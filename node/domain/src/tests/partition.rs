@@ -114,6 +114,7 @@ fn told(outcome: shard::Outcome) -> Vec<String> {
         | Reply::SettingsUpdated { .. }
         | Reply::Expired { .. }
         | Reply::Positions { .. }
+        | Reply::Draining
         | Reply::Follows { .. } => format!("{reply:?}"),
     }]
 }

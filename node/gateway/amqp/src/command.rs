@@ -5,6 +5,7 @@ use std::sync::Arc;
 use amq_protocol::protocol::{AMQPClass, basic};
 use bytes::Bytes;
 use kontiki_broker::memory::Share;
+use tokio::sync::watch;
 
 use crate::gauge::Charge;
 use crate::wire::method::Fault;
@@ -27,6 +28,12 @@ pub(crate) enum Request {
     Publish(Content),
     /// A message that was not read: the channel fails when it comes to it.
     Refused(Fault),
+    /// Dropped when the channel's earlier settlements are stored.
+    Flush {
+        _done: watch::Receiver<()>,
+    },
+    /// Waits until other channels have dropped their [`Request::Flush`].
+    AwaitFlushes(watch::Sender<()>),
 }
 
 /// What a request takes of the node's memory and of the connection's backlog.

@@ -17,6 +17,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use kontiki_domain::catalog::FeatureLevel;
+pub(super) use kontiki_domain::queue::read::NOWHERE;
 use kontiki_domain::queue::read::{self as rows, Outgoing};
 use kontiki_domain::queue::{
     Command, History, Park, QueueSettings, RedriveSpec, Reply, Shared, Transfer,
@@ -33,8 +34,6 @@ use crate::state::Queues;
 
 /// Messages that are handed over in one command.
 pub(super) const MOVED_AT_ONCE: usize = 256;
-/// What dead letters wait for while there is no such queue or exchange.
-pub(super) const NOWHERE: PartitionId = PartitionId(0);
 
 /// The queue whose messages they are.
 struct Source<'a> {
@@ -43,6 +42,8 @@ struct Source<'a> {
     topic: TopicId,
     name: String,
     settings: Arc<QueueSettings>,
+    /// It only drains, and its name may belong to another queue by now.
+    is_deleted: bool,
 }
 
 /// Where messages are to go.
@@ -53,7 +54,7 @@ enum Goal {
         name: String,
         key: Option<String>,
     },
-    /// The queue that it is in: it can go nowhere else.
+    /// The queue that it is in: it can go nowhere else. If that is deleted, it is dropped.
     Back,
 }
 
@@ -175,12 +176,12 @@ impl<'a> Source<'a> {
         if !leads(shard) {
             return None;
         }
-        let found = queues.node.catalog.look(|catalog| {
-            let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
-            topic.map(|topic| (topic.topic, topic.name.clone(), topic.queue.clone()))
-        });
-        let (topic, name, settings) = found?;
-        Some(Self { shard, queue, topic, name, settings: settings? })
+        queues.node.catalog.look(|catalog| {
+            let found = catalog.topic(catalog.partition(queue)?.topic)?;
+            let (name, settings) = (found.name.clone(), found.queue.clone()?);
+            let is_deleted = !found.is_active();
+            Some(Self { shard, queue, topic: found.topic, name, settings, is_deleted })
+        })
     }
 
     /// The messages at the head of the outbox that go the same way.
@@ -240,7 +241,11 @@ impl<'a> Source<'a> {
             let key = self.settings.dead_letter_routing_key.clone();
             dead_letter_exchange.clone().map(|name| Goal::Exchange { name, key })
         };
-        dead_letter.clone().map(Goal::Queue).or_else(exchange)
+        match dead_letter.clone().map(Goal::Queue).or_else(exchange) {
+            Some(Goal::Queue(name)) if self.is_deleted && name == self.name => Some(Goal::Back),
+            None if self.is_deleted => Some(Goal::Back),
+            goal => goal,
+        }
     }
 
     /// Whether messages of the outbox have to wait, for there are parked ones that come first: then

@@ -160,6 +160,7 @@ async fn plan(
     let fixed = match &way.goal {
         _ if way.shared => None,
         Goal::Queue(name) => Some((queues.queue(name)?.0.topic, name)),
+        Goal::Back if source.is_deleted => None,
         Goal::Back => Some((source.topic, &source.name)),
         Goal::Exchange { .. } => None,
     };

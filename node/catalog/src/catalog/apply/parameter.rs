@@ -1,11 +1,15 @@
 //! Sets and clears parameters. A virtual host is deleted with everything in it.
 
+use std::sync::Arc;
+
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::TopicId;
 
 use super::{delete_topic, exchange};
 use crate::catalog::parameter::{PARAMETER_BYTES_MAX, PARAMETERS_MAX};
-use crate::catalog::{Catalog, Component, Parameter, ParameterKey, Reply, check_text, host};
+use crate::catalog::{
+    Catalog, Component, FeatureLevel, Parameter, ParameterKey, Reply, Topic, check_text, host,
+};
 use crate::rejection::{AccessRefusal, Rejection};
 use crate::stamp::Stamp;
 
@@ -67,11 +71,28 @@ fn delete_contents(catalog: &mut Catalog, stamp: Stamp, name: &str, batch: &mut 
     for topic in topics.map(|topic| topic.topic).collect::<Vec<TopicId>>() {
         delete_topic::delete(catalog, stamp, topic, batch).expect("the topic was just found");
     }
+    if catalog.cluster().is_some_and(|cluster| cluster.feature_level >= FeatureLevel::DRAINING) {
+        clear_dead_letter_targets(catalog, &prefix, batch);
+    }
     let exchanges = catalog.routes.exchanges_from(&prefix, true).map(|one| one.name.clone());
     for name in exchanges.take_while(|name| name.starts_with(&prefix)).collect::<Vec<_>>() {
         exchange::remove(catalog, &name, batch);
     }
     clear_where(catalog, |key| key.host == name, batch);
+}
+
+/// Draining queues of a deleted virtual host must not reach into a new one of the same name.
+fn clear_dead_letter_targets(catalog: &mut Catalog, prefix: &str, batch: &mut WriteBatch) {
+    let cleared = |topic: &Topic| {
+        let mut queue = topic.queue.as_deref()?.clone();
+        let taken = [&mut queue.dead_letter, &mut queue.dead_letter_exchange]
+            .map(|target| target.take_if(|name| name.starts_with(prefix)).is_some());
+        taken.contains(&true).then(|| Topic { queue: Some(Arc::new(queue)), ..topic.clone() })
+    };
+    let topics = catalog.topics().filter(|topic| topic.name.starts_with(prefix));
+    for topic in topics.filter_map(cleared).collect::<Vec<_>>() {
+        catalog.put_topic(topic, batch);
+    }
 }
 
 pub(super) fn clear_where(

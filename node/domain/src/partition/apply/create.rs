@@ -35,7 +35,7 @@ pub(super) fn apply(
                 let (topic, asked) = (known.topic, topic);
                 Err(Rejection::PartitionExists { partition, topic, asked }.into())
             }
-            Phase::Deleting { .. } | Phase::Deleted { .. } => {
+            Phase::Draining { .. } | Phase::Deleting { .. } | Phase::Deleted { .. } => {
                 Err(Rejection::PartitionDeleted { partition }.into())
             }
         };

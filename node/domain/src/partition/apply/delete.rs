@@ -7,6 +7,35 @@ use super::{Context, Stop, at_least_one};
 use crate::effect::Effect;
 use crate::partition::{Partitions, Phase, Reply, retention};
 
+/// Deletes a partition, unless it is a queue with messages in transit: that is only closed.
+pub(super) fn drain(
+    machine: &mut Partitions,
+    context: Context<'_>,
+    partition: PartitionId,
+    limit: u32,
+) -> Result<Reply, Stop> {
+    at_least_one(limit)?;
+    let Some((state, queue)) = machine.rows.get_mut(&partition).zip(machine.queues.get(partition))
+    else {
+        return apply(machine, context, partition, limit);
+    };
+    let since_ms = state.draining_since_ms().unwrap_or(context.stamp.time_ms);
+    // A tick that is late may still find messages that expired before the deletion.
+    let is_due = queue.due_ms.is_some_and(|due_ms| due_ms <= since_ms);
+    let has_dead_letter = state.queue.as_ref().is_some_and(|queue| queue.has_dead_letter());
+    if queue.moving() == 0 && !(is_due && has_dead_letter) {
+        return apply(machine, context, partition, limit);
+    }
+    if state.is_live() {
+        state.phase = Phase::Draining { since_ms };
+        machine.put(partition, context.batch);
+        machine.queues.close(partition, since_ms, context.batch);
+        context.effects.push(Effect::QueueChanged { queue: partition });
+        context.effects.push(Effect::PartitionDeleted { partition });
+    }
+    Ok(Reply::Draining)
+}
+
 pub(super) fn apply(
     machine: &mut Partitions,
     context: Context<'_>,
@@ -25,7 +54,7 @@ pub(super) fn apply(
     match state.phase {
         Phase::Deleted { .. } => return Ok(Reply::PartitionDeleted { remaining: 0 }),
         Phase::Deleting { .. } => {}
-        Phase::Live => {
+        Phase::Live | Phase::Draining { .. } => {
             state.phase = Phase::Deleting { since_ms: now_ms };
             batch.delete_range(Family::State, key::positions(machine.space, partition));
             if machine.queues.get(partition).is_some() {

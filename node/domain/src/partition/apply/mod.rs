@@ -136,6 +136,9 @@ impl Partitions {
             Command::DeletePartition { partition, limit } => {
                 delete::apply(self, context, *partition, *limit)
             }
+            Command::DrainPartition { partition, limit } => {
+                delete::drain(self, context, *partition, *limit)
+            }
             Command::UpdateSettings { partition, settings, settings_version, queue } => {
                 let version = *settings_version;
                 let queue = queue.as_ref();

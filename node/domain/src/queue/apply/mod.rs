@@ -118,7 +118,21 @@ impl<'a> Parts<'a> {
         context: Context<'a>,
         id: PartitionId,
     ) -> Result<Self, Rejection> {
-        let state = machine.live(id)?;
+        machine.live(id)?;
+        Self::of_source(machine, context, id)
+    }
+
+    /// The same for a command that moves messages out, which a draining queue still takes. Its
+    /// clock stands at the deletion, so that nothing expires afterwards.
+    fn of_source(
+        machine: &'a mut Partitions,
+        mut context: Context<'a>,
+        id: PartitionId,
+    ) -> Result<Self, Rejection> {
+        let state = machine.live_or_draining(id)?;
+        if let Some(since_ms) = state.draining_since_ms() {
+            context.stamp.time_ms = since_ms;
+        }
         let Some(settings) = state.queue.clone() else {
             return Err(Rejection::NotAQueue(id));
         };
@@ -176,6 +190,9 @@ impl<'a> Parts<'a> {
         if queue.state.is_idle() {
             // Times of what isn't there any more: nobody needs a tick for them.
             queue.state.due_ms = None;
+        }
+        if let Some(since_ms) = partition.draining_since_ms() {
+            queue.state.due_ms.take_if(|due_ms| *due_ms > since_ms);
         }
         if queue.state.unsettled == 0 {
             queue.state.copied = None;

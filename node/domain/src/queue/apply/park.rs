@@ -15,7 +15,7 @@ pub(super) fn apply(
     context: Context<'_>,
     park: &Park,
 ) -> Result<Reply, Stop> {
-    let mut parts = Parts::of(machine, context, park.queue)?;
+    let mut parts = Parts::of_source(machine, context, park.queue)?;
     // Each of them has a row for each target.
     let most = LIST_MAX / park.targets.len();
     let messages = match park.from {

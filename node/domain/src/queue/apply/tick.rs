@@ -25,7 +25,7 @@ pub(super) fn apply(
     if limit == 0 {
         return Err(Rejection::invalid("limit", limit, "at least 1").into());
     }
-    let mut parts = Parts::of(machine, context, id)?;
+    let mut parts = Parts::of_source(machine, context, id)?;
     let mut left = limit;
     end_leases(&mut parts, &mut left)?;
     deliver_due(&mut parts, &mut left)?;

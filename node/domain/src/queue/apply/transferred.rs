@@ -18,7 +18,7 @@ pub(super) fn apply(
     dropped: Option<Dropped>,
     parked: Option<ParkedFor>,
 ) -> Result<Reply, Stop> {
-    let mut parts = Parts::of(machine, context, id)?;
+    let mut parts = Parts::of_source(machine, context, id)?;
     let removed = match parked {
         None => let_go(&mut parts, through, dropped)?,
         Some(parked) => park::let_go(&mut parts, parked, through, dropped)?,

@@ -5,6 +5,7 @@ mod attempts;
 mod batching;
 mod costs;
 mod done;
+mod draining;
 mod failures;
 mod frozen;
 mod immediate;

@@ -31,7 +31,7 @@ use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::channel::AMQPMethod as Method;
 use kontiki_broker::memory::Share;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use self::consumers::Consumers;
 use self::publishing::Publishing;
@@ -46,6 +46,8 @@ use crate::wire::method::{Fault, PUBLISH, id_of};
 
 /// How often a channel that holds messages looks after them.
 const TICK: Duration = Duration::from_secs(1);
+/// How long `queue.delete` waits for the rejections of other channels.
+const FLUSH_WAIT: Duration = Duration::from_secs(10);
 
 /// See the module.
 pub(crate) struct Channel {
@@ -145,7 +147,11 @@ impl Channel {
     }
 
     fn is_due(&self, command: &Command) -> bool {
-        let waits = matches!(&command.request, Request::Method(method) if methods::waits(method));
+        let waits = match &command.request {
+            Request::Method(method) => methods::waits(method),
+            Request::Flush { .. } | Request::AwaitFlushes(_) => true,
+            Request::Publish(_) | Request::Refused(_) => false,
+        };
         // A requeued message counts for the limits of its queue before a later publish does.
         let overtakes =
             matches!(command.request, Request::Publish(_)) && self.unacked.settling.is_requeueing();
@@ -169,6 +175,11 @@ impl Channel {
                     self.publish(content, cost).map_err(Fault::of(PUBLISH))?;
                 }
                 Request::Refused(fault) => return Err(fault),
+                Request::Flush { .. } => {}
+                Request::AwaitFlushes(flushes) => {
+                    // A channel that is stuck must not hold up the others for ever.
+                    let _ = timeout(FLUSH_WAIT, flushes.closed()).await;
+                }
                 Request::Method(AMQPClass::Channel(Method::Close(_))) => {
                     return Ok(ControlFlow::Break(()));
                 }

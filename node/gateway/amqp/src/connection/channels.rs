@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use amq_protocol::protocol::AMQPClass;
+use amq_protocol::protocol::basic::AMQPMethod as Basic;
 use amq_protocol::protocol::channel::AMQPMethod as Method;
+use amq_protocol::protocol::queue::AMQPMethod as Queue;
 use kontiki_broker::memory::{Purpose, Share};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::assembly::{Announced, Assembly};
@@ -30,6 +32,8 @@ struct Slot {
     /// Commands that have not been handed over.
     batch: Vec<Command>,
     sender: mpsc::Sender<Vec<Command>>,
+    /// It has rejected a message since its last [`Request::Flush`].
+    has_rejected: bool,
 }
 
 /// See the module.
@@ -111,18 +115,40 @@ impl Channels {
         let (sender, commands) = mpsc::channel(batches_max);
         while self.tasks.try_join_next().is_some() {}
         self.tasks.spawn(Channel::open(&self.link, number, commands, share).run());
-        self.slots
-            .insert(number, Slot { assembly: Assembly::default(), batch: Vec::new(), sender });
+        let (assembly, batch) = (Assembly::default(), Vec::new());
+        self.slots.insert(number, Slot { assembly, batch, sender, has_rejected: false });
         Ok(())
     }
 
     async fn method(&mut self, channel: u16, method: AMQPClass, bytes: usize) {
         let is_last = matches!(method, AMQPClass::Channel(Method::Close(_) | Method::CloseOk(_)));
+        if matches!(method, AMQPClass::Basic(Basic::Reject(_) | Basic::Nack(_))) {
+            self.slot(channel).has_rejected = true;
+        } else if matches!(method, AMQPClass::Queue(Queue::Delete(_))) {
+            self.await_rejections(channel);
+        }
         let memory = self.link.memory.hold(COMMAND_BYTES + bytes * DECODED);
         self.push(channel, Request::Method(method), memory);
         if is_last {
             self.flush().await;
             self.slots.remove(&channel);
+        }
+    }
+
+    /// Has a channel wait for the rejections that came before on the others: once their queue is
+    /// deleted, they can't become dead letters.
+    fn await_rejections(&mut self, channel: u16) {
+        let others = self.slots.iter_mut().filter_map(|(number, slot)| {
+            (*number != channel && std::mem::take(&mut slot.has_rejected)).then_some(*number)
+        });
+        let flushes = watch::Sender::new(());
+        for other in others.collect::<Vec<_>>() {
+            let flush = Request::Flush { _done: flushes.subscribe() };
+            self.push(other, flush, self.link.memory.hold(COMMAND_BYTES));
+        }
+        if !flushes.is_closed() {
+            let wait = Request::AwaitFlushes(flushes);
+            self.push(channel, wait, self.link.memory.hold(COMMAND_BYTES));
         }
     }
 
@@ -173,7 +199,10 @@ impl Channels {
     fn push(&mut self, channel: u16, request: Request, memory: Share) {
         match request {
             Request::Publish(_) => self.arrivals.messages += 1,
-            Request::Method(_) | Request::Refused(_) => self.arrivals.has_method = true,
+            Request::Method(_)
+            | Request::Refused(_)
+            | Request::Flush { .. }
+            | Request::AwaitFlushes(_) => self.arrivals.has_method = true,
         }
         self.arrivals.bytes += memory.bytes();
         let cost = Cost { backlog: Some(self.link.backlog.add(memory.bytes())), memory };

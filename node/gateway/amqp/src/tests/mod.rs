@@ -5,6 +5,7 @@ mod client;
 mod connections;
 mod consuming;
 mod credentials;
+mod deleting;
 mod limits;
 mod node;
 mod publishing;

@@ -1,0 +1,175 @@
+//! Messages that a queue has given up reach their targets once, however the queue ends.
+
+use std::time::Duration;
+
+use kontiki_storage::memory::{Disk, Keep};
+
+use super::backups::store;
+use super::cluster::three;
+use super::exchanges::{bind, exchange, reject};
+use super::node::{BEGIN_MS, TestNode, eventually, node, node_at, node_with};
+use crate::exchanges::ExchangeKind;
+use crate::queues::{Action, Outgoing, Redrive, Settle};
+use crate::{Component, Options, Parameter, ParameterKey};
+
+const BODIES: [&str; 3] = ["1", "2", "3"];
+const DISCARDED: &str = "broker_drain_discarded_messages_total";
+
+impl TestNode {
+    /// Creates a queue that has room for one message, and fills it.
+    async fn full_queue(&self, queue: &str) {
+        self.create_queue(queue, &[("length_max", "1")]).await;
+        self.send_one(queue, b"occupied".to_vec()).await;
+    }
+
+    async fn send_bodies(&self, queue: &str) {
+        let message = |body: &'static str| Outgoing { body: body.into(), ..Outgoing::default() };
+        self.send(queue, BODIES.map(message).into()).await;
+    }
+
+    /// Creates a queue, and rejects [`BODIES`] and leaves one more message in it.
+    async fn rejecting_queue(&self, queue: &str, settings: &[(&str, &str)]) {
+        self.create_queue(queue, settings).await;
+        self.send_bodies(queue).await;
+        let received = self.receive(queue, 3, 10_000).await;
+        let rejected = received.into_iter().map(|message| reject(message.receipt)).collect();
+        self.broker.settle(queue, rejected).await.expect("they are rejected");
+        self.send_one(queue, b"waiting".to_vec()).await;
+    }
+
+    fn deleted_queues(&self) -> usize {
+        let catalog = &self.server.node().catalog;
+        catalog.look(|catalog| catalog.topics().filter(|topic| !topic.is_active()).count())
+    }
+
+    async fn drained(&self) {
+        eventually("deleted queues are forgotten", || self.deleted_queues() == 0).await;
+    }
+
+    /// Empties a [full queue](Self::full_queue), which then gets [`BODIES`] and nothing else.
+    async fn expect_bodies(&self, queue: &str) {
+        for expected in ["occupied"].into_iter().chain(BODIES) {
+            let message = self.receive_one(queue).await;
+            assert_eq!(message.body, expected);
+            let done = Settle { receipt: message.receipt, action: Action::Acknowledge, said: None };
+            self.broker.settle(queue, vec![done]).await.expect("it is acknowledged");
+        }
+        self.drained().await;
+        self.until(queue, |queue| queue.totals.sent == 4).await;
+    }
+
+    /// `jobs` is deleted while its dead letters wait for `dead`.
+    async fn delete_with_dead_letters(&self) {
+        self.full_queue("dead").await;
+        self.rejecting_queue("jobs", &[("dead_letter", "dead")]).await;
+        self.broker.delete_queue("jobs").await.expect("it is deleted");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_name_is_free_at_once_and_dead_letters_still_arrive_everywhere() {
+    let node = node().await;
+    node.full_queue("dead").await;
+    node.create_queue("free", &[]).await;
+    exchange(&node, "out", ExchangeKind::Fanout).await;
+    bind(&node, "out", "dead", "").await;
+    bind(&node, "out", "free", "").await;
+    node.rejecting_queue("jobs", &[("dead_letter_exchange", "out")]).await;
+    node.broker.delete_queue("jobs").await.expect("it is deleted");
+    node.create_queue("jobs", &[]).await;
+    node.expect_bodies("dead").await;
+    node.until("free", |free| free.totals.sent == 3).await;
+    node.until("jobs", |jobs| jobs.totals.sent == 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_expires_hands_over_its_dead_letters() {
+    let node = node().await;
+    node.full_queue("dead").await;
+    node.rejecting_queue("jobs", &[("dead_letter", "dead"), ("expires_ms", "1000")]).await;
+    eventually("it expires", || node.broker.queue_info("jobs").is_err()).await;
+    node.expect_bodies("dead").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn redriven_messages_arrive_unless_their_target_is_deleted_too() {
+    let node = node().await;
+    for (queue, target) in [("a", "kept"), ("b", "lost")] {
+        node.full_queue(target).await;
+        node.create_queue(queue, &[]).await;
+        node.send_bodies(queue).await;
+        let redrive = Redrive { queue: queue.into(), target: target.into(), ..Redrive::default() };
+        let mut running = node.broker.redrive(redrive).await.expect("it begins");
+        while !running.step().await.expect("it goes on").1 {}
+        node.broker.delete_queue(queue).await.expect("it is deleted");
+    }
+    node.broker.delete_queue("lost").await.expect("it is deleted");
+    node.expect_bodies("kept").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_leave_a_deleted_virtual_host_but_do_not_enter_its_successor() {
+    let node = node().await;
+    let key = ParameterKey::new(Component::Host, "shop", "");
+    let host = Parameter { key: key.clone(), value: "{}".to_owned() };
+    node.broker.set_parameter(host.clone()).await.expect("it is created");
+    for (queue, dead) in [("vhost:shop:a", "dead"), ("vhost:shop:b", "vhost:shop:dead")] {
+        node.full_queue(dead).await;
+        node.rejecting_queue(queue, &[("dead_letter", dead)]).await;
+    }
+    node.broker.clear_parameter(key).await.expect("it is deleted");
+    node.broker.set_parameter(host).await.expect("it is created again");
+    node.create_queue("vhost:shop:dead", &[]).await;
+    eventually("only one queue drains", || node.deleted_queues() <= 1).await;
+    node.expect_bodies("dead").await;
+    node.until("vhost:shop:dead", |dead| dead.totals.sent == 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_and_full_targets_are_waited_for_within_their_limits() {
+    let mut options = Options::default();
+    (options.timers.drain_missing_ms, options.timers.drain_stalled_ms) = (3_000, 10_000);
+    let node = node_with(options).await;
+    node.delete_with_dead_letters().await;
+    for (queue, dead) in [("a", "later"), ("b", "never")] {
+        node.rejecting_queue(queue, &[("dead_letter", dead)]).await;
+        node.broker.delete_queue(queue).await.expect("it is deleted");
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    node.create_queue("later", &[]).await;
+    node.until("later", |later| later.available == 3).await;
+    eventually("only one queue drains", || node.deleted_queues() == 1).await;
+    assert_eq!(node.figure(DISCARDED), 3);
+    node.drained().await;
+    assert_eq!(node.figure(DISCARDED), 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn draining_continues_after_a_long_outage_and_in_a_restored_cluster() {
+    let before = node().await;
+    before.delete_with_dead_letters().await;
+    let backup = store(&before.broker).await;
+    let (disk, later_ms) = (before.disk.clone(), BEGIN_MS + 2 * 86_400_000);
+    disk.faults().crash(Keep::ALL);
+    let (restarted, restored) =
+        (node_at(disk, later_ms).await, node_at(Disk::new(), later_ms).await);
+    backup.restore(&restored.broker).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    restarted.expect_bodies("dead").await;
+    restored.expect_bodies("dead").await;
+}
+
+#[tokio::test]
+async fn a_new_leader_continues_draining() {
+    let cluster = three(Options::default()).await;
+    let first = &cluster.nodes[&1];
+    first.full_queue("dead").await;
+    first.rejecting_queue("jobs", &[("dead_letter", "dead")]).await;
+    let (leader, node) = (cluster.leader("jobs"), cluster.follower("jobs"));
+    node.broker.delete_queue("jobs").await.expect("it is deleted");
+    cluster.cut(leader);
+    let others = || cluster.nodes.iter().filter(|(id, _)| **id != leader).map(|(_, node)| node);
+    let led = || others().flat_map(|node| node.server.node().led()).collect::<Vec<_>>();
+    eventually("the others lead", || led().iter().filter(|one| one.id().0 > 0).count() == 3).await;
+    node.expect_bodies("dead").await;
+}

@@ -1,0 +1,66 @@
+//! Rejections become dead letters, although their queue ends right behind them.
+
+use kontiki_broker::testing::eventually;
+
+use super::client::{Client, hear, say, table, text};
+use super::node::TestNode;
+
+const MESSAGES: u64 = 600;
+
+/// A client that holds all messages of `work`, which dead-letters to `q`.
+async fn holding(node: &TestNode, exclusive: bool, auto_delete: bool) -> Client {
+    let mut client = node.connect().await;
+    let arguments =
+        table(&[("x-dead-letter-exchange", text("")), ("x-dead-letter-routing-key", text("q"))]);
+    say!(
+        client,
+        Queue,
+        queue::Declare,
+        queue = "work".into(),
+        durable = !exclusive,
+        exclusive = exclusive,
+        auto_delete = auto_delete,
+        arguments = arguments
+    );
+    hear!(client, Queue, queue::DeclareOk);
+    client.publish("work", &["m"; MESSAGES as usize]).await;
+    client.consume("work", &[]).await;
+    for _ in 0..MESSAGES {
+        client.delivery().await;
+    }
+    client
+}
+
+async fn all_arrive(node: &TestNode) {
+    let session = node.session();
+    eventually("the queue is deleted", async || session.queue_info("work").is_err()).await;
+    let arrived = async || session.describe_queue("q").await.unwrap().available == MESSAGES;
+    eventually("all dead letters arrive", arrived).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn exclusive_and_auto_delete_queues_end_with_the_connection() {
+    for exclusive in [true, false] {
+        let node = TestNode::start().await;
+        let mut client = holding(&node, exclusive, !exclusive).await;
+        say!(client, Basic, basic::Nack, multiple = true);
+        say!(client, Connection, connection::Close);
+        all_arrive(&node).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delete_waits_for_earlier_rejections_on_another_channel() {
+    let node = TestNode::start().await;
+    let mut client = holding(&node, false, false).await;
+    client.open(2).await;
+    client.channel = 1;
+    // These keep the rejections waiting in their channel.
+    for name in ["a", "b", "c"] {
+        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
+    }
+    say!(client, Basic, basic::Nack, multiple = true);
+    client.channel = 2;
+    say!(client, Queue, queue::Delete, queue = "work".into());
+    all_arrive(&node).await;
+}

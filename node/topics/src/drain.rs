@@ -1,0 +1,123 @@
+//! Deleted queues that still hand over their messages in transit, and when to give up on them.
+//!
+//! The limits count the time for which this leader has seen no progress, not the time since the
+//! deletion: an outage, or the age of a restored backup, must not use them up.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use kontiki_domain::catalog::FeatureLevel;
+use kontiki_domain::partition::{Command, read};
+use kontiki_domain::queue::read as rows;
+use kontiki_raft::Shard;
+use kontiki_shards::Node;
+use kontiki_storage::Error;
+use kontiki_storage::id::{PartitionId, ShardId};
+use prometheus_client::metrics::counter::Counter;
+use tokio::time::Instant;
+
+/// The command that deletes a partition, and keeps messages in transit if the cluster can.
+pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
+    let limit = node.options.timers.purge_rows;
+    if node.is_at(FeatureLevel::DRAINING) {
+        Command::DrainPartition { partition, limit }
+    } else {
+        Command::DeletePartition { partition, limit }
+    }
+}
+
+/// The next step for a deleted partition.
+pub(crate) enum Next {
+    Delete,
+    /// Messages are in transit.
+    Wait,
+    /// This many messages have waited too long.
+    Discard(u64),
+}
+
+/// The last progress of a draining queue.
+#[derive(Debug, Clone, Copy)]
+struct Progress {
+    shard: ShardId,
+    moving: u64,
+    /// All of its messages wait for a queue or exchange that doesn't exist.
+    is_target_missing: bool,
+    at: Instant,
+}
+
+/// The draining queues of the shards that this node leads.
+#[derive(Debug, Default)]
+pub(crate) struct Drains {
+    progress: Mutex<HashMap<PartitionId, Progress>>,
+    /// Messages that were given up on.
+    pub(crate) discarded: Counter,
+}
+
+impl Drains {
+    /// Forgets the queues of all other shards.
+    pub(crate) fn retain(&self, keep: impl Fn(&ShardId) -> bool) {
+        self.lock().retain(|_, progress| keep(&progress.shard));
+    }
+
+    /// Decides from the rows, so that a queue that waits costs no commands.
+    pub(crate) fn next(
+        &self,
+        node: &Node,
+        shard: &Shard,
+        queue: PartitionId,
+    ) -> Result<Next, Error> {
+        let (view, space) = shard.view();
+        let partition = read::partition(view.as_ref(), space, queue)?;
+        let is_draining = partition.is_some_and(|state| state.draining_since_ms().is_some());
+        let state = rows::queue(view.as_ref(), space, queue)?;
+        let Some(state) = state.filter(|state| is_draining && state.moving() > 0) else {
+            self.lock().remove(&queue);
+            return Ok(Next::Delete);
+        };
+        let is_target_missing = state.in_outbox() == 0
+            && rows::parked_targets(view.as_ref(), space, queue, None, 2)? == [rows::NOWHERE];
+        let moving = state.moving();
+        let now = Progress { shard: shard.id(), moving, is_target_missing, at: Instant::now() };
+        let mut all = self.lock();
+        let last = all.entry(queue).or_insert(now);
+        if (last.moving, last.is_target_missing) != (moving, is_target_missing) {
+            *last = now;
+        }
+        let timers = &node.options.timers;
+        let limit_ms =
+            if is_target_missing { timers.drain_missing_ms } else { timers.drain_stalled_ms };
+        if last.at.elapsed() < Duration::from_millis(limit_ms) {
+            return Ok(Next::Wait);
+        }
+        Ok(Next::Discard(moving))
+    }
+
+    /// Deletes a queue with its messages in transit.
+    pub(crate) async fn discard(
+        &self,
+        node: &Node,
+        shard: &Shard,
+        partition: PartitionId,
+        messages: u64,
+    ) -> Result<(), kontiki_shards::Error> {
+        let name = node
+            .catalog
+            .look(|catalog| Some(catalog.topic(catalog.partition(partition)?.topic)?.name.clone()));
+        let limit = node.options.timers.purge_rows;
+        node.ask_in_time(shard.id(), Command::DeletePartition { partition, limit }).await?;
+        self.lock().remove(&partition);
+        self.discarded.inc_by(messages);
+        tracing::warn!(
+            queue = name.unwrap_or_default(),
+            messages,
+            "discarded messages of a deleted queue: their target accepted none within \
+             broker.timers.drain_stalled_ms, or was missing for broker.timers.drain_missing_ms"
+        );
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<PartitionId, Progress>> {
+        self.progress.lock().expect("nothing panics under this lock")
+    }
+}
