@@ -37,6 +37,8 @@ pub struct Outgoing {
     pub group: String,
     /// Its deduplication id.
     pub deduplication_id: String,
+    /// Only messages with the same namespace deduplicate each other. SNS topics have their own.
+    pub deduplication_namespace: Option<[u8; 16]>,
 }
 
 /// A message that is stored.

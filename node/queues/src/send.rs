@@ -413,6 +413,7 @@ fn deduplication(message: &Outgoing, settings: &QueueSettings) -> Option<[u8; 16
         (None, Deduplication::Content) => digest(b"body", &message.body),
         (None, Deduplication::Explicit) => return None,
     };
+    let id = message.deduplication_namespace.map_or(id, |namespace| digest(&namespace, &id));
     Some(match settings.deduplication_scope {
         Scope::Queue => id,
         Scope::Group => digest(&id, message.group.as_bytes()),

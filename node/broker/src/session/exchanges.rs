@@ -129,7 +129,7 @@ impl Session {
     }
 
     /// Whoever binds takes what is published to the exchange, and brings it to the destination.
-    fn may_bind(&self, verb: Verb, bound: &Bound) -> Result<(), Error> {
+    pub(super) fn may_bind(&self, verb: Verb, bound: &Bound) -> Result<(), Error> {
         self.caller.check(verb, &bound.source)?;
         let (kind, name) = match &bound.to {
             To::Queue(name) => (Kind::Queue, name),

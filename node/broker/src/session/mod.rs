@@ -29,6 +29,7 @@ mod log;
 mod queues;
 mod replies;
 mod revocation;
+mod suspended;
 mod topics;
 
 use std::sync::Arc;

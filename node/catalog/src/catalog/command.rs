@@ -233,6 +233,16 @@ pub enum Command {
     /// Deletes a parameter, if it is there. A virtual host is deleted with everything in it.
     #[n(32)]
     ClearParameter(#[n(0)] ParameterKey),
+    /// Leads a suspended SNS subscription to a new queue of its name, if both still exist.
+    #[n(40)]
+    ResumeBinding {
+        /// The subscription.
+        #[n(0)]
+        binding: super::BindingId,
+        /// The queue.
+        #[cbor(n(1), with = "crate::codec::id")]
+        queue: TopicId,
+    },
 }
 
 /// See [`Command::CreateUser`].

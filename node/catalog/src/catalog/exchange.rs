@@ -135,6 +135,10 @@ pub enum Destination {
     /// The exchange of this name.
     #[n(1)]
     Exchange(#[n(0)] String),
+    /// Nowhere: an SNS subscription whose queue, of this name, was deleted. Only from the feature
+    /// level [`SNS_TOPICS`](FeatureLevel::SNS_TOPICS) on.
+    #[n(2)]
+    Suspended(#[n(0)] String),
 }
 
 /// An argument of a binding: what a headers exchange asks for.

@@ -19,6 +19,7 @@ mod reply;
 mod restoring;
 mod routes;
 mod rows;
+pub mod sns;
 mod state;
 mod subscription;
 mod topic;

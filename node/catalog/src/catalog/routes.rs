@@ -118,6 +118,13 @@ impl Routes {
         self.from(Route::first_of(source))
     }
 
+    /// The bindings of an exchange that are [suspended](Destination::Suspended).
+    pub fn suspended_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
+        // They come last in the order of routes.
+        let destination = Destination::Suspended(String::new());
+        self.from(Route { destination, ..Route::first_of(source) })
+    }
+
     /// The bindings that lead to a queue or an exchange, after a number, by number.
     pub fn bindings_to(
         &self,

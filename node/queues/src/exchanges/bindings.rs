@@ -108,6 +108,29 @@ impl Queues {
         Ok(changed.here)
     }
 
+    /// The suspended SNS subscriptions of an exchange whose queues exist again.
+    #[must_use]
+    pub fn resumable_bindings(&self, source: &str) -> Vec<Listed> {
+        self.node.catalog.look(|catalog| {
+            let all = catalog.routes().suspended_from(source).filter(|binding| {
+                matches!(&binding.route.destination, Destination::Suspended(name)
+                    if catalog.topic_named(name).is_some())
+            });
+            all.filter_map(|binding| listed(catalog, binding)).collect()
+        })
+    }
+
+    /// Resumes one of them for the queue of this id, unless either is gone by now.
+    ///
+    /// # Errors
+    /// The catalog can't be asked.
+    pub async fn resume_binding(&self, listed: &Listed, queue: u64) -> Result<(), Error> {
+        let (binding, queue) = (BindingId(listed.id), TopicId(queue));
+        self.reroute(&listed.bound.source, Command::ResumeBinding { binding, queue })
+            .await
+            .map(drop)
+    }
+
     /// Bindings by number, a page; and whether more follow.
     ///
     /// # Errors
@@ -158,9 +181,19 @@ impl Queues {
 }
 
 fn route(catalog: &Catalog, bound: Bound) -> Result<Route, Error> {
-    let destination = destination(catalog, &bound.to)?;
+    let destination = destination(catalog, &bound.to);
+    let destination = destination.or_else(|error| suspended(catalog, &bound).ok_or(error))?;
     let Bound { source, key, syntax, arguments, .. } = bound;
     Ok(Route { source, destination, key, syntax, arguments })
+}
+
+/// An SNS subscription can be changed and ended while its queue is missing.
+fn suspended(catalog: &Catalog, bound: &Bound) -> Option<Destination> {
+    let To::Queue(name) = &bound.to else { return None };
+    let destination = Destination::Suspended(name.clone());
+    let is_known = (catalog.routes().bindings_to(&destination, BindingId(0)))
+        .any(|binding| binding.route.source == bound.source);
+    is_known.then_some(destination)
 }
 
 fn destination(catalog: &Catalog, to: &To) -> Result<Destination, Error> {
@@ -187,6 +220,7 @@ fn listed(catalog: &Catalog, binding: &Binding) -> Option<Listed> {
             topic => To::Topic(topic.name.clone()),
         },
         Destination::Exchange(name) => To::Exchange(name),
+        Destination::Suspended(name) => To::Queue(name),
     };
     let bound = Bound { source, to, key, syntax, arguments, filter, labels };
     Some(Listed { id: id.0, bound, created_ms })

@@ -256,6 +256,9 @@ impl Routing {
     }
 
     fn bind(&mut self, binding: &catalog::Binding) {
+        if is_suspended(binding) {
+            return;
+        }
         if let Some(filter) = &binding.filter {
             let compiled = filters::compile(filter);
             if let Err(error) = &compiled {
@@ -263,7 +266,7 @@ impl Routing {
             }
             let queue = match &binding.route.destination {
                 Destination::Queue(topic) => Some(*topic),
-                Destination::Exchange(_) => None,
+                Destination::Exchange(_) | Destination::Suspended(_) => None,
             };
             self.filters.insert(binding.id.0, Filtered { queue, filter: compiled.ok() });
         }
@@ -274,12 +277,16 @@ impl Routing {
     }
 
     fn unbind(&mut self, binding: &catalog::Binding) {
-        if mutant::is(Mutant::KeepsUnbound) {
+        if mutant::is(Mutant::KeepsUnbound) || is_suspended(binding) {
             return;
         }
         compiled(&binding.route, filter_of(binding), |one| self.table.unbind(one));
         self.filters.remove(&binding.id.0);
     }
+}
+
+fn is_suspended(binding: &catalog::Binding) -> bool {
+    matches!(binding.route.destination, Destination::Suspended(_))
 }
 
 /// The number under which a binding's filter is known, if it has one.
@@ -326,6 +333,8 @@ pub(super) fn compiled<T>(
     let destination = match (&route.destination, filter) {
         (Destination::Queue(topic), None) => End::Queue(QueueId(topic.0)),
         (Destination::Queue(_), Some(binding)) => End::Queue(QueueId(FILTERED | binding)),
+        // Only ever checked; no queue has this id.
+        (Destination::Suspended(_), _) => End::Queue(QueueId(0)),
         (Destination::Exchange(name), None) => End::Exchange(name),
         (Destination::Exchange(name), Some(binding)) => End::Gate(GateId(binding), name),
     };

@@ -24,7 +24,7 @@ mod unknown;
 
 pub use kontiki_domain::catalog::{
     AlterExchange, Argument, BUILT_IN_EXCHANGES, Bind, BindingId, CreateExchange, Exchange,
-    ExchangeKind, Labels,
+    ExchangeKind, Labels, sns,
 };
 pub use kontiki_domain::filter::{FilterText, Language, PatternSyntax};
 

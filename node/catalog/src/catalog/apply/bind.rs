@@ -3,11 +3,13 @@
 use kontiki_storage::batch::WriteBatch;
 
 use super::exchange::{check_limit, known};
+use super::suspend;
 use crate::catalog::cluster::BINDINGS_MAX;
 use crate::catalog::command::Bind;
 use crate::catalog::exchange::{check_end, check_labels};
 use crate::catalog::{
     Binding, BindingId, Catalog, Destination, Exchange, FeatureLevel, Reply, Route,
+    validate_queue_name,
 };
 use crate::filter::{FILTER_BYTES_MAX, FilterText};
 use crate::rejection::{ExchangeRefusal, Rejection};
@@ -34,6 +36,7 @@ pub(super) fn bind(
             check_end(name, level)?;
             known(catalog, name)?;
         }
+        Destination::Suspended(name) => validate_queue_name(name)?,
     }
     check_filter(&route, filter.as_ref(), level)?;
     if let Some(known) = catalog.routes.binding_of(&route) {
@@ -55,6 +58,9 @@ pub(super) fn bind(
     }
     let max = limits.bindings_max.unwrap_or(BINDINGS_MAX);
     check_limit("bindings", "bindings_max", catalog.routes.bindings_count(), max)?;
+    if let Some(replaced) = suspend::counterpart(catalog, &route) {
+        catalog.remove_binding(replaced, batch);
+    }
     put_built_in(catalog, &route.source, batch);
     if let Destination::Exchange(name) = &route.destination {
         put_built_in(catalog, name, batch);
@@ -83,6 +89,7 @@ pub(super) fn unbind(
     catalog.founded()?;
     let route = normal(catalog, route)?;
     let known = catalog.routes.binding_of(&route).map(|binding| binding.id);
+    let known = known.or_else(|| suspend::counterpart(catalog, &route));
     if let Some(id) = known {
         catalog.remove_binding(id, batch);
     }

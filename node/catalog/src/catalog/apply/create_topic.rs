@@ -73,6 +73,7 @@ pub(super) fn create(
     };
     catalog.counters.next_topic.0 += 1;
     let reply = created(&topic, false);
+    super::suspend::resume_all(catalog, &topic, batch);
     catalog.put_topic(topic, batch);
     Ok(reply)
 }

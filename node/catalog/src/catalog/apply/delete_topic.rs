@@ -20,6 +20,7 @@ pub(super) fn delete(
         let state = TopicState::Deleting { since_ms: stamp.time_ms };
         let row = Topic { state, ..known.clone() };
         catalog.remove_parameter(&ParameterKey::of_stream(&row.name), batch);
+        super::suspend::suspend_all(catalog, &row, batch);
         catalog.put_topic(row, batch);
         // Those that lead to a queue.
         super::bind::unbind_all_to(catalog, &Destination::Queue(topic), batch);

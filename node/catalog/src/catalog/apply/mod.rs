@@ -17,6 +17,7 @@ mod producer_ids;
 mod restore;
 mod restore_access;
 mod subscription;
+mod suspend;
 
 use kontiki_storage::batch::WriteBatch;
 
@@ -113,6 +114,9 @@ impl Catalog {
             Command::ClearParameter(key) => parameter::clear(self, stamp, key, batch),
             Command::Bind(bind) => bind::bind(self, stamp, bind, batch),
             Command::Unbind { route } => bind::unbind(self, route, batch),
+            Command::ResumeBinding { binding, queue } => {
+                suspend::resume(self, *binding, *queue, batch)
+            }
             Command::CreateSubscription(create) => subscription::create(self, stamp, create, batch),
             Command::DeleteSubscription { name } => subscription::delete(self, name, batch),
             Command::CreateUser(create) => access::create_user(self, stamp, create, batch),

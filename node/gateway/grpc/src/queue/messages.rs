@@ -208,6 +208,7 @@ pub(crate) fn outgoing(message: v1::OutgoingMessage) -> Result<Outgoing, Error> 
         priority: fields::fits("priority", priority, u8::MAX)?,
         group,
         deduplication_id,
+        deduplication_namespace: None,
     })
 }
 

@@ -17,7 +17,7 @@ use crate::action::Sqs;
 use crate::options::Options;
 
 /// The label that has a queue's policy.
-pub(crate) const LABEL: &str = "sqs.Policy";
+pub(crate) const LABEL: &str = kontiki_broker::exchanges::sns::POLICY_LABEL;
 /// Compiled policies that are kept.
 const CACHED_MAX: usize = 1_024;
 

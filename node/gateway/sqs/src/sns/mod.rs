@@ -8,17 +8,14 @@ mod subscription;
 mod subscriptions;
 mod topics;
 
+use kontiki_broker::exchanges::sns::{EXCHANGE_PREFIX as PREFIX, NOTIFICATION, RAW};
+
 use crate::action::Sns;
 use crate::call::Call;
 use crate::fault::{Fault, shown};
 use crate::options::UnknownAttributes;
 use crate::wire::{Member, Writer};
 
-/// What the exchange of a topic has before the topic's name.
-const PREFIX: &str = "sns.";
-/// The keys of bindings with and without raw delivery.
-const RAW: &str = "raw";
-const NOTIFICATION: &str = "notification";
 /// Topics or subscriptions in a response.
 const PAGE: u32 = 100;
 const ATTRIBUTES: Member = Member::query("Attributes.entry").with_entry("key", "value");

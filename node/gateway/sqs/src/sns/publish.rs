@@ -6,7 +6,7 @@ use kontiki_broker::queues::{Header, Outgoing};
 use uuid::Uuid;
 
 use super::topics::Topic;
-use super::{NOTIFICATION, PAGE, RAW};
+use super::{NOTIFICATION, PAGE, RAW, subscriptions};
 use crate::batch::{self, Batch};
 use crate::call::{Call, TIMEOUT};
 use crate::fault::Fault;
@@ -60,6 +60,7 @@ async fn publish(
     topic: &Topic,
     all: Vec<Result<Checked, Fault>>,
 ) -> Result<Vec<Result<Uuid, Fault>>, Fault> {
+    subscriptions::resume(call, topic).await?;
     let keys = keys(call, topic)?;
     let mut messages = Vec::new();
     for checked in all.iter().flatten() {
@@ -115,7 +116,14 @@ fn read(call: &Call<'_>, topic: &Topic, input: Input<'_>) -> Result<Checked, Fau
     let (id, headers) = (call.gateway.unique_id(), attributes.headers());
     Ok(Checked {
         id,
-        message: Outgoing { body, headers, group, deduplication_id, ..Outgoing::default() },
+        message: Outgoing {
+            body,
+            headers,
+            group,
+            deduplication_id,
+            deduplication_namespace: topic.deduplication_namespace(call),
+            ..Outgoing::default()
+        },
         mark: notification::mark(&topic.arn, id, subject, call.session.time_ms()),
         bytes: given.len() + attributes.bytes(),
     })

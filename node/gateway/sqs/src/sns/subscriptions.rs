@@ -1,13 +1,18 @@
 //! The actions on subscriptions.
 
-use kontiki_broker::exchanges::{Bound, Ends};
+use std::borrow::Cow;
+
+use kontiki_broker::exchanges::sns::NEEDS_POLICY_LABEL;
+use kontiki_broker::exchanges::{Bound, Ends, To};
 
 use super::subscription::Subscription;
 use super::topics::Topic;
 use super::{ATTRIBUTES, PAGE};
 use crate::action::Sqs;
-use crate::call::Call;
+use crate::call::{Call, Queue};
 use crate::fault::{Code, Fault};
+use crate::gateway::Gateway;
+use crate::policy::{Effect, Question};
 use crate::wire::{Member, Writer};
 
 /// A subscription with its bindings, oldest first: several only if a change was interrupted.
@@ -37,13 +42,49 @@ pub(super) async fn subscribe(call: &Call<'_>, out: &mut Writer) -> Result<(), F
         wanted.set(call, name, value)?;
     }
     match known {
-        None => drop(queue.session.bind(wanted.binding()).await?),
-        Some(known) if known == wanted => {}
-        Some(_) => {
+        Some(known) if known != wanted => {
             return Err(Fault::invalid("Subscription already exists with different attributes."));
         }
+        Some(_) if !is_suspended(call, &wanted)? => {}
+        Some(_) | None => drop(queue.session.bind(binding(&wanted, Some(&queue))).await?),
     }
     out.text("SubscriptionArn", &format!("{}:{}", topic.arn, wanted.id()));
+    Ok(())
+}
+
+/// The binding of a subscription that the caller may make.
+fn binding(subscription: &Subscription, queue: Option<&Queue<'_>>) -> Bound {
+    let mut bound = subscription.binding();
+    if queue.is_some_and(|queue| matches!(queue.session, Cow::Owned(_))) {
+        bound.labels.insert(NEEDS_POLICY_LABEL.to_owned(), true.to_string());
+    }
+    bound
+}
+
+/// Whether a subscription doesn't deliver, although its queue exists.
+fn is_suspended(call: &Call<'_>, subscription: &Subscription) -> Result<bool, Fault> {
+    let all = call.gateway.catalog.resumable_bindings(&subscription.exchange)?;
+    Ok(all.iter().any(|it| matches!(&it.bound.to, To::Queue(name) if *name == subscription.queue)))
+}
+
+/// Resumes the subscriptions whose queues were created again with a policy that lets the topic
+/// send. Where no policy has a say, the catalog has done that with the creation.
+pub(super) async fn resume(call: &Call<'_>, topic: &Topic) -> Result<(), Fault> {
+    let Gateway { catalog, policies, options, .. } = call.gateway;
+    for listed in catalog.resumable_bindings(&topic.exchange.name)? {
+        let To::Queue(name) = &listed.bound.to else { continue };
+        let Ok(queue) = catalog.queue_info(name) else { continue };
+        // The topic sends, not the user who publishes.
+        let (action, topic, account) = (Sqs::SendMessage, Some(&*topic.arn), &*options.account);
+        let question = Question { user: "", roles: &[], action, topic, account };
+        let is_permitted = match policies.of(&queue, options).and_then(|it| it.decide(&question)) {
+            Some(effect) => effect == Effect::Allow,
+            None => !listed.bound.labels.contains_key(NEEDS_POLICY_LABEL),
+        };
+        if is_permitted {
+            Box::pin(catalog.resume_binding(&listed, queue.id)).await?;
+        }
+    }
     Ok(())
 }
 
@@ -73,13 +114,17 @@ pub(super) async fn set(call: &Call<'_>) -> Result<(), Fault> {
     let (topic, Found { mut subscription, bindings }) = named(call)?;
     let value = call.input.text("AttributeValue")?.unwrap_or_default();
     subscription.set(call, call.input.required("AttributeName")?, value)?;
-    let queue = call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn))?;
+    let queue = match call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn)) {
+        Err(fault) if fault.code == Code::QueueDoesNotExist => None,
+        queue => Some(queue?),
+    };
+    let session = queue.as_ref().map_or(call.session, |queue| &queue.session);
     // The new binding comes first, so that no message is lost in between.
-    let new = subscription.binding();
-    queue.session.bind(new.clone()).await?;
+    let new = binding(&subscription, queue.as_ref());
+    session.bind(new.clone()).await?;
     for old in bindings {
         if (&old.key, &old.arguments) != (&new.key, &new.arguments) {
-            queue.session.unbind(old).await?;
+            session.unbind(old).await?;
         }
     }
     Ok(())

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_broker::Kind;
 use kontiki_broker::access::Kind as Thing;
 use kontiki_broker::exchanges::{CreateExchange, Exchange, ExchangeKind};
+use kontiki_broker::{FeatureLevel, Kind};
 
 use super::{ATTRIBUTES, PAGE, PREFIX, flag, unsupported};
 use crate::call::Call;
@@ -43,6 +43,14 @@ impl Topic {
             }
             found => Ok(Self { arn: call.options().arn("sns", name), exchange: found? }),
         }
+    }
+
+    /// Deduplication ids count within one topic, and not in a later one of its name.
+    pub(super) fn deduplication_namespace(&self, call: &Call<'_>) -> Option<[u8; 16]> {
+        // All nodes begin together, so that a retry through another one is still recognized.
+        let is_own = self.arn.ends_with(FIFO) && call.session.is_at(FeatureLevel::SNS_TOPICS);
+        let Exchange { name, created_ms, .. } = &*self.exchange;
+        is_own.then(|| names::uuid(&created_ms.to_be_bytes(), name.as_bytes()).into_bytes())
     }
 
     pub(super) fn order(&self) -> Order {

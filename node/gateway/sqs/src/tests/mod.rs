@@ -5,3 +5,4 @@ mod malformed;
 mod native;
 mod node;
 mod restore;
+mod sns;

@@ -1,0 +1,28 @@
+//! SNS subscriptions that have outlived their queues. The SQS gateway resumes them as the system,
+//! after it has evaluated the new queue's policy.
+
+use kontiki_queues::exchanges::Listed;
+use kontiki_shards::Error;
+
+use crate::counts::Verb;
+use crate::session::Session;
+
+impl Session {
+    /// The suspended subscriptions of an exchange whose queues exist again.
+    ///
+    /// # Errors
+    /// The client has no right to the exchange.
+    pub fn resumable_bindings(&self, exchange: &str) -> Result<Vec<Listed>, Error> {
+        self.caller.permit(Verb::DescribeExchange, exchange)?;
+        Ok(self.rooms.queues.resumable_bindings(exchange))
+    }
+
+    /// Resumes one of them for the queue of this id, unless either is gone by now.
+    ///
+    /// # Errors
+    /// The client may not bind the two, or the catalog can't be asked.
+    pub async fn resume_binding(&self, listed: &Listed, queue: u64) -> Result<(), Error> {
+        self.may_bind(Verb::Bind, &listed.bound)?;
+        self.rooms.queues.resume_binding(listed, queue).await
+    }
+}

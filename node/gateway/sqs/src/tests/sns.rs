@@ -1,0 +1,141 @@
+//! Deduplication per topic, and subscriptions that outlive their queues.
+
+use kontiki_broker::exchanges::sns::{NEEDS_POLICY_LABEL, RAW};
+use kontiki_broker::exchanges::{Ends, Publication, Publish};
+use kontiki_broker::queues::{Action, Outgoing, Receive, Settle};
+use serde_json::{Value, json};
+
+use super::node::TestNode;
+use crate::Options;
+use crate::call::TIMEOUT;
+
+const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000";
+
+impl TestNode {
+    async fn sns(&self, action: &str, parameters: &str) -> String {
+        let answer = self.get(&format!("/?Action={action}&{parameters}")).await;
+        assert_eq!(answer.outcome(), "200 OK", "{}", answer.body);
+        answer.body
+    }
+
+    /// Creates a topic, subscribes a queue, and returns the subscription's ARN.
+    async fn subscribe(&self, topic: &str, queue: &str) -> String {
+        let fifo = topic.ends_with(".fifo");
+        let fifo = format!("Attributes.entry.1.key=FifoTopic&Attributes.entry.1.value={fifo}");
+        self.sns("CreateTopic", &format!("Name={topic}&{fifo}")).await;
+        let parameters = format!(
+            "TopicArn={TOPIC}:{topic}&Protocol=sqs&\
+             Endpoint=arn:aws:sqs:us-east-1:000000000000:{queue}&\
+             Attributes.entry.1.key=RawMessageDelivery&Attributes.entry.1.value=true"
+        );
+        let body = self.sns("Subscribe", &parameters).await;
+        let (_, rest) = body.split_once("<SubscriptionArn>").unwrap();
+        rest.split_once('<').unwrap().0.to_owned()
+    }
+
+    async fn publish(&self, topic: &str, message: &str) {
+        self.sns("Publish", &format!("TopicArn={TOPIC}:{topic}&Message={message}")).await;
+    }
+
+    async fn subscriptions(&self) -> usize {
+        self.sns("ListSubscriptions", "").await.matches("<SubscriptionArn>").count()
+    }
+
+    async fn recreate(&self, attributes: Value) {
+        self.call("DeleteQueue", json!({})).await.json();
+        let create = json!({"QueueName": "jobs", "Attributes": attributes});
+        self.call("CreateQueue", create).await.json();
+    }
+
+    /// Receives `count` messages, which are all that the queue has, and settles them.
+    async fn take(&self, queue: &str, count: usize, action: Action) -> Vec<String> {
+        let (session, mut bodies) = (self.session(), Vec::new());
+        while bodies.len() < count {
+            let receive =
+                Receive { queue: queue.into(), max: 1, wait_ms: 20_000, ..Receive::default() };
+            let message = session.receive(receive).await.unwrap().pop().expect("one more");
+            bodies.push(String::from_utf8(message.body.to_vec()).unwrap());
+            let settle = Settle { receipt: message.receipt, action, said: None };
+            session.settle(queue, vec![settle]).await.unwrap();
+        }
+        assert_eq!(session.describe_queue(queue).await.unwrap().available, 0);
+        bodies
+    }
+
+    async fn expect(&self, bodies: &[&str]) {
+        assert_eq!(self.take("jobs", bodies.len(), Action::Acknowledge).await, bodies);
+    }
+}
+
+fn policy(effect: &str) -> Value {
+    let sns = json!({"Service": "sns.amazonaws.com"});
+    let statement = json!({"Effect": effect, "Principal": sns, "Action": "sqs:SendMessage"});
+    json!({"Policy": json!({"Statement": statement}).to_string()})
+}
+
+#[tokio::test]
+async fn an_id_counts_within_its_topic_and_not_among_dead_letters() {
+    let node = TestNode::start(Options::default()).await;
+    for name in ["dead.fifo", "q.fifo"] {
+        let create = json!({"QueueName": name, "Attributes": {"FifoQueue": "true"}});
+        node.call("CreateQueue", create).await.json();
+    }
+    let dead = [("dead_letter".to_owned(), "dead.fifo".to_owned())];
+    node.session().alter_queue("q.fifo", dead.into(), Vec::new(), false).await.unwrap();
+    let ids = "&MessageGroupId=g&MessageDeduplicationId=7";
+    for topic in ["a.fifo", "b.fifo"] {
+        node.subscribe(topic, "jobs").await;
+        node.subscribe(topic, "q.fifo").await;
+        node.publish(topic, &format!("{topic}{ids}")).await;
+        node.publish(topic, &format!("again{ids}")).await;
+    }
+    node.sns("SendMessage", &format!("QueueUrl=/000000000000/q.fifo&MessageBody=direct{ids}"))
+        .await;
+    node.expect(&["a.fifo", "b.fifo"]).await;
+    let all = ["a.fifo", "b.fifo", "direct"];
+    assert_eq!(node.take("q.fifo", 3, Action::Reject).await, all);
+    assert_eq!(node.take("dead.fifo", 3, Action::Acknowledge).await, all);
+}
+
+#[tokio::test]
+async fn a_subscription_is_listed_changed_and_ended_without_its_queue() {
+    let node = TestNode::start(Options::default()).await;
+    let (kept, ended) = (node.subscribe("a", "jobs").await, node.subscribe("b", "jobs").await);
+    node.call("DeleteQueue", json!({})).await.json();
+    node.publish("a", "nobody").await;
+    assert_eq!(node.subscriptions().await, 2);
+    node.sns("Unsubscribe", &format!("SubscriptionArn={ended}")).await;
+    let scope = "AttributeName=FilterPolicyScope&AttributeValue=MessageBody";
+    node.sns("SetSubscriptionAttributes", &format!("SubscriptionArn={kept}&{scope}")).await;
+    assert_eq!(node.subscriptions().await, 1);
+    node.call("CreateQueue", json!({"QueueName": "jobs"})).await.json();
+    let message = Outgoing { body: "native".into(), ..Outgoing::default() };
+    let messages = vec![Publication { routing_key: RAW.into(), message, ..Publication::default() }];
+    let publish = Publish { exchange: "sns.a".to_owned(), messages, timeout: TIMEOUT };
+    node.session().publish(publish).await.unwrap();
+    node.publish("a", "kept").await;
+    node.publish("b", "ended").await;
+    node.expect(&["native", "kept"]).await;
+}
+
+#[tokio::test]
+async fn the_policy_of_the_new_queue_decides_whether_a_subscription_resumes() {
+    let node = TestNode::start(Options::default()).await;
+    node.subscribe("a", "jobs").await;
+    node.recreate(policy("Deny")).await;
+    node.publish("a", "denied").await;
+    node.call("SetQueueAttributes", json!({"Attributes": policy("Allow")})).await.json();
+    node.publish("a", "allowed").await;
+    node.expect(&["allowed"]).await;
+
+    // As if its subscriber had no right of their own to the queue.
+    let mut bound = node.session().list_bindings(&Ends::default()).unwrap().0.remove(0).bound;
+    bound.labels.insert(NEEDS_POLICY_LABEL.to_owned(), true.to_string());
+    node.session().bind(bound).await.unwrap();
+    node.recreate(json!({})).await;
+    node.publish("a", "unpermitted").await;
+    node.subscribe("a", "jobs").await;
+    node.publish("a", "subscribed").await;
+    node.expect(&["subscribed"]).await;
+    assert_eq!(node.subscriptions().await, 1);
+}
