@@ -68,8 +68,8 @@ impl Partitions {
         let in_use = self.queues.iter().filter(|(_, state)| state.unsettled > 0);
         let in_use: Vec<PartitionId> = in_use.map(|(id, _)| id).collect();
         for id in in_use {
-            // A queue that is being deleted takes no more messages.
-            let Ok(parts) = Parts::of(self, context.again(), id) else { continue };
+            // A draining queue counts too: a tick may still expire its messages.
+            let Ok(parts) = Parts::of_source(self, context.again(), id) else { continue };
             let state = &mut parts.queue.state;
             let counted = state.unsettled - state.moving();
             // An estimate must not be the reason for dropping a message.

@@ -54,7 +54,16 @@ fn a_draining_queue_refuses_clients_and_hands_over_each_message_once() {
     for _ in 0..2 {
         let origin = Some(Origin { queue: QUEUE, first_sequence: 0, shared: None, gapped: None });
         let (header, attributes) = (header(1, bench.now()), Vec::new());
-        bench.enqueue(Enqueue { queue: DEAD, payload: 0, header, attributes, origin }).unwrap();
+        bench
+            .enqueue(Enqueue {
+                queue: DEAD,
+                payload: 0,
+                header,
+                attributes,
+                origin,
+                sizes: Vec::new(),
+            })
+            .unwrap();
     }
     assert_eq!(bench.drain(), GONE);
     assert_eq!(bench.shard.machine.partitions().unwrap().queues().get(DEAD).unwrap().unsettled, 1);
