@@ -44,6 +44,8 @@ pub(super) fn enter(
     each(&rows, key::queue::queues(space), |row_key, value| {
         let mut state = QueueState::decode(shard, value)?;
         state.next_lease = state.next_lease.max(era.first_sequence());
+        // It belongs to consumers and a term of the old cluster.
+        state.demand = None;
         changed.push((row_key.clone(), state.encode()));
         Ok(())
     })?;
