@@ -14,6 +14,8 @@
 //! | `export`, `import` | definitions |
 //! | [`options`] | every limit |
 
+#![recursion_limit = "256"]
+
 mod answer;
 mod bindings;
 mod call;
