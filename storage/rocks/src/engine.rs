@@ -1,6 +1,6 @@
 //! The engine: writes, syncs, what it costs.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -13,15 +13,17 @@ use kontiki_storage::engine::{EngineStats, KeyRange, Order, Row, ScanLimit, Sequ
 use kontiki_storage::{Engine, Error, Family, View};
 use rocksdb::statistics::Ticker;
 use rocksdb::{Cache, ColumnFamily, DB, ReadOptions, properties};
-use tokio::time::Instant;
 
 use crate::full::{SpaceWait, is_transient};
-use crate::mark::Mark;
+use crate::inventory::Inventory;
+use crate::mark::{self, Mark};
 use crate::options::Options;
+use crate::recovery::{self, BackgroundSync};
 use crate::reserve::Reserve;
+use crate::sync_marker::SyncMarkers;
+use crate::tuning;
 use crate::view::{self, Snapshot, convert};
 use crate::wal::{self, Wal};
-use crate::{journal, tuning};
 
 /// What a store takes to open, beside what it replays: its list of files, its options and a log.
 const OPENING_BYTES: u64 = 1 << 20;
@@ -43,14 +45,14 @@ pub struct Store {
     poison: OnceLock<String>,
     wal: Mutex<Wal>,
     journal_allowed: AtomicBool,
-    mark: Mutex<Marking>,
+    markers: SyncMarkers,
+    /// All writes up to this sequence are durable.
+    synced: AtomicU64,
+    /// Before the mark, whose lock has to outlast the thread.
+    _background: BackgroundSync,
+    mark: Mutex<Mark>,
     wal_bytes: AtomicU64,
     syncs: AtomicU64,
-}
-
-struct Marking {
-    mark: Mark,
-    raised: Instant,
 }
 
 impl RocksEngine {
@@ -65,13 +67,14 @@ impl RocksEngine {
         let op = format!("opening {}", dir.display());
         fs::create_dir_all(dir).map_err(|e| Error::io(op.clone(), e))?;
         let exists = dir.join("CURRENT").exists();
-        let mark = Mark::open(dir, exists)?;
+        let mut mark = Mark::open(dir, exists)?;
         if !exists && mark.sequence() > 0 {
             return Err(Error::corrupt(dir.display().to_string(), "its file CURRENT is missing"));
         }
         let reserve = Reserve::new(dir, options.free_bytes_min);
         reserve.release_for_open()?;
-        journal::restore(dir)?;
+        let mut inventory = Inventory::open(dir, exists)?;
+        recovery::prepare(dir, &mut mark, &mut inventory)?;
         room_for_opening(dir, &reserve, options.free_bytes_min)?;
         let cache = tuning::cache(&options);
         let db_options = tuning::database(&options);
@@ -84,17 +87,29 @@ impl RocksEngine {
             let why = format!("shortened: {durable} changes were durable, {found} are left");
             return Err(Error::corrupt(dir.display().to_string(), why));
         }
+        let markers = SyncMarkers::of(dir)?.ok_or_else(|| {
+            Error::corrupt(dir.display().to_string(), "its file IDENTITY is truncated")
+        })?;
+        inventory.refresh().map_err(|e| Error::io(op.clone(), e))?;
+        let inventory = Arc::new(Mutex::new(inventory));
+        let period = Duration::from_millis(options.mark_interval_ms);
+        let background = File::open(dir.join(mark::FILE))
+            .and_then(|file| BackgroundSync::start(file, Arc::clone(&inventory), period))
+            .map_err(|e| Error::io(op, e))?;
         let store = Store {
             db,
             dir: dir.to_owned(),
-            wal: Mutex::new(Wal::new(dir, options.journal_bytes)),
+            wal: Mutex::new(Wal::new(dir, options.journal_bytes, inventory)),
             journal_allowed: AtomicBool::new(false),
             reserve,
             options,
             db_options,
             cache,
             poison: OnceLock::new(),
-            mark: Mutex::new(Marking { mark, raised: Instant::now() }),
+            markers,
+            synced: AtomicU64::new(mark.sequence()),
+            _background: background,
+            mark: Mutex::new(mark),
             wal_bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
         };
@@ -174,6 +189,7 @@ impl Store {
                 }
             }
         }
+        changes.put_log_data(self.markers.encode(self.synced.load(Ordering::Relaxed)));
         changes
     }
 
@@ -188,17 +204,14 @@ impl Store {
         let journal_allowed = self.journal_allowed.load(Ordering::Relaxed);
         wal.sync(&self.db, journal_allowed).map_err(|error| self.poisoned_by(error))?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
-        self.raise_mark(sequence, Duration::from_millis(self.options.mark_interval_ms));
+        self.record_synced(sequence);
         Ok(Sequence(sequence))
     }
 
-    fn raise_mark(&self, sequence: u64, interval: Duration) {
-        let mut marking = self.mark.lock().unwrap_or_else(PoisonError::into_inner);
-        if marking.raised.elapsed() < interval {
-            return;
-        }
-        marking.raised = Instant::now();
-        if let Err(error) = marking.mark.raise(sequence) {
+    fn record_synced(&self, sequence: u64) {
+        self.synced.fetch_max(sequence, Ordering::Relaxed);
+        let raised = self.mark.lock().unwrap_or_else(PoisonError::into_inner).raise(sequence);
+        if let Err(error) = raised {
             tracing::warn!(dir = %self.dir.display(), %error, "the mark could not be raised");
         }
     }
@@ -229,7 +242,11 @@ impl Drop for Store {
         }
         let sequence = self.db.latest_sequence_number();
         match self.wal.get_mut().unwrap_or_else(PoisonError::into_inner).close(&self.db) {
-            Ok(()) => self.raise_mark(sequence, Duration::ZERO),
+            Ok(()) => {
+                self.record_synced(sequence);
+                // An older mark is true as well.
+                let _ = self.mark.get_mut().unwrap_or_else(PoisonError::into_inner).sync();
+            }
             Err(error) => {
                 tracing::warn!(dir = %self.dir.display(), %error, "the last sync failed");
             }

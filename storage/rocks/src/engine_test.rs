@@ -45,9 +45,11 @@ pub fn numbers(view: &dyn View, family: Family, order: Order) -> Vec<u32> {
 /// What a kill would leave.
 pub fn image(dir: &Path, to: &Path) -> PathBuf {
     fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(dir).unwrap() {
-        let entry = entry.unwrap();
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+    let mut names: Vec<_> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name()).collect();
+    // The mark first: it must not describe a later state than the other files have.
+    names.sort_by_key(|name| name != crate::mark::FILE);
+    for name in names {
+        fs::copy(dir.join(&name), to.join(name)).unwrap();
     }
     to.to_owned()
 }

@@ -16,6 +16,9 @@
 //!
 //! Log files are only appended to and their numbers aren't used twice, so it is always right to
 //! write a copy back, however old it is. A store that was closed has no journal.
+//!
+//! The last block of a journal that is in use begins with [`TRAILER`], which shows that the file
+//! was neither truncated nor zeroed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -25,6 +28,8 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, BufMut};
 use kontiki_storage::Error;
 
+use crate::wal;
+
 /// The file, in the directory of the engine.
 pub const FILE: &str = "wal.journal";
 
@@ -32,6 +37,8 @@ pub const FILE: &str = "wal.journal";
 pub const BLOCK: usize = 4096;
 
 const HEADER: usize = 32;
+
+const TRAILER: &[u8] = b"end of the journal";
 
 /// Above this, writing the bytes twice costs more than it saves.
 const FRAME_BYTES_MAX: usize = 8 * BLOCK;
@@ -65,12 +72,18 @@ impl Journal {
         let file = File::create(dir.join(FILE))?;
         let capacity = bytes / BLOCK * BLOCK;
         // One by one, or the system caches them in larger units, and writes those.
-        for at in (0..capacity).step_by(BLOCK) {
+        for at in (0..=capacity).step_by(BLOCK) {
             file.write_all_at(&[0; BLOCK], at as u64)?;
         }
         file.sync_all()?;
         File::open(dir)?.sync_all()?;
         Ok(Self { file, capacity, used: 0, lap: rand::random(), frame: Vec::new() })
+    }
+
+    /// Writes the trailer, durably; to be called before the first copy.
+    pub fn activate(&self) -> io::Result<()> {
+        self.file.write_all_at(TRAILER, self.capacity as u64)?;
+        self.file.sync_data()
     }
 
     /// The longest copy that [`Self::copy`] takes now.
@@ -107,24 +120,46 @@ impl Journal {
     }
 }
 
-/// Writes the copies of a journal back into the log, durably, and removes the journal.
-pub fn restore(dir: &Path) -> Result<(), Error> {
+/// The content of the journal, which is empty if there is none and none was in use.
+pub fn read(dir: &Path, was_in_use: bool) -> Result<Vec<u8>, Error> {
     let path = dir.join(FILE);
-    let failed = |e| Error::io(format!("restoring the log from {}", path.display()), e);
-    let Some(bytes) = existing(fs::read(&path)).map_err(failed)? else { return Ok(()) };
-    if let Some((from, copy)) = last_lap(&bytes) {
-        let path = log_path(dir, from.file);
-        // It is gone once all of its rows are in sorted files.
-        if let Some(log) = existing(OpenOptions::new().write(true).open(&path)).map_err(failed)? {
-            let left = log.metadata().map_err(failed)?.len();
-            if left < from.offset {
-                let why = format!("shortened: {} bytes were durable, {left} are left", from.offset);
-                return Err(Error::corrupt(path.display().to_string(), why));
-            }
-            log.write_all_at(&copy, from.offset).and_then(|()| log.sync_data()).map_err(failed)?;
-        }
+    let failed = |e| Error::io(format!("reading {}", path.display()), e);
+    let bytes = existing(fs::read(&path)).map_err(failed)?.unwrap_or_default();
+    if was_in_use && !bytes.chunks(BLOCK).last().is_some_and(|last| last.starts_with(TRAILER)) {
+        let why = "it is missing, truncated or overwritten, and the node was not stopped cleanly";
+        return Err(Error::corrupt(path.display().to_string(), why));
     }
-    remove(dir).map_err(failed)
+    Ok(bytes)
+}
+
+/// Writes the copies of a journal back into the log, durably.
+pub fn restore(dir: &Path, bytes: &[u8]) -> Result<(), Error> {
+    if let Some((from, copy)) = last_lap(bytes)
+        && let Some(log) = log_reaching(dir, from)?
+    {
+        let written = log.write_all_at(&copy, from.offset).and_then(|()| log.sync_data());
+        written.map_err(|e| Error::io(format!("restoring the log in {}", dir.display()), e))?;
+    }
+    // The journals of release 2a7ad36 have no sync markers, and only this reveals their damage.
+    last_frame(bytes).map_or(Ok(()), |from| log_reaching(dir, from).map(drop))
+}
+
+/// Opens a log file that was durable up to a position. `None`: its rows are in sorted files.
+fn log_reaching(dir: &Path, durable: Position) -> Result<Option<File>, Error> {
+    let path = log_path(dir, durable.file);
+    let failed = |e| Error::io(format!("opening {}", path.display()), e);
+    let corrupt = |why: String| Err(Error::corrupt(path.display().to_string(), why));
+    let Some(log) = existing(OpenOptions::new().write(true).open(&path)).map_err(failed)? else {
+        let has_successor = wal::files(dir).any(|(number, _)| number > durable.file);
+        return if has_successor { Ok(None) } else { corrupt("the file is missing".to_owned()) };
+    };
+    let (left, synced) = (log.metadata().map_err(failed)?.len(), durable.offset);
+    if left < synced {
+        return corrupt(format!(
+            "shortened, or {FILE} is damaged: {synced} bytes were durable, {left} are left"
+        ));
+    }
+    Ok(Some(log))
 }
 
 /// Removes the journal of a directory, if there is one.
@@ -132,7 +167,8 @@ pub fn remove(dir: &Path) -> io::Result<()> {
     existing(fs::remove_file(dir.join(FILE))).map(drop)
 }
 
-fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+/// `None` instead of the error for a missing file.
+pub fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
@@ -147,13 +183,42 @@ struct Frame<'a> {
 
 impl<'a> Frame<'a> {
     fn read(bytes: &'a [u8]) -> Option<Self> {
-        let (mut header, rest) = bytes.split_at_checked(HEADER)?;
-        let sum = header.get_u32_le();
-        let copy = rest.get(..header.get_u32_le() as usize)?;
-        let lap = header.get_u64_le();
-        let from = Position { file: header.get_u64_le(), offset: header.get_u64_le() };
+        let Header { sum, length, lap, from } = Header::read(bytes)?;
+        let copy = bytes[HEADER..].get(..length as usize)?;
         (crc32c::crc32c(&bytes[4..HEADER + copy.len()]) == sum).then_some(Self { lap, from, copy })
     }
+}
+
+/// The start of a frame, unchecked.
+struct Header {
+    sum: u32,
+    length: u32,
+    lap: u64,
+    from: Position,
+}
+
+impl Header {
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let mut header = bytes.get(..HEADER)?;
+        Some(Self {
+            sum: header.get_u32_le(),
+            length: header.get_u32_le(),
+            lap: header.get_u64_le(),
+            from: Position { file: header.get_u64_le(), offset: header.get_u64_le() },
+        })
+    }
+}
+
+/// The position of the last intact frame of the first frame's lap, also behind damaged ones. A
+/// frame is written only when the log is durable up to its position.
+fn last_frame(bytes: &[u8]) -> Option<Position> {
+    let first = Header::read(bytes)?;
+    // If the lap of the first frame is damaged, its successor is known by its position.
+    let next = Position { offset: first.from.offset.wrapping_add(first.length.into()), ..first.from };
+    let is_damaged = Frame::read(bytes).is_none();
+    let frames = (0..bytes.len()).step_by(BLOCK).filter_map(|at| Frame::read(&bytes[at..]));
+    let mut of_lap = frames.filter(|it| it.lap == first.lap || (is_damaged && it.from == next));
+    of_lap.next_back().map(|frame| frame.from)
 }
 
 /// The copies up to the first frame that is torn or of an earlier lap, and where they belong.

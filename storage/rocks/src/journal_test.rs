@@ -35,13 +35,16 @@ impl Files {
         fs::read(self.dir.path().join(FILE)).unwrap()
     }
 
+    fn restore(&self) -> Result<(), Error> {
+        restore(self.dir.path(), &read(self.dir.path(), false)?)
+    }
+
     /// How long the log is again after it was cut to a length.
     fn restored(&self, left: usize) -> Result<usize, Error> {
         fs::write(self.log(), &self.content[..left]).unwrap();
-        restore(self.dir.path())?;
+        self.restore()?;
         let log = fs::read(self.log()).unwrap();
         assert!(self.content.starts_with(&log), "other bytes have come back");
-        assert!(!self.dir.path().join(FILE).exists());
         Ok(log.len())
     }
 }
@@ -65,7 +68,7 @@ fn it_fills_to_the_last_byte_and_never_grows() {
         files.copy(end..end + room);
         end += room;
     }
-    assert_eq!((files.journal.room(), files.stored().len()), (0, 12 * BLOCK));
+    assert_eq!((files.journal.room(), files.stored().len()), (0, 13 * BLOCK));
     assert_eq!(files.restored(10).unwrap(), end);
 }
 
@@ -113,7 +116,9 @@ fn a_log_that_is_longer_or_gone_stays_so() {
     let mut files = Files::new();
     files.copy(10..100);
     fs::remove_file(files.log()).unwrap();
-    restore(files.dir.path()).unwrap();
+    assert!(files.restore().unwrap_err().is_corrupt(), "the newest log file is never deleted");
+    fs::write(log_path(files.dir.path(), NUMBER + 1), "").unwrap();
+    files.restore().unwrap();
     assert!(!files.log().exists());
 }
 
@@ -122,5 +127,34 @@ fn a_log_that_ends_before_the_copies_is_corrupt() {
     let mut files = Files::new();
     files.copy(10..100);
     assert!(files.restored(9).unwrap_err().is_corrupt());
-    assert!(restore(files.dir.path()).unwrap_err().is_corrupt(), "it stays refused");
+    assert!(files.restore().unwrap_err().is_corrupt(), "it stays refused");
+}
+
+#[test]
+fn a_damaged_frame_before_an_intact_one_is_corrupt_without_sync_markers() {
+    for at in (0..HEADER + 2).flat_map(|at| [at, BLOCK + at]) {
+        let mut files = Files::new();
+        for start in [10, 20, 30] {
+            files.copy(start..start + 10);
+        }
+        files.journal.file.write_all_at(&[files.stored()[at] ^ 1], at as u64).unwrap();
+        assert!(files.restored(10).unwrap_err().is_corrupt(), "byte {at}");
+        assert_eq!(files.restored(40).unwrap(), 40, "byte {at}: the log has everything");
+    }
+}
+
+#[test]
+fn a_torn_first_frame_before_frames_of_an_earlier_lap_is_no_damage() {
+    for written_sector in 0..BLOCK / 512 {
+        let mut files = Files::new();
+        files.copy(0..4_000);
+        files.copy(4_000..4_010);
+        let mut torn = files.stored();
+        files.journal.rewind();
+        files.copy(5_000..9_000);
+        let sector = written_sector * 512..(written_sector + 1) * 512;
+        torn[sector.clone()].copy_from_slice(&files.stored()[sector]);
+        fs::write(files.dir.path().join(FILE), torn).unwrap();
+        assert_eq!(files.restored(5_000).unwrap(), 5_000);
+    }
 }

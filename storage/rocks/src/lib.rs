@@ -6,10 +6,9 @@
 //! the first record that is damaged or missing (`PointInTime`), because a power cut may leave the
 //! pages of an unfinished sync in any order: stricter modes would refuse such a store, on all
 //! nodes at once where they share the power. That alone would also drop damaged writes that had
-//! been synced, so a [mark](mark) beside the log says up to which sequence all was durable: a
-//! store that comes back with less is reported as corrupt. The mark is at most
-//! [`mark_interval_ms`](Options::mark_interval_ms) of syncs behind: damage to writes that were
-//! synced after it can't be told from a torn tail, and is not noticed.
+//! been synced. So each write carries a marker of the sequence that was durable before it, and a
+//! [mark](mark) beside the log has the newest one: a store that comes back with less is reported as
+//! corrupt. So is one whose journal or MANIFEST doesn't match its inventory.
 //!
 //! A sync of a few bytes makes a copy of them durable instead of the log, in a
 //! [journal](Options::journal_bytes). It is written back into the log before RocksDB opens it.
@@ -25,9 +24,12 @@ pub mod mark;
 
 mod engine;
 mod full;
+mod inventory;
 mod journal;
 mod options;
+mod recovery;
 mod reserve;
+mod sync_marker;
 mod tuning;
 mod view;
 mod wal;
@@ -35,6 +37,8 @@ mod wal;
 pub use engine::RocksEngine;
 pub use options::{InvalidOption, Options};
 
+#[cfg(test)]
+mod damage_test;
 #[cfg(test)]
 mod engine_test;
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The mark: up to which sequence all writes were durable once.
 //!
 //! A file of two slots that are written in turn, each with a checksum, so that a torn write
-//! leaves the other. It is not synced: a mark that gets lost leaves an older one, which is true
-//! as well.
+//! leaves the other. It is raised after every sync of the log, and synced in the background: a mark
+//! that gets lost leaves an older one, which is true as well.
 //!
 //! The file is locked while it is open. RocksDB's own lock comes too late for the journal, which a
 //! second process would take away from the first.
@@ -19,7 +19,7 @@ pub const FILE: &str = "durable.mark";
 
 const MAGIC: &[u8; 4] = b"kmk1";
 /// Slots are blocks apart, so that one torn block harms one of them.
-const STRIDE: u64 = 4096;
+pub(crate) const STRIDE: u64 = 4096;
 const SLOT: usize = 16;
 
 /// The open file.
@@ -45,7 +45,7 @@ impl Mark {
         options.read(true).write(true).create(true).truncate(false);
         let file = options.open(&path).map_err(io)?;
         file.try_lock().map_err(|e| io(locked(e)))?;
-        let slots = [read(&file, 0).map_err(io)?, read(&file, 1).map_err(io)?];
+        let slots = slots(&file).map_err(io)?;
         let newest = (0u64..).zip(slots).filter_map(|(n, s)| Some((s?, n))).max();
         match newest {
             Some((sequence, slot)) => Ok(Self { file, sequence, slot }),
@@ -75,6 +75,10 @@ impl Mark {
     /// I/O. The older mark is in place then.
     pub fn raise(&mut self, sequence: u64) -> io::Result<()> {
         if sequence <= self.sequence { Ok(()) } else { self.put(sequence) }
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
     }
 
     fn put(&mut self, sequence: u64) -> io::Result<()> {
@@ -107,6 +111,11 @@ fn encode(sequence: u64) -> [u8; SLOT] {
     let sum = crc32c::crc32c(&bytes[..12]);
     bytes[12..].copy_from_slice(&sum.to_le_bytes());
     bytes
+}
+
+/// The sequences in both slots.
+pub(crate) fn slots(file: &File) -> io::Result<[Option<u64>; 2]> {
+    Ok([read(file, 0)?, read(file, 1)?])
 }
 
 fn read(file: &File, slot: u64) -> io::Result<Option<u64>> {

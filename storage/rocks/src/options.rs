@@ -33,7 +33,8 @@ pub struct Options {
     pub open_files_max: u32,
     /// Keys and values of one write.
     pub batch_bytes_max: usize,
-    /// Milliseconds between updates of the mark of what is durable, while there are syncs.
+    /// Milliseconds between background syncs of the mark of what is durable. After a power cut, a
+    /// write-ahead log that lacks only writes of this period can't be told from a torn one.
     pub mark_interval_ms: u64,
 }
 

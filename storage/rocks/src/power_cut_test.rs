@@ -26,7 +26,7 @@ fn log_end(dir: &Path) -> (PathBuf, usize) {
 }
 
 /// Has RocksDB begin another log file, and waits until it leaves the directory alone.
-fn flush(engine: &RocksEngine, family: Family) {
+pub fn flush(engine: &RocksEngine, family: Family) {
     let store = &engine.store;
     store.db.flush_cf(store.handle(family)).unwrap();
     store.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
@@ -100,7 +100,7 @@ fn small_writes_sync_the_log_once_for_each_lap_of_the_journal() {
 }
 
 #[test]
-fn the_journal_is_needed_after_a_power_cut_only_and_its_loss_is_noticed() {
+fn the_journal_is_needed_after_a_crash_and_its_loss_is_noticed() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("open");
     let engine = with_journal(&dir, small());
@@ -113,9 +113,7 @@ fn the_journal_is_needed_after_a_power_cut_only_and_its_loss_is_noticed() {
     for dir in [&cut, &lost] {
         fs::write(newest(dir, "log"), &durable).unwrap();
     }
-    for dir in [&killed, &lost] {
-        fs::remove_file(dir.join(FILE)).unwrap();
-    }
+    fs::remove_file(lost.join(FILE)).unwrap();
     for dir in [killed, cut] {
         // Turning it off doesn't give up what it holds.
         let engine = RocksEngine::open(&dir, Options { journal_bytes: 0, ..small() }).unwrap();

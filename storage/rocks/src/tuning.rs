@@ -16,6 +16,8 @@ pub fn database(options: &Options) -> rocksdb::Options {
     db.create_missing_column_families(true);
     db.set_paranoid_checks(true);
     db.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+    // Recovery would otherwise skip an older log file that is missing or truncated.
+    db.set_track_and_verify_wals_in_manifest(true);
     db.set_manual_wal_flush(true);
     // A file that is used again may end in old records: a torn tail couldn't be told from them.
     db.set_recycle_log_file_num(0);

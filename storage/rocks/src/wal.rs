@@ -5,12 +5,14 @@ use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_storage::{Error, Family};
 use rocksdb::DB;
 use rocksdb::properties::CURRENT_SUPER_VERSION_NUMBER;
 use rustix::fs::Advice;
 
+use crate::inventory::Inventory;
 use crate::journal::{self, Journal, Position};
 use crate::view::convert;
 
@@ -22,6 +24,9 @@ const PIECE_BYTES: u64 = 32 << 10;
 pub struct Wal {
     dir: PathBuf,
     journal: Option<Journal>,
+    /// Whether the inventory lists the journal, which it must before the first copy.
+    journal_is_listed: bool,
+    inventory: Arc<Mutex<Inventory>>,
     /// All before this is durable, in the log or in the journal.
     durable: Option<End>,
 }
@@ -36,7 +41,7 @@ struct End {
 
 impl Wal {
     /// With a journal of this size, if that isn't 0 and it can be created.
-    pub fn new(dir: &Path, journal_bytes: usize) -> Self {
+    pub fn new(dir: &Path, journal_bytes: usize, inventory: Arc<Mutex<Inventory>>) -> Self {
         let created = (journal_bytes > 0).then(|| Journal::create(dir, journal_bytes)).transpose();
         let journal = created.unwrap_or_else(|error| {
             tracing::warn!(dir = %dir.display(), %error,
@@ -45,7 +50,7 @@ impl Wal {
             let _ = journal::remove(dir);
             None
         });
-        Self { dir: dir.to_owned(), journal, durable: None }
+        Self { dir: dir.to_owned(), journal, journal_is_listed: false, inventory, durable: None }
     }
 
     /// Makes all writes durable that have returned.
@@ -54,6 +59,11 @@ impl Wal {
         let Some(journal) = self.journal.as_mut().filter(|_| journal_allowed) else {
             return flush(true);
         };
+        if !self.journal_is_listed {
+            let listed = journal.activate().and_then(|()| lock(&self.inventory).set_journal(true));
+            listed.map_err(|e| Error::io(format!("sync of {}", self.dir.display()), e))?;
+            self.journal_is_listed = true;
+        }
         flush(false)?;
         let before = self.durable.take();
         let now = current_file(&self.dir, db, before);
@@ -79,10 +89,15 @@ impl Wal {
     pub fn close(&mut self, db: &DB) -> Result<(), Error> {
         self.journal = None;
         self.sync(db, false)?;
+        let mut inventory = lock(&self.inventory);
         // One that stays does no harm.
-        let _ = journal::remove(&self.dir);
-        Ok(())
+        let _ = inventory.set_journal(false).and_then(|()| journal::remove(&self.dir));
+        inventory.refresh().map_err(|e| Error::io(format!("closing {}", self.dir.display()), e))
     }
+}
+
+fn lock(inventory: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
+    inventory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl End {
@@ -128,7 +143,7 @@ fn version(db: &DB) -> Option<u64> {
 }
 
 /// The log's files, with their numbers.
-fn files(dir: &Path) -> impl Iterator<Item = (u64, fs::DirEntry)> {
+pub fn files(dir: &Path) -> impl Iterator<Item = (u64, fs::DirEntry)> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| {
         Some((entry.file_name().to_str()?.strip_suffix(".log")?.parse().ok()?, entry))

@@ -17,7 +17,7 @@ use kontiki_storage::Engine;
 use kontiki_storage::files::Files;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
-use kontiki_storage_rocks::RocksEngine;
+use kontiki_storage_rocks::{RocksEngine, mark};
 
 use super::folder::{Folder, FolderError};
 use crate::config::{Config, ListenOptions};
@@ -88,6 +88,11 @@ impl Storage {
         let (row_options, segment_options) = (config.storage.clone(), config.segments.clone());
         let opened =
             tokio::task::spawn_blocking(move || -> Result<Self, kontiki_storage::Error> {
+                // The rows are created first. Without them, the node would pass for a new one.
+                if segments.exists() && !rows.join(mark::FILE).exists() {
+                    let rows = rows.display().to_string();
+                    return Err(kontiki_storage::Error::corrupt(rows, "its files are missing"));
+                }
                 let engine: Arc<dyn Engine> = RocksEngine::open(&rows, row_options)?;
                 let payloads = Arc::new(Files::open(&segments, segment_options)?);
                 Ok(Self { engine, payloads })
@@ -259,6 +264,15 @@ mod tests {
         assert!(full.contains("free some space"), "{full}");
         let other = told(kontiki_storage::Error::io("opening", io::ErrorKind::NotFound.into()));
         assert!(!other.contains("free some") && !other.contains("move"), "{other}");
+    }
+
+    #[tokio::test]
+    async fn segments_without_rows_are_damage() {
+        let scratch = tempfile::tempdir().unwrap();
+        let folder = Folder::take(scratch.path()).unwrap();
+        std::fs::create_dir(folder.segments()).unwrap();
+        let failure = Storage::open(&folder, &Config::default()).await.err().expect("refused");
+        assert_eq!(failure.status, Exit::Data.code(), "{failure}");
     }
 
     #[test]

@@ -1,0 +1,161 @@
+//! The inventory: the files that a store must find when it is opened again.
+//!
+//! Nothing else would miss a journal. And RocksDB takes a MANIFEST that is truncated, or has a
+//! damaged length in its last block, for a torn write: it would forget sorted files whose log it
+//! has deleted.
+//!
+//! The inventory is stored twice, in unused parts of the [mark](crate::mark)'s file. It applies
+//! only while `CURRENT` names its MANIFEST. RocksDB begins another one whenever it opens a store,
+//! so an older release, which ignores the inventory, also invalidates it.
+//!
+//! | bytes | little-endian |
+//! |---|---|
+//! | 8 | number of the MANIFEST |
+//! | 8 | its durable length |
+//! | 4 | CRC-32C of that part of it |
+//! | 1 | 1 if the journal is in use |
+//! | 4 | CRC-32C of the above |
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use bytes::{Buf, BufMut};
+use kontiki_storage::Error;
+
+use crate::mark;
+
+const COPIES: [u64; 2] = [512, mark::STRIDE + 512];
+const ENTRY_BYTES: usize = 25;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Entry {
+    manifest: u64,
+    length: u64,
+    crc: u32,
+    has_journal: bool,
+}
+
+/// The inventory of a store whose mark is locked.
+pub struct Inventory {
+    dir: PathBuf,
+    file: File,
+    entry: Entry,
+}
+
+impl Inventory {
+    /// Reads the inventory, and checks the MANIFEST against it.
+    pub fn open(dir: &Path, store_exists: bool) -> Result<Self, Error> {
+        let path = dir.join(mark::FILE);
+        let failed = |e| Error::io(format!("reading {}", path.display()), e);
+        let file = OpenOptions::new().write(true).open(&path).map_err(failed)?;
+        let bytes = fs::read(&path).map_err(failed)?;
+        let copy = |at: u64| Entry::decode(bytes.get(usize::try_from(at).ok()?..)?);
+        let stored = COPIES.into_iter().find_map(copy).unwrap_or_default();
+        let entry = if store_exists { verified(dir, stored)? } else { Entry::default() };
+        Ok(Self { dir: dir.to_owned(), file, entry })
+    }
+
+    /// Whether the journal was in use, and may have the only copy of synced writes.
+    pub fn has_journal(&self) -> bool {
+        self.entry.has_journal
+    }
+
+    /// Records, durably, whether the journal is in use.
+    pub fn set_journal(&mut self, has_journal: bool) -> io::Result<()> {
+        self.store(Entry { has_journal, ..self.entry })
+    }
+
+    /// Records, durably, the MANIFEST as it is now.
+    pub fn refresh(&mut self) -> io::Result<()> {
+        let (manifest, file) = current_manifest(&self.dir)?;
+        let mut entry = self.entry;
+        if entry.manifest != manifest {
+            entry = Entry { manifest, length: 0, crc: 0, ..entry };
+        }
+        entry.extend(&file, u64::MAX)?;
+        if entry != self.entry {
+            // RocksDB may not have synced its last record yet.
+            file.sync_data()?;
+        }
+        self.store(entry)
+    }
+
+    fn store(&mut self, entry: Entry) -> io::Result<()> {
+        if entry != self.entry {
+            for at in COPIES {
+                self.file.write_all_at(&entry.encode(), at)?;
+                self.file.sync_data()?;
+            }
+            self.entry = entry;
+        }
+        Ok(())
+    }
+}
+
+/// The stored entry if it is about the current MANIFEST, or else an empty one.
+fn verified(dir: &Path, stored: Entry) -> Result<Entry, Error> {
+    let corrupt = |why: String| Error::corrupt(dir.display().to_string(), why);
+    let failed = |e: io::Error| {
+        if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) {
+            return corrupt("its file CURRENT is damaged, or its MANIFEST is missing".to_owned());
+        }
+        Error::io(format!("reading the MANIFEST in {}", dir.display()), e)
+    };
+    let (manifest, file) = current_manifest(dir).map_err(failed)?;
+    if manifest != stored.manifest {
+        return Ok(Entry::default());
+    }
+    let mut found = Entry { length: 0, crc: 0, ..stored };
+    found.extend(&file, stored.length).map_err(failed)?;
+    if found != stored {
+        return Err(corrupt(format!("its file MANIFEST-{manifest:06} is damaged or truncated")));
+    }
+    Ok(stored)
+}
+
+fn current_manifest(dir: &Path) -> io::Result<(u64, File)> {
+    let current = fs::read_to_string(dir.join("CURRENT"))?;
+    let name = current.trim_end();
+    let number = name.strip_prefix("MANIFEST-").and_then(|number| number.parse().ok());
+    Ok((number.ok_or(ErrorKind::InvalidData)?, File::open(dir.join(name))?))
+}
+
+impl Entry {
+    /// Adds at most `limit` further bytes of the MANIFEST.
+    fn extend(&mut self, mut manifest: &File, limit: u64) -> io::Result<()> {
+        manifest.seek(SeekFrom::Start(self.length))?;
+        let (mut rest, mut chunk) = (manifest.take(limit), [0; 8192]);
+        loop {
+            let count = rest.read(&mut chunk)?;
+            if count == 0 {
+                return Ok(());
+            }
+            self.crc = crc32c::crc32c_append(self.crc, &chunk[..count]);
+            self.length += count as u64;
+        }
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(ENTRY_BYTES);
+        bytes.put_u64_le(self.manifest);
+        bytes.put_u64_le(self.length);
+        bytes.put_u32_le(self.crc);
+        bytes.put_u8(self.has_journal.into());
+        bytes.put_u32_le(crc32c::crc32c(&bytes));
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let bytes = bytes.get(..ENTRY_BYTES)?;
+        let mut fields = bytes;
+        let entry = Self {
+            manifest: fields.get_u64_le(),
+            length: fields.get_u64_le(),
+            crc: fields.get_u32_le(),
+            has_journal: fields.get_u8() == 1,
+        };
+        (entry.encode() == bytes).then_some(entry)
+    }
+}

@@ -1,0 +1,108 @@
+//! Sync markers: each write tells the write-ahead log up to which sequence it has been synced.
+//!
+//! RocksDB stops at the first damaged record, and can't tell a torn tail from damage to synced
+//! records. A marker behind that record can, and it becomes durable with the write that carries it,
+//! without a sync of its own. The journal copies markers with the rest of the log.
+//!
+//! | bytes | little-endian |
+//! |---|---|
+//! | 16 | tag: the end of the store's random id, so that a client's record can't pass for a marker |
+//! | 8 | sequence |
+//! | 4 | CRC-32C of both |
+//!
+//! A marker is RocksDB's "log data", which takes no sequence and is skipped by every release.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use kontiki_storage::Error;
+use memchr::memmem;
+
+use crate::{journal, wal};
+
+const TAG_BYTES: usize = 16;
+const MARKER_BYTES: usize = TAG_BYTES + 12;
+
+/// The framing of RocksDB's log (`db/log_format.h`): blocks of records, each behind a header of
+/// checksum (4 bytes), length (2) and type (1).
+pub const LOG_BLOCK_BYTES: usize = 32 << 10;
+const LOG_HEADER_BYTES: usize = 7;
+
+/// Writes and finds the markers of one store.
+#[derive(Clone, Copy)]
+pub struct SyncMarkers {
+    tag: [u8; TAG_BYTES],
+}
+
+impl SyncMarkers {
+    /// `None` if the store has no id: RocksDB writes it when it opens the store.
+    pub fn of(dir: &Path) -> Result<Option<Self>, Error> {
+        let path = dir.join("IDENTITY");
+        let id = journal::existing(fs::read(&path))
+            .map_err(|e| Error::io(format!("reading {}", path.display()), e))?;
+        Ok(id.and_then(|id| id.last_chunk().copied()).map(|tag| Self { tag }))
+    }
+
+    /// The marker for a sequence that is durable.
+    pub fn encode(self, sequence: u64) -> [u8; MARKER_BYTES] {
+        let mut marker = [0; MARKER_BYTES];
+        let (body, sum) = marker.split_at_mut(TAG_BYTES + 8);
+        body[..TAG_BYTES].copy_from_slice(&self.tag);
+        body[TAG_BYTES..].copy_from_slice(&sequence.to_le_bytes());
+        sum.copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
+        marker
+    }
+
+    /// The highest sequence of all markers, or 0. It ignores the framing, which may be damaged.
+    pub fn highest_in(self, bytes: &[u8]) -> u64 {
+        let sequence_at = |at: usize| {
+            let marker = bytes.get(at..at + MARKER_BYTES)?;
+            let sequence = u64::from_le_bytes(*marker[TAG_BYTES..].first_chunk()?);
+            (marker == self.encode(sequence)).then_some(sequence)
+        };
+        memmem::find_iter(bytes, &self.tag).filter_map(sequence_at).max().unwrap_or(0)
+    }
+
+    /// The highest sequence in all log files. Also makes recovery stop at holes in them.
+    pub fn scan_logs(self, dir: &Path) -> Result<u64, Error> {
+        wal::files(dir).try_fold(0, |highest, (_, entry)| {
+            let path = entry.path();
+            let failed = |e| Error::io(format!("checking {}", path.display()), e);
+            let log = OpenOptions::new().read(true).write(true).open(&path).map_err(failed)?;
+            Ok(self.scan_log(&log).map_err(failed)?.max(highest))
+        })
+    }
+
+    fn scan_log(self, log: &File) -> io::Result<u64> {
+        let (mut highest, mut hole) = (0, None);
+        let mut block = Vec::with_capacity(LOG_BLOCK_BYTES);
+        for offset in (0u64..).step_by(LOG_BLOCK_BYTES) {
+            block.clear();
+            if log.take(LOG_BLOCK_BYTES as u64).read_to_end(&mut block)? == 0 {
+                break;
+            }
+            highest = highest.max(self.highest_in(&block));
+            hole = hole.or_else(|| zeroed_header(&block).map(|at| offset + at as u64));
+        }
+        if let Some(at) = hole {
+            // RocksDB takes a header of zeros for padding, and would continue in the next block
+            // without the records in between. With a type, it fails its checksum instead.
+            log.write_all_at(&[1], at + LOG_HEADER_BYTES as u64 - 1)?;
+        }
+        Ok(highest)
+    }
+}
+
+/// The offset of the first record header in a block that has neither length nor type.
+fn zeroed_header(block: &[u8]) -> Option<usize> {
+    let mut at = 0;
+    loop {
+        let [.., low, high, kind] = *block.get(at..)?.first_chunk::<LOG_HEADER_BYTES>()?;
+        if [low, high, kind] == [0; 3] {
+            return Some(at);
+        }
+        at += LOG_HEADER_BYTES + usize::from(u16::from_le_bytes([low, high]));
+    }
+}
