@@ -13,7 +13,7 @@ use crate::options::in_range;
 pub enum Acks {
     /// At once; failures are not reported, offsets are not known.
     None,
-    /// When the leader has it in its log, not yet durably; offsets are not known.
+    /// When at least the leader has it in its log; offsets are not known.
     Leader,
     /// When a quorum has it on disk.
     #[default]

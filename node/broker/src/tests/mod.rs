@@ -12,6 +12,7 @@ mod cluster;
 mod consumers;
 mod credentials;
 mod draining;
+mod durability;
 mod eras;
 mod exchanges;
 mod failures;

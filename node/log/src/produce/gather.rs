@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use kontiki_domain::settings::Settings;
+use kontiki_domain::settings::{Settings, UNLIMITED};
 use kontiki_shards::{Claim, Error, Place, Router, Routing};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::oneshot;
@@ -64,13 +64,26 @@ impl Gatherer {
 
 impl Log {
     /// Whether a write may share a batch with others.
-    pub(super) fn is_small(&self, data: &Data, acks: Acks, routing: Routing) -> bool {
+    pub(super) fn is_small(&self, data: &Data, settings: &Settings, acks: Acks, routing: Routing) -> bool {
         let Data::Records(set) = data else { return false };
         let limit = self.node.options.produce.gather_bytes_max;
         acks == Acks::Quorum
             && routing == Routing::Forward
             && set.producer.is_none()
             && data.bytes() <= limit / 2
+            && self.has_safe_timestamps(set, settings)
+    }
+
+    /// `apply` refuses a whole batch for one timestamp, so a write that is near a limit of its
+    /// topic is not gathered with others.
+    fn has_safe_timestamps(&self, set: &RecordSet, settings: &Settings) -> bool {
+        let mut now = None;
+        let within = |distance: i64, limit: i64| limit == UNLIMITED || distance <= limit / 2;
+        set.records.iter().map(|record| record.timestamp_ms).filter(|ms| *ms != 0).all(|ms| {
+            let now = *now.get_or_insert_with(|| self.node.time_ms());
+            within(ms.saturating_sub(now), settings.timestamp_ahead_ms_max)
+                && within(now.saturating_sub(ms), settings.timestamp_behind_ms_max)
+        })
     }
 
     /// Writes at once where nothing of the partition is under way, or waits to be gathered.

@@ -28,7 +28,8 @@ pub use kontiki_shards::batch::Record;
 pub enum Acks {
     /// At once; failures are not reported.
     None,
-    /// When the leader has taken it into its log.
+    /// Promises only the leader's log, and no offset. It still waits until the write is applied,
+    /// because only then is it known not to be refused.
     Leader,
     /// When a quorum has it on disk.
     #[default]
@@ -40,7 +41,7 @@ pub enum Acks {
 pub enum Durability {
     /// Nothing is known.
     None,
-    /// It is in the leader's log, not yet durable.
+    /// It is at least in the leader's log.
     Leader,
     /// It is on the disks of a quorum.
     QuorumFsync,
@@ -177,9 +178,8 @@ impl Log {
     ) -> Result<Write, Error> {
         let place = self.node.catalog.place(&name.topic, name.number)?;
         let settings = self.node.catalog.settings_of(place.topic);
-        let acks = acks.with(settings.durability);
         let about = |error: Error| error.about(name);
-        if self.is_small(&data, acks, routing)
+        if self.is_small(&data, &settings, acks, routing)
             && let Data::Records(set) = data
         {
             let name = name.clone();
@@ -189,8 +189,9 @@ impl Log {
         self.flush(place.partition);
         let batch = self.checked_batch(data, &settings).map_err(about)?;
         let ack = match acks {
-            Acks::None | Acks::Leader => Ack::Accepted,
-            Acks::Quorum => Ack::Applied,
+            Acks::None => Ack::Accepted,
+            // Whatever the topic's `durability` is: `apply` can refuse any batch.
+            Acks::Leader | Acks::Quorum => Ack::Applied,
         };
         let proposed = self.propose_batch(
             place,
@@ -242,18 +243,6 @@ impl Log {
     }
 }
 
-impl Acks {
-    /// A topic may ask for less than the default; a request that asks for still less gets it.
-    fn with(self, durability: kontiki_domain::settings::Durability) -> Self {
-        use kontiki_domain::settings::Durability::{Leader, QuorumFsync, QuorumMemory};
-        match (self, durability) {
-            (Self::Quorum, Leader) => Self::Leader,
-            // A quorum's memory is not told from its disks: what is on the disks is in memory.
-            (acks, Leader | QuorumFsync | QuorumMemory) => acks,
-        }
-    }
-}
-
 impl Data {
     fn bytes(&self) -> usize {
         match self {
@@ -300,11 +289,13 @@ impl Write {
                 let answer = tokio::time::timeout_at(deadline, &mut proposed).await;
                 let answer = answer.unwrap_or_else(|_| Err(proposed.late()));
                 let reply = answer.map_err(|error| error.about(&name))?;
-                if acks == Acks::Leader {
-                    return Ok(Produced::unknown(Durability::Leader));
-                }
                 let outcome = decode_outcome(&reply)?;
                 match outcome.map_err(|rejection| Error::from(rejection).about(&name))? {
+                    shard::Reply::Partition(partition::Reply::Appended(_))
+                        if acks == Acks::Leader =>
+                    {
+                        Ok(Produced::unknown(Durability::Leader))
+                    }
                     shard::Reply::Partition(partition::Reply::Appended(appended)) => {
                         Ok(appended.into())
                     }

@@ -21,7 +21,7 @@ use sender::Sender;
 enum AcksArg {
     /// At once; failures are not noticed.
     None,
-    /// When the leader has it, not yet durably.
+    /// When at least the leader has it; offsets are not reported.
     Leader,
     /// When a quorum has it on disk.
     Quorum,
