@@ -293,6 +293,19 @@ async fn a_consumer_reads_everything_once_while_streams_break() {
 }
 
 #[tokio::test]
+async fn a_consumer_from_a_time_gets_the_records_that_arrive_during_the_search() {
+    let cluster = Cluster::start().await;
+    let client = client(&cluster);
+    let producer = client.producer(options()).await.unwrap();
+    assert!(outcomes(send(&producer, 0..10).await).await.iter().all(Result::is_ok));
+    cluster.world.lock().unwrap().end_before_search = Some(4);
+    let mut consumer = client.consumer(ConsumerOptions::default()).unwrap();
+    consumer.assign("t", 0, Position::Timestamp(1)).await.unwrap();
+    assert!(outcomes(send(&producer, 10..11).await).await[0].is_ok());
+    assert_eq!(consumer.next().await.unwrap().records[0].offset, 4);
+}
+
+#[tokio::test]
 async fn an_offset_that_is_not_there() {
     let cluster = Cluster::start().await;
     let client = client(&cluster);

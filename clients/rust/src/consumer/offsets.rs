@@ -23,10 +23,13 @@ pub(crate) async fn find(
         Position::Latest => At::Latest(true),
         Position::Timestamp(ms) => At::TimestampMs(ms),
     };
-    match ask(client, topic, partition, at).await? {
-        Some(offset) => Ok(offset),
-        None => Ok(ask(client, topic, partition, At::Latest(true)).await?.unwrap_or(0)),
-    }
+    // For a time that no record has reached. An end that is read after the search would skip the
+    // records that arrived in between.
+    let end = match at {
+        At::TimestampMs(_) => ask(client, topic, partition, At::Latest(true)).await?,
+        At::Earliest(_) | At::Latest(_) => None,
+    };
+    Ok(ask(client, topic, partition, at).await?.or(end).unwrap_or(0))
 }
 
 /// Where partitions begin or end, asked about together and once; at most 1,024.

@@ -57,6 +57,8 @@ pub struct World {
     pub epoch: u32,
     pub forwarded: u32,
     pub duplicates: u32,
+    /// The end of the log as clients see it until the next search by time.
+    pub end_before_search: Option<u64>,
 }
 
 impl World {
@@ -380,12 +382,15 @@ impl Log for Node {
         request: Request<v1::ListOffsetsRequest>,
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         use v1::list_offsets_request::query::At;
-        let world = self.world.lock().unwrap();
+        let mut world = self.world.lock().unwrap();
         let results = request.into_inner().queries.into_iter().map(|query| {
             let (found, offset) = match query.at.unwrap() {
                 At::Earliest(_) => (true, world.log_start),
-                At::Latest(_) => (true, world.end),
-                At::TimestampMs(_) => (false, 0),
+                At::Latest(_) => (true, world.end_before_search.unwrap_or(world.end)),
+                At::TimestampMs(_) => {
+                    world.end_before_search = None;
+                    (false, 0)
+                }
             };
             v1::list_offsets_response::Result { found, offset, ..Default::default() }
         });

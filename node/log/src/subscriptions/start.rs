@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use kontiki_domain::catalog::{Start, Subscription};
 use kontiki_shards::options::bounds;
-use kontiki_shards::wire::At;
+use kontiki_shards::wire::{At, Found};
 use kontiki_shards::{Error, Kind, Routing};
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
@@ -33,37 +33,40 @@ pub(super) async fn resolved(
     let chunks = partitions.iter().flat_map(|(shard, partitions)| {
         partitions.chunks(bounds::PARTITIONS_MAX).map(move |some| (*shard, some))
     });
-    let asked = chunks.map(|(shard, some)| async move {
-        let ask = async |at: At, ids: Vec<PartitionId>| {
-            let queries = ids.iter().map(|id| (*id, at)).collect();
-            let found = log.read_offsets(shard, queries, deadline, Routing::Forward).await?;
-            Ok::<_, Error>(ids.into_iter().zip(found).collect::<Vec<_>>())
+    let asked = chunks.map(|(shard, some)| {
+        let read = move |at: At| {
+            let queries = some.iter().map(|(id, ())| (*id, at)).collect();
+            log.read_offsets(shard, queries, deadline, Routing::Forward)
         };
-        let mut starts = Vec::with_capacity(some.len());
-        let mut later = Vec::new();
-        for (id, found) in ask(at, some.iter().map(|(id, ())| *id).collect()).await? {
-            match found {
-                Ok(found) => match found.offset {
-                    Some(offset) => starts.push((id, offset)),
-                    // Nothing is that new: what comes is.
-                    None => later.push(id),
-                },
-                Err(error) if error.kind == Kind::Internal => return Err(error),
-                Err(_) => {}
-            }
+        async move {
+            let starts = some.iter().zip(offsets_at(at, read).await?);
+            let known = starts.filter_map(|((id, ()), start)| Some((*id, start?)));
+            Ok::<_, Error>(known.collect::<Vec<_>>())
         }
-        if !later.is_empty() {
-            let ends = ask(At::Latest, later).await?;
-            starts
-                .extend(ends.into_iter().filter_map(|(id, found)| Some((id, found.ok()?.offset?))));
-        }
-        Ok::<_, Error>(starts)
     });
     let mut all = BTreeMap::new();
     for starts in join_all(asked).await {
         all.extend(starts?);
     }
     Ok(all)
+}
+
+/// The offset at `at` of each partition that `read` asks about, or its end if no record is that
+/// new. The ends are read first: a later end would skip the records that arrived in between.
+async fn offsets_at<F>(at: At, read: impl Fn(At) -> F) -> Result<Vec<Option<u64>>, Error>
+where
+    F: Future<Output = Result<Vec<Result<Found, Error>>, Error>>,
+{
+    let ends = read(At::Latest).await?;
+    let found = if at == At::Latest { ends.clone() } else { read(at).await? };
+    let start = |(found, end): (Result<Found, Error>, Result<Found, Error>)| {
+        match found.and_then(|found| if found.offset.is_some() { Ok(found) } else { end }) {
+            Ok(found) => Ok(found.offset),
+            Err(error) if error.kind == Kind::Internal => Err(error),
+            Err(_) => Ok(None),
+        }
+    };
+    found.into_iter().zip(ends).map(start).collect()
 }
 
 /// Where a durable subscription goes on in partitions; what isn't noted yet is noted.
@@ -121,4 +124,22 @@ fn only(partitions: &ByShard<()>, wanted: impl Fn(&PartitionId) -> bool) -> BySh
         }
     }
     some
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_record_that_arrives_after_the_search_by_time_is_not_skipped() {
+        let end = Cell::new(5);
+        let read = |at: At| {
+            let offset = (at == At::Latest).then(|| end.get());
+            end.set(end.get() + u64::from(at != At::Latest));
+            std::future::ready(Ok(vec![Ok(Found { offset, timestamp_ms: None, leader_epoch: 1 })]))
+        };
+        assert_eq!(offsets_at(At::Timestamp(1), read).await, Ok(vec![Some(5)]));
+    }
 }

@@ -194,13 +194,13 @@ async fn starts(
         Position::Latest => At::Latest(true),
         Position::Timestamp(ms) => At::TimestampMs(ms),
     };
-    let mut found = offsets(client, &args.topic, partitions, at).await?;
-    let missing: Vec<u32> =
-        partitions.iter().filter(|its| !found.contains_key(its)).copied().collect();
-    if !missing.is_empty() {
-        // Nothing is as young as the time asked for.
-        found.extend(offsets(client, &args.topic, &missing, At::Latest(true)).await?);
+    let mut found = HashMap::new();
+    if matches!(at, At::TimestampMs(_)) {
+        // For a time that no record has reached. Ends that are read after the search would skip the
+        // records that arrived in between.
+        found = offsets(client, &args.topic, partitions, At::Latest(true)).await?;
     }
+    found.extend(offsets(client, &args.topic, partitions, at).await?);
     let mut starts: Vec<(u32, u64)> = found.into_iter().collect();
     starts.sort_unstable();
     Ok(starts)

@@ -135,8 +135,9 @@ fn records(batch: Bytes) -> Result<RecordIter, Error> {
 /// An offset; the end, where no record is that late.
 async fn find(session: &Session, topic: &str, at: At) -> Result<u64, Error> {
     let query = |at| Query { topic: topic.to_owned(), partition: 0, at };
-    let queries = vec![query(at), query(At::Latest)];
-    for found in session.list_offsets(queries, Routing::Forward).await? {
+    // The end is read first: a later one would skip the records that arrived in between.
+    let queries = vec![query(At::Latest), query(at)];
+    for found in session.list_offsets(queries, Routing::Forward).await?.into_iter().rev() {
         if let Some((offset, _)) = found?.offset {
             return Ok(offset);
         }
