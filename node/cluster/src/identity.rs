@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_domain::catalog::DiskId;
+use kontiki_domain::catalog::{DiskId, FeatureLevel};
 use kontiki_storage::id::NodeId;
 use kontiki_storage::{Engine, Family, WriteBatch, key};
 use minicbor::{Decode, Encode};
@@ -22,9 +22,10 @@ pub struct Identity {
     /// The cluster, once the node belongs to one.
     #[n(2)]
     pub membership: Option<Membership>,
-    /// Layout of the keys in this directory.
+    /// The layout of the keys, or the feature level from [`FeatureLevel::DIRECTORY_FORMAT`] on.
+    /// They share a field because older releases refuse any layout but their own.
     #[n(3)]
-    keys: u8,
+    format: u32,
     /// The id of the cluster that this node has begun to found with others: the only one whose
     /// founding it may resume.
     #[n(4)]
@@ -73,10 +74,17 @@ pub enum IdentityError {
     #[error("the data directory has key layout {found}, this release reads {supported}")]
     Layout {
         /// What was found.
-        found: u8,
+        found: u32,
         /// What is supported.
         supported: u8,
     },
+    /// A newer release has written it.
+    #[error(
+        "the data directory is at feature level {0}, and this release supports levels up to \
+         {newest}: run a newer release. The data is intact",
+        newest = FeatureLevel::NEWEST
+    )]
+    FeatureLevel(FeatureLevel),
     /// It can't be read or written.
     #[error(transparent)]
     Storage(#[from] kontiki_storage::Error),
@@ -105,8 +113,12 @@ impl Identity {
             let why = format!("{} bytes don't decode", row.len());
             return Err(kontiki_storage::Error::corrupt("the identity row", why).into());
         };
-        if identity.keys != key::VERSION {
-            let (found, supported) = (identity.keys, key::VERSION);
+        let level = FeatureLevel(identity.format);
+        if level > FeatureLevel::NEWEST {
+            return Err(IdentityError::FeatureLevel(level));
+        }
+        if level < FeatureLevel::DIRECTORY_FORMAT && identity.format != u32::from(key::VERSION) {
+            let (found, supported) = (identity.format, key::VERSION);
             return Err(IdentityError::Layout { found, supported });
         }
         if identity.node != node.0 {
@@ -119,7 +131,16 @@ impl Identity {
     /// Of a data directory without data.
     pub(super) fn new(node: NodeId, disk: [u8; 16]) -> Self {
         let disk = DiskId(disk);
-        Self { node: node.0, disk, membership: None, keys: key::VERSION, founding: None }
+        Self { node: node.0, disk, membership: None, format: key::VERSION.into(), founding: None }
+    }
+
+    /// Records the cluster's feature level; returns whether that has changed anything.
+    pub(super) fn raise_format(&mut self, level: FeatureLevel) -> bool {
+        let is_higher = level >= FeatureLevel::DIRECTORY_FORMAT && level.0 > self.format;
+        if is_higher {
+            self.format = level.0;
+        }
+        is_higher
     }
 
     /// Makes it durable.

@@ -17,6 +17,7 @@ mod admission;
 mod bootstrap;
 mod describe;
 mod disks;
+mod format;
 mod health;
 mod identity;
 mod lead;
@@ -264,6 +265,7 @@ impl Cluster {
         if self.0.shards.is_at(FeatureLevel::JOURNAL) {
             self.0.engine.allow_journal();
         }
+        self.record_feature_level().await;
         self.update_peers(peers);
         self.remember_members().await;
         self.check_catalog_replica().await;

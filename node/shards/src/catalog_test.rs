@@ -146,3 +146,30 @@ fn what_is_known_stays_while_a_replica_is_made_anew() {
     Replica::begin(&machines);
     assert!(catalog.look(|catalog| catalog.cluster().is_none()), "it begins anew");
 }
+
+#[test]
+fn an_unknown_feature_level_stops_a_replica_by_log_and_by_snapshot() {
+    let level = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
+    let [Command::InitCluster(mut init), ..] = commands() else { panic!("it is the first") };
+    (init.feature_level, init.nodes[0].features.newest) = (level, level);
+    let follow = kontiki_domain::partition::Command::Follow { level };
+    for (id, command) in [
+        (ShardId::CATALOG, shard::Command::from(Command::InitCluster(init))),
+        (ShardId(1), shard::Command::from(follow)),
+    ] {
+        let engine: Arc<dyn Engine> = MemoryEngine::open(&Disk::new());
+        let catalog = CatalogCopy::new(engine.as_ref()).unwrap();
+        let queues = Arc::new(Told::default());
+        let mut machine = Machines { catalog, hub: Arc::new(Hub::default()), queues }.create(id);
+        let space = Space { shard: id, generation: 1 };
+        machine.reload(engine.as_ref(), space).unwrap();
+        let stamp = Stamp { index: LogIndex(1), term: 1, time_ms: 1 };
+        let mut batch = WriteBatch::new();
+        let by_log = machine.apply(engine.as_ref(), stamp, &command.encode(), &[], &mut batch);
+        engine.write(batch).unwrap();
+        let by_snapshot = machine.reload(engine.as_ref(), space);
+        for error in [by_log.unwrap_err(), by_snapshot.unwrap_err()] {
+            assert!(!error.is_corrupt() && error.to_string().contains("newer release"), "{error}");
+        }
+    }
+}

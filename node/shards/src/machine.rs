@@ -1,11 +1,12 @@
 //! The state machine of one replica: the domain's, between Raft and those who wait.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_domain::Effect;
-use kontiki_domain::catalog::{Routes, RoutingChange};
+use kontiki_domain::catalog::{FeatureLevel, Routes, RoutingChange};
 use kontiki_domain::queue::{Brings, Queues};
 use kontiki_domain::shard::ShardMachine;
 use kontiki_raft::{Machine, MachineFactory, Shard, Stamp};
@@ -79,7 +80,7 @@ impl CatalogReplica {
 
 impl Machine for CatalogReplica {
     fn reload(&mut self, view: &dyn View, space: Space) -> Result<(), Error> {
-        self.catalog.load(ShardMachine::load(view, space)?);
+        self.catalog.load(load(view, space)?);
         self.tell_routes();
         Ok(())
     }
@@ -94,9 +95,10 @@ impl Machine for CatalogReplica {
     ) -> Result<Bytes, Error> {
         let effects = &mut self.effects;
         let stamp = domain(stamp);
-        let reply = self
-            .catalog
-            .change(|machine| machine.apply(view, stamp, command, payloads, batch, effects));
+        let reply = self.catalog.change(|machine| {
+            let reply = machine.apply(view, stamp, command, payloads, batch, effects)?;
+            check_level(machine).map(|()| reply)
+        });
         let routing = self.effects.drain(..).filter_map(|effect| match effect {
             Effect::RoutingChanged(change) => Some(change),
             Effect::CatalogChanged { .. }
@@ -148,7 +150,7 @@ impl PartitionsReplica {
 
 impl Machine for PartitionsReplica {
     fn reload(&mut self, view: &dyn View, space: Space) -> Result<(), Error> {
-        self.machine = Some(ShardMachine::load(view, space)?);
+        self.machine = Some(load(view, space)?);
         self.loaded();
         Ok(())
     }
@@ -163,6 +165,7 @@ impl Machine for PartitionsReplica {
     ) -> Result<Bytes, Error> {
         let machine = self.machine.as_mut().expect("loaded before anything is applied");
         let reply = machine.apply(view, domain(stamp), command, payloads, batch, &mut self.effects);
+        check_level(machine)?;
         for effect in self.effects.drain(..) {
             match effect {
                 Effect::Appended { partition, .. }
@@ -196,6 +199,25 @@ impl Machine for PartitionsReplica {
             self.hub.changed(partition);
         }
     }
+}
+
+fn load(view: &dyn View, space: Space) -> Result<ShardMachine, Error> {
+    let machine = ShardMachine::load(view, space)?;
+    check_level(&machine).map(|()| machine)
+}
+
+/// At a level that this release doesn't know, it would compute another state than its peers. The
+/// error is not corruption, which would have the replica rebuilt: it ends the process.
+fn check_level(machine: &ShardMachine) -> Result<(), Error> {
+    let newest = FeatureLevel::NEWEST;
+    let Some(level) = machine.feature_level().filter(|level| *level > newest) else {
+        return Ok(());
+    };
+    let why = format!(
+        "the cluster is at feature level {level}, and this release supports levels up to \
+         {newest}: run a newer release"
+    );
+    Err(Error::io("applying the log", io::Error::new(io::ErrorKind::Unsupported, why)))
 }
 
 fn domain(stamp: Stamp) -> kontiki_domain::Stamp {

@@ -214,7 +214,8 @@ impl Header {
 fn last_frame(bytes: &[u8]) -> Option<Position> {
     let first = Header::read(bytes)?;
     // If the lap of the first frame is damaged, its successor is known by its position.
-    let next = Position { offset: first.from.offset.wrapping_add(first.length.into()), ..first.from };
+    let next =
+        Position { offset: first.from.offset.wrapping_add(first.length.into()), ..first.from };
     let is_damaged = Frame::read(bytes).is_none();
     let frames = (0..bytes.len()).step_by(BLOCK).filter_map(|at| Frame::read(&bytes[at..]));
     let mut of_lap = frames.filter(|it| it.lap == first.lap || (is_damaged && it.from == next));

@@ -42,7 +42,11 @@ pub struct BackgroundSync {
 }
 
 impl BackgroundSync {
-    pub fn start(mark: File, inventory: Arc<Mutex<Inventory>>, period: Duration) -> io::Result<Self> {
+    pub fn start(
+        mark: File,
+        inventory: Arc<Mutex<Inventory>>,
+        period: Duration,
+    ) -> io::Result<Self> {
         let (stop, stopped) = mpsc::sync_channel(1);
         let run = move || {
             let mut synced = [None; 2];

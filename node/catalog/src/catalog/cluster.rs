@@ -65,6 +65,8 @@ impl FeatureLevel {
     /// From this level on, SNS subscriptions outlive their queues, and each FIFO topic has its own
     /// deduplication ids.
     pub const SNS_TOPICS: Self = Self(8);
+    /// From this level on, a data directory records its level, and older releases refuse it.
+    pub const DIRECTORY_FORMAT: Self = Self(8);
     /// The newest level that this release speaks.
     pub const NEWEST: Self = Self(8);
 }

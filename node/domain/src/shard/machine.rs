@@ -8,7 +8,7 @@ use kontiki_storage::{Error, View, WriteBatch};
 
 use super::restore::{self, Restoring};
 use super::{Command, Outcome, Reply, encode_outcome, era};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, FeatureLevel};
 use crate::effect::Effect;
 use crate::partition::{Context, Partitions};
 use crate::queue;
@@ -103,6 +103,15 @@ impl ShardMachine {
             }
         };
         Ok(encode_outcome(&outcome))
+    }
+
+    /// The feature level of the state, if it has one yet.
+    pub fn feature_level(&self) -> Option<FeatureLevel> {
+        match self {
+            Self::Catalog(catalog) => catalog.cluster().map(|cluster| cluster.feature_level),
+            Self::Partitions(partitions) => Some(partitions.level),
+            Self::Restoring(_) => None,
+        }
     }
 
     /// The catalog, if this is its shard.

@@ -64,7 +64,13 @@ impl Gatherer {
 
 impl Log {
     /// Whether a write may share a batch with others.
-    pub(super) fn is_small(&self, data: &Data, settings: &Settings, acks: Acks, routing: Routing) -> bool {
+    pub(super) fn is_small(
+        &self,
+        data: &Data,
+        settings: &Settings,
+        acks: Acks,
+        routing: Routing,
+    ) -> bool {
         let Data::Records(set) = data else { return false };
         let limit = self.node.options.produce.gather_bytes_max;
         acks == Acks::Quorum

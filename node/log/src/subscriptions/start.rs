@@ -59,12 +59,12 @@ where
 {
     let ends = read(At::Latest).await?;
     let found = if at == At::Latest { ends.clone() } else { read(at).await? };
-    let start = |(found, end): (Result<Found, Error>, Result<Found, Error>)| {
-        match found.and_then(|found| if found.offset.is_some() { Ok(found) } else { end }) {
-            Ok(found) => Ok(found.offset),
-            Err(error) if error.kind == Kind::Internal => Err(error),
-            Err(_) => Ok(None),
-        }
+    let start = |(found, end): (Result<Found, Error>, Result<Found, Error>)| match found
+        .and_then(|found| if found.offset.is_some() { Ok(found) } else { end })
+    {
+        Ok(found) => Ok(found.offset),
+        Err(error) if error.kind == Kind::Internal => Err(error),
+        Err(_) => Ok(None),
     };
     found.into_iter().zip(ends).map(start).collect()
 }
