@@ -1,22 +1,17 @@
-//! Numbers of policies: whole ones exactly, others as doubles.
+//! Numbers of policies: integers of 64 bits exactly, others as doubles.
 
 use std::cmp::Ordering;
 
 /// A finite number.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Number {
-    Whole(i64),
+    Whole(i128),
     Real(f64),
 }
 
 impl Number {
     pub(crate) fn from_json(number: &serde_json::Number) -> Option<Self> {
-        number.as_i64().map(Self::Whole).or_else(|| number.as_f64().map(Self::Real))
-    }
-
-    #[expect(clippy::cast_precision_loss, reason = "doubles are what JSON has for these")]
-    pub(crate) fn from_u64(value: u64) -> Self {
-        i64::try_from(value).map_or(Self::Real(value as f64), Self::Whole)
+        number.as_i128().map(Self::Whole).or_else(|| number.as_f64().map(Self::Real))
     }
 
     /// Reads a number the way JSON writes it; an attribute's value may start with `+`.
@@ -25,7 +20,9 @@ impl Number {
         if !text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c)) {
             return None;
         }
-        if let Ok(whole) = text.parse() {
+        // Larger integers are doubles in JSON, and have to be equal to the same digits here.
+        let exact = i128::from(i64::MIN)..=i128::from(u64::MAX);
+        if let Some(whole) = text.parse().ok().filter(|whole| exact.contains(whole)) {
             return Some(Self::Whole(whole));
         }
         text.parse().ok().filter(|real: &f64| real.is_finite()).map(Self::Real)

@@ -4,6 +4,7 @@ mod bounds_test;
 mod cel_test;
 mod cost_test;
 mod errors_test;
+mod number_test;
 mod policy_test;
 mod random_test;
 

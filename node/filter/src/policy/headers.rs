@@ -160,12 +160,12 @@ impl Visitor<'_> for Element<'_, '_> {
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<(), E> {
-        self.0.see(Seen::Number(Number::Whole(value)));
+        self.0.see(Seen::Number(Number::Whole(value.into())));
         Ok(())
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<(), E> {
-        self.0.see(Seen::Number(Number::from_u64(value)));
+        self.0.see(Seen::Number(Number::Whole(value.into())));
         Ok(())
     }
 

@@ -1,10 +1,12 @@
 //! Answers on the standard output: tables for people, JSON for programs.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
@@ -93,21 +95,27 @@ pub(super) fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: Opti
     };
 }
 
+/// A JSON object whose values are still the text that was written.
+pub(super) type RawObject<'a> = BTreeMap<String, &'a RawValue>;
+
 /// Takes bytes out of an object, as [`put_bytes`] puts them there.
 pub(super) fn take_bytes(
-    object: &mut Map<String, Value>,
+    object: &mut RawObject<'_>,
     name: &str,
 ) -> Result<Option<Vec<u8>>, CommandError> {
     if let Some(encoded) = object.remove(&format!("{name}_base64")) {
-        let bytes = encoded.as_str().and_then(|encoded| BASE64.decode(encoded).ok());
+        let encoded = serde_json::from_str::<String>(encoded.get()).ok();
+        let bytes = encoded.and_then(|encoded| BASE64.decode(encoded).ok());
         let wrong = || CommandError::usage(format!("{name}_base64 is not base64"));
         return bytes.ok_or_else(wrong).map(Some);
     }
-    match object.remove(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::String(text)) => Ok(Some(text.into_bytes())),
-        // Numbers, lists and objects are their JSON text.
-        Some(other) => Ok(Some(other.to_string().into_bytes())),
+    match object.remove(name).map(RawValue::get) {
+        None | Some("null") => Ok(None),
+        Some(string) if string.starts_with('"') => serde_json::from_str::<String>(string)
+            .map(|text| Some(text.into_bytes()))
+            .map_err(|_| CommandError::usage(format!("{name} has an invalid Unicode escape"))),
+        // Parsing would change digits, the order of keys and white space.
+        Some(json) => Ok(Some(json.as_bytes().to_vec())),
     }
 }
 
@@ -139,11 +147,13 @@ mod tests {
         for bytes in [None, Some(&b"text"[..]), Some(&[0xff, 0x00]), Some(b"")] {
             let mut object = Map::new();
             put_bytes(&mut object, "value", bytes);
+            let text = Value::Object(object).to_string();
+            let mut object: RawObject<'_> = serde_json::from_str(&text).expect("it is JSON");
             let back = take_bytes(&mut object, "value").expect("it was put there");
             assert_eq!(back.as_deref(), bytes);
             assert!(object.is_empty());
         }
-        let mut object = Map::from_iter([("key_base64".to_owned(), Value::from("%"))]);
+        let mut object = serde_json::from_str(r#"{"key_base64":"%"}"#).expect("it is JSON");
         assert!(take_bytes(&mut object, "key").is_err());
     }
 }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use kontiki_client::{Header, NewRecord};
-use serde_json::{Map, Value};
+use serde::Deserialize;
+use serde_json::value::RawValue;
 
 use super::sender::Sender;
 use super::{InputArg, ProduceArgs};
 use crate::commands::CommandError;
 use crate::commands::lines::Lines;
-use crate::commands::output::take_bytes;
+use crate::commands::output::{RawObject, take_bytes};
 use crate::text::Line;
 
 /// The standard input. Where it is a file, every line of it can be a record: nothing is written of
@@ -91,34 +92,27 @@ fn split(mut line: Vec<u8>, separator: &str) -> Option<(Vec<u8>, Vec<u8>)> {
 fn from_json(topic: Arc<str>, line: &[u8]) -> Result<NewRecord, CommandError> {
     let wrong = |what: String| CommandError::usage(what);
     let hint = "each line is one JSON object, as `jq -c` writes it";
-    let value: Value = serde_json::from_slice(line).map_err(|error| {
+    let mut object: RawObject<'_> = serde_json::from_slice(line).map_err(|error| {
+        if error.is_data() {
+            return wrong(format!("it is not a JSON object; {hint}"));
+        }
         // Its own line is always the first one.
         let why = error.to_string();
         let why = why.split(" at line ").next().unwrap_or_default();
         wrong(format!("{why}, in column {}; {hint}", error.column()))
     })?;
-    let Value::Object(mut object) = value else {
-        return Err(wrong(format!("it is not a JSON object; {hint}")));
-    };
     let mut record = NewRecord::tombstone(topic);
     record.key = take_bytes(&mut object, "key")?.map(Into::into);
     record.value = take_bytes(&mut object, "value")?.map(Into::into);
     record.headers = headers(object.remove("headers"))?;
-    record.partition = match object.remove("partition") {
-        None | Some(Value::Null) => None,
-        Some(number) => {
-            let number = number.as_u64().and_then(|number| u32::try_from(number).ok());
-            Some(number.ok_or_else(|| wrong("partition is not a number from 0".to_owned()))?)
-        }
-    };
-    record.timestamp_ms = match object.remove("timestamp_ms") {
-        None | Some(Value::Null) => None,
-        Some(number) => Some(
-            number
-                .as_i64()
-                .ok_or_else(|| wrong("timestamp_ms is not a whole number".to_owned()))?,
-        ),
-    };
+    if let Some(raw) = object.remove("partition") {
+        let invalid = || wrong("partition is not a number from 0".to_owned());
+        record.partition = parse(raw).ok_or_else(invalid)?;
+    }
+    if let Some(raw) = object.remove("timestamp_ms") {
+        let invalid = || wrong("timestamp_ms is not a whole number".to_owned());
+        record.timestamp_ms = parse(raw).ok_or_else(invalid)?;
+    }
     // These are where it was read from.
     object.remove("topic");
     object.remove("offset");
@@ -130,30 +124,28 @@ fn from_json(topic: Arc<str>, line: &[u8]) -> Result<NewRecord, CommandError> {
     }
 }
 
+/// `None` if the value has another type.
+fn parse<'a, T: Deserialize<'a>>(raw: &'a RawValue) -> Option<T> {
+    serde_json::from_str(raw.get()).ok()
+}
+
 /// Headers as a list of names and values, or as an object.
-fn headers(value: Option<Value>) -> Result<Vec<Header>, CommandError> {
+fn headers(raw: Option<&RawValue>) -> Result<Vec<Header>, CommandError> {
     let wrong =
         || CommandError::usage("headers are [{\"name\": .., \"value\": ..}, ..] or {name: value}");
-    let named = |name: &str, mut object: Map<String, Value>| {
+    let named = |name: String, mut object: RawObject<'_>| {
         let value = take_bytes(&mut object, "value")?.map(Into::into);
-        Ok(Header { name: name.to_owned().into(), value })
+        Ok(Header { name: name.into(), value })
     };
-    match value {
-        None | Some(Value::Null) => Ok(Vec::new()),
-        Some(Value::Object(all)) => all
-            .into_iter()
-            .map(|(name, value)| named(&name, Map::from_iter([("value".to_owned(), value)])))
-            .collect(),
-        Some(Value::Array(all)) => all
-            .into_iter()
-            .map(|header| {
-                let Value::Object(mut header) = header else { return Err(wrong()) };
-                let Some(Value::String(name)) = header.remove("name") else { return Err(wrong()) };
-                named(&name, header)
-            })
-            .collect(),
-        Some(Value::Bool(_) | Value::Number(_) | Value::String(_)) => Err(wrong()),
+    let Some(raw) = raw.filter(|raw| raw.get() != "null") else { return Ok(Vec::new()) };
+    if let Some(all) = parse::<RawObject<'_>>(raw) {
+        let header = |(name, value)| named(name, RawObject::from([("value".to_owned(), value)]));
+        return all.into_iter().map(header).collect();
     }
+    let all: Vec<RawObject<'_>> = parse(raw).ok_or_else(wrong)?;
+    all.into_iter()
+        .map(|mut header| named(header.remove("name").and_then(parse).ok_or_else(wrong)?, header))
+        .collect()
 }
 
 #[cfg(test)]
@@ -198,6 +190,24 @@ mod tests {
         assert_eq!(read(&["--input", "json"], ""), Ok(None));
         let wrong = read(&["--input", "json"], "[").expect_err("it goes on in the next line");
         assert!(wrong.starts_with("line 3: ") && wrong.contains("jq -c"), "{wrong}");
+    }
+
+    #[test]
+    fn json_is_stored_as_it_was_written() {
+        for json in [
+            "51.248178375505404",
+            "123456789012345678901234567890",
+            "1e400",
+            r#"{"z": 1.10, "a": [-0, 1E2, "\u00e9"], "z": null}"#,
+        ] {
+            for headers in [format!(r#"{{"h":{json}}}"#), format!(r#"[{{"name":"h","value":{json}}}]"#)] {
+                let line = format!(r#"{{"key": {json} ,"value":{json},"headers":{headers}}}"#);
+                let mut record = from_json(topic(), line.as_bytes()).expect("valid");
+                for stored in [record.key, record.value, record.headers.remove(0).value] {
+                    assert_eq!(stored.as_deref(), Some(json.as_bytes()));
+                }
+            }
+        }
     }
 
     #[test]

@@ -1,0 +1,41 @@
+//! The same digits are the same number, wherever they are written.
+
+use super::META;
+use crate::{Filter, Message, Scope};
+
+/// Whether each kind of filter for the number `wanted` matches a message with `sent`.
+fn matches(wanted: &str, suffix: &str, sent: &str) -> [bool; 6] {
+    let headers = vec![("x", sent.to_owned()), ("list", format!("[{sent}]"))];
+    let body = format!(r#"{{"x":{sent}}}"#);
+    let message = Message::new(&headers, None, body.as_bytes(), META);
+    [
+        Filter::cel(&format!("body.x == {wanted}{suffix}")),
+        Filter::policy(&format!(r#"{{"x":[{wanted}]}}"#), Scope::Body),
+        Filter::policy(&format!(r#"{{"x":[{{"numeric":["=",{wanted}]}}]}}"#), Scope::Body),
+        Filter::policy(&format!(r#"{{"x":[{wanted}]}}"#), Scope::Attributes),
+        Filter::policy(&format!(r#"{{"x":[{{"numeric":["=",{wanted}]}}]}}"#), Scope::Attributes),
+        Filter::policy(&format!(r#"{{"list":[{wanted}]}}"#), Scope::Attributes),
+    ]
+    .map(|filter| filter.unwrap().evaluate(&message).unwrap())
+}
+
+#[test]
+fn a_double_equals_its_digits_and_not_its_neighbour() {
+    for step in 0..300 {
+        let double = 51.248_178_375_505_404_f64 + f64::from(step) / 7.0;
+        let (digits, neighbour) = (format!("{double:?}"), format!("{:?}", double.next_up()));
+        assert_eq!(matches(&digits, "", &digits), [true; 6], "{digits}");
+        assert_eq!(matches(&digits, "", &neighbour), [false; 6], "{digits}");
+    }
+}
+
+#[test]
+fn integers_of_64_bits_are_exact_and_larger_ones_equal_their_digits() {
+    for integer in [(1 << 53) + 1, (1 << 63) - 1, (1 << 63) + 1, u64::MAX] {
+        let (digits, neighbour) = (integer.to_string(), (integer - 1).to_string());
+        assert_eq!(matches(&digits, "u", &digits), [true; 6], "{digits}");
+        assert_eq!(matches(&digits, "u", &neighbour), [false; 6], "{digits}");
+    }
+    let huge = "123456789012345678901234567890";
+    assert_eq!(matches(huge, ".0", huge), [true; 6]);
+}
