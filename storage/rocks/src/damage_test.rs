@@ -130,7 +130,12 @@ fn a_flipped_bit_in_the_log_is_noticed_before_the_last_commit() {
     for at in headers.into_iter().flatten().chain(anywhere) {
         let dir = scene.power_cut();
         edit(&newest(&dir, "log"), |bytes| bytes[at] ^= 1 << random.random_range(0..8));
-        assert_eq!(recovered(&dir), None, "byte {at}");
+        assert!(matches!(recovered(&dir), None | Some(COMMITS)), "byte {at}");
+    }
+    for (header, bit) in (0..8).flat_map(|bit| [(scene.ends[5], bit), (LOG_BLOCK_BYTES, bit)]) {
+        let dir = scene.power_cut();
+        edit(&newest(&dir, "log"), |bytes| bytes[header + 6] ^= 1 << bit);
+        assert!(matches!(recovered(&dir), None | Some(COMMITS)), "bit {bit} of a record's type");
     }
 }
 

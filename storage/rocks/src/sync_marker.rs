@@ -14,6 +14,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -29,6 +30,9 @@ const MARKER_BYTES: usize = TAG_BYTES + 12;
 /// checksum (4 bytes), length (2) and type (1).
 pub const LOG_BLOCK_BYTES: usize = 32 << 10;
 const LOG_HEADER_BYTES: usize = 7;
+/// A whole record, and its first, middle and last fragment. All other types belong to options that
+/// are off: recycling, compression and `track_and_verify_wals` of the log, and user timestamps.
+const RECORD_TYPES: RangeInclusive<u8> = 1..=4;
 
 /// Writes and finds the markers of one store.
 #[derive(Clone, Copy)]
@@ -65,7 +69,7 @@ impl SyncMarkers {
         memmem::find_iter(bytes, &self.tag).filter_map(sequence_at).max().unwrap_or(0)
     }
 
-    /// The highest sequence in all log files. Also makes recovery stop at holes in them.
+    /// The highest sequence in all log files. Also makes recovery stop at invalid headers in them.
     pub fn scan_logs(self, dir: &Path) -> Result<u64, Error> {
         wal::files(dir).try_fold(0, |highest, (_, entry)| {
             let path = entry.path();
@@ -76,7 +80,7 @@ impl SyncMarkers {
     }
 
     fn scan_log(self, log: &File) -> io::Result<u64> {
-        let (mut highest, mut hole) = (0, None);
+        let mut highest = 0;
         let mut block = Vec::with_capacity(LOG_BLOCK_BYTES);
         for offset in (0u64..).step_by(LOG_BLOCK_BYTES) {
             block.clear();
@@ -84,24 +88,24 @@ impl SyncMarkers {
                 break;
             }
             highest = highest.max(self.highest_in(&block));
-            hole = hole.or_else(|| zeroed_header(&block).map(|at| offset + at as u64));
-        }
-        if let Some(at) = hole {
-            // RocksDB takes a header of zeros for padding, and would continue in the next block
-            // without the records in between. With a type, it fails its checksum instead.
-            log.write_all_at(&[1], at + LOG_HEADER_BYTES as u64 - 1)?;
+            if let Some(at) = invalid_type(&block) {
+                // RocksDB looks at the type before the checksum. It takes a header of zeros for
+                // padding and skips the rest of the block, and it loops forever on the types of
+                // recycled files. With a plain type, the checksum decides.
+                log.write_all_at(&[*RECORD_TYPES.start()], offset + at as u64)?;
+            }
         }
         Ok(highest)
     }
 }
 
-/// The offset of the first record header in a block that has neither length nor type.
-fn zeroed_header(block: &[u8]) -> Option<usize> {
+/// The offset of the first record type in a block that this store never writes.
+fn invalid_type(block: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {
         let [.., low, high, kind] = *block.get(at..)?.first_chunk::<LOG_HEADER_BYTES>()?;
-        if [low, high, kind] == [0; 3] {
-            return Some(at);
+        if !RECORD_TYPES.contains(&kind) {
+            return Some(at + LOG_HEADER_BYTES - 1);
         }
         at += LOG_HEADER_BYTES + usize::from(u16::from_le_bytes([low, high]));
     }
