@@ -200,7 +200,9 @@ mod tests {
             "1e400",
             r#"{"z": 1.10, "a": [-0, 1E2, "\u00e9"], "z": null}"#,
         ] {
-            for headers in [format!(r#"{{"h":{json}}}"#), format!(r#"[{{"name":"h","value":{json}}}]"#)] {
+            for headers in
+                [format!(r#"{{"h":{json}}}"#), format!(r#"[{{"name":"h","value":{json}}}]"#)]
+            {
                 let line = format!(r#"{{"key": {json} ,"value":{json},"headers":{headers}}}"#);
                 let mut record = from_json(topic(), line.as_bytes()).expect("valid");
                 for stored in [record.key, record.value, record.headers.remove(0).value] {
