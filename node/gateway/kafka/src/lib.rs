@@ -25,6 +25,8 @@
 //!
 //! Format: <https://kafka.apache.org/protocol.html>; the codec is the crate `kafka-protocol`.
 
+#![recursion_limit = "256"]
+
 mod admin;
 mod api;
 mod brokers;
