@@ -297,7 +297,10 @@ impl Cluster {
         self.store_identity(identity).await
     }
 
-    async fn store_identity(&self, identity: Identity) -> Result<(), kontiki_storage::Error> {
+    pub(super) async fn store_identity(
+        &self,
+        identity: Identity,
+    ) -> Result<(), kontiki_storage::Error> {
         identity.store(self.0.engine.as_ref()).await?;
         *self.0.identity.lock().expect("nothing panics under this lock") = identity;
         Ok(())

@@ -6,12 +6,10 @@ use crate::Cluster;
 impl Cluster {
     pub(super) async fn record_feature_level(&self) {
         let mut identity = self.identity();
-        if !identity.raise_format(self.0.shards.feature_level()) {
-            return;
-        }
-        match identity.store(self.0.engine.as_ref()).await {
-            Ok(()) => *self.0.identity.lock().expect("nothing panics under this lock") = identity,
-            Err(error) => tracing::warn!(%error, "recording the feature level failed; retrying"),
+        if identity.raise_format(self.0.shards.feature_level())
+            && let Err(error) = self.store_identity(identity).await
+        {
+            tracing::warn!(%error, "recording the feature level failed; retrying");
         }
     }
 }
