@@ -15,6 +15,8 @@
 //! * [`activity`]: what goes on in all of it, for consoles
 //! * [`error`], [`options`], [`memory`]: what all of them share
 
+#![recursion_limit = "256"]
+
 pub mod activity;
 mod broker;
 mod counts;
