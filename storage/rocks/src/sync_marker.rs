@@ -6,7 +6,7 @@
 //!
 //! | bytes | little-endian |
 //! |---|---|
-//! | 16 | tag: the end of the store's random id, so that a client's record can't pass for a marker |
+//! | 16 | tag: the end of the store's random id, so that clients can't forge a marker |
 //! | 8 | sequence |
 //! | 4 | CRC-32C of both |
 //!
