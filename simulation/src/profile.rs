@@ -34,6 +34,12 @@ pub enum Profile {
     Groups,
     /// Clients of AMQP and nothing else, and every kind of fault.
     Amqp,
+    /// Limits, deletions, new bindings and weak durability, with every message accounted for.
+    Conservation,
+    /// Nodes start with older or empty disks.
+    Identity,
+    /// A backup is restored into a new cluster, and a client outlives that.
+    Restore,
 }
 
 impl Profile {
@@ -50,6 +56,9 @@ impl Profile {
             Self::Leases => "leases",
             Self::Groups => "groups",
             Self::Amqp => "amqp",
+            Self::Conservation => "conservation",
+            Self::Identity => "identity",
+            Self::Restore => "restore",
         }
     }
 
@@ -66,11 +75,14 @@ impl Profile {
             Self::Leases => "others want to lead while the lease of a leader lasts",
             Self::Groups => "consumer groups only, while nodes fail and are cut off",
             Self::Amqp => "clients of AMQP only, under every kind of fault",
+            Self::Conservation => "limits, deletions and new bindings; every message is counted",
+            Self::Identity => "nodes start with older or empty disks",
+            Self::Restore => "a client outlives a restore into a new cluster",
         }
     }
 
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 12] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -80,7 +92,20 @@ impl Profile {
         Self::Leases,
         Self::Groups,
         Self::Amqp,
+        Self::Conservation,
+        Self::Identity,
+        Self::Restore,
     ];
+
+    /// A quarter of the seeds of `swarm` run the profiles that can't be mixed with the others.
+    fn for_seed(self, seed: u64) -> Self {
+        match (self, seed % 20) {
+            (Self::Swarm, 3 | 13) => Self::Conservation,
+            (Self::Swarm, 7 | 17) => Self::Identity,
+            (Self::Swarm, 8) => Self::Restore,
+            _ => self,
+        }
+    }
 }
 
 /// What a seed has decided.
@@ -90,8 +115,12 @@ pub struct Shape {
     pub seed: u64,
     /// The profile.
     pub profile: Profile,
-    /// Nodes that found the cluster.
+    /// Nodes that the cluster has when the faults begin.
     pub nodes: u32,
+    /// How many of them found it; the others join.
+    pub founders: u32,
+    /// Removed nodes run on until everything is repaired.
+    pub keeps_removed_nodes: bool,
     /// What the clients do.
     pub clients: Vec<Work>,
     /// Kinds of faults, by name.
@@ -120,6 +149,28 @@ impl Shape {
     /// What this seed decides.
     #[must_use]
     pub fn new(seed: u64, profile: Profile, asked: Option<u32>, duration_ms: Option<u64>) -> Self {
+        let profile = profile.for_seed(seed);
+        let shape = Self::common(seed, profile, asked, duration_ms);
+        let work_ms = |usual| duration_ms.unwrap_or(usual);
+        match profile {
+            Profile::Leases => shape.with_long_leases(asked),
+            Profile::Amqp => Self { clients: Side::Amqp.clients().to_vec(), ..shape },
+            Profile::Groups => Self { clients: Side::Groups.clients().to_vec(), ..shape },
+            Profile::Conservation => Self { work_ms: work_ms(15_000), ..shape.with_ledgers() },
+            Profile::Identity => Self { work_ms: work_ms(15_000), ..shape.with_other_disks(asked) },
+            Profile::Restore => {
+                Self { work_ms: work_ms(10_000), clients: vec![Work::Restorer], ..shape }
+            }
+            Profile::Calm
+            | Profile::Default
+            | Profile::Nemesis
+            | Profile::Disk
+            | Profile::Membership
+            | Profile::Swarm => shape,
+        }
+    }
+
+    fn common(seed: u64, profile: Profile, asked: Option<u32>, duration_ms: Option<u64>) -> Self {
         let mut rng = SmallRng::seed_from_u64(fork(seed, "shape"));
         let drawn = *[3, 3, 3, 5].choose(&mut rng).expect("it isn't empty");
         let nodes = asked.unwrap_or(drawn);
@@ -128,16 +179,18 @@ impl Shape {
         let fault_every_ms = match profile {
             Profile::Calm | Profile::Default => 4_000,
             Profile::Nemesis => 1_000,
-            Profile::Disk | Profile::Membership | Profile::Leases => 3_000,
-            Profile::Groups | Profile::Amqp => 2_000,
+            Profile::Disk | Profile::Membership | Profile::Leases | Profile::Restore => 3_000,
+            Profile::Groups | Profile::Amqp | Profile::Conservation | Profile::Identity => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
         let has_streams = clients.contains(&Work::StreamWorker);
-        let shape = Self {
+        Self {
             seed,
             profile,
             nodes,
+            founders: nodes,
+            keeps_removed_nodes: false,
             clients,
             kinds,
             fault_every_ms,
@@ -159,18 +212,44 @@ impl Shape {
                 rejoin: false,
                 founding_wait_ms: 1_200,
             },
-        };
-        match profile {
-            Profile::Leases => shape.with_long_leases(asked),
-            Profile::Amqp => Self { clients: Side::Amqp.clients().to_vec(), ..shape },
-            Profile::Groups => Self { clients: Side::Groups.clients().to_vec(), ..shape },
-            Profile::Calm
-            | Profile::Default
-            | Profile::Nemesis
-            | Profile::Disk
-            | Profile::Membership
-            | Profile::Swarm => shape,
         }
+    }
+
+    /// Some of the clients that account for their messages, in one seed of five without faults.
+    fn with_ledgers(mut self) -> Self {
+        let mut rng = SmallRng::seed_from_u64(fork(self.seed, "conservation"));
+        let all = [
+            Work::Overfiller,
+            Work::QueueDeleter,
+            Work::BindingPublisher,
+            Work::LeaderOnlyProducer,
+        ];
+        let count = rng.random_range(1..=all.len());
+        self.clients = all.choose_multiple(&mut rng, count).copied().collect();
+        self.keeps_removed_nodes = true;
+        if rng.random_bool(0.2) {
+            self.kinds.clear();
+        }
+        self
+    }
+
+    /// One way of starting with another disk, and a few clients that write all the time.
+    fn with_other_disks(mut self, asked: Option<u32>) -> Self {
+        let mut rng = SmallRng::seed_from_u64(fork(self.seed, "identity"));
+        self.clients =
+            vec![Work::IdempotentProducer, Work::QueueSender, Work::QueueWorker, Work::TopicChurn];
+        match rng.random_range(0..3) {
+            0 => self.kinds = vec!["older-disk"],
+            1 => {
+                (self.kinds, self.nodes) = (vec!["empty-disks"], asked.unwrap_or(3));
+                self.founders = self.nodes;
+            }
+            _ => {
+                (self.kinds, self.nodes) = (vec!["founder-disk-lost"], asked.unwrap_or(3));
+                self.founders = 1;
+            }
+        }
+        self
     }
 
     /// Leases that last, clients that notice who serves what is out of date, and few others.
@@ -178,6 +257,7 @@ impl Shape {
         let mut rng = SmallRng::seed_from_u64(fork(self.seed, "leases"));
         // With three, no leader can be removed.
         self.nodes = asked.unwrap_or(if rng.random_bool(0.5) { 3 } else { 5 });
+        self.founders = self.nodes;
         self.clients = vec![
             Work::WriterEverywhere,
             Work::ReaderEverywhere,
@@ -206,15 +286,30 @@ impl Shape {
             | Profile::Membership
             | Profile::Swarm
             | Profile::Groups
-            | Profile::Amqp => 1,
+            | Profile::Amqp
+            | Profile::Conservation
+            | Profile::Identity
+            | Profile::Restore => 1,
         }
     }
 }
 
 fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
-    let all = KINDS.iter().map(|kind| kind.name);
+    let all = KINDS.iter().filter(|kind| !kind.dedicated).map(|kind| kind.name);
     match profile {
-        Profile::Calm => Vec::new(),
+        // The kinds of `identity` are chosen together with its founders.
+        Profile::Calm | Profile::Identity => Vec::new(),
+        Profile::Conservation => vec![
+            "partition",
+            "split",
+            "one-way-partition",
+            "crash",
+            "power-loss",
+            "slow-disk",
+            "remove-node",
+            "transfer-leadership",
+        ],
+        Profile::Restore => vec!["partition", "restart", "power-loss"],
         Profile::Default | Profile::Amqp => all.collect(),
         Profile::Nemesis | Profile::Groups => {
             KINDS.iter().filter(|kind| !kind.damages).map(|k| k.name).collect()
@@ -307,4 +402,29 @@ fn broker(seed: u64, has_streams: bool, rng: &mut SmallRng) -> kontiki_broker::O
         options.queues.receive_bytes_max = *sizes.choose(&mut rng).expect("it isn't empty");
     }
     options
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn regression_seeds_keep_their_profile() {
+        for line in include_str!("../seeds.txt").lines() {
+            if let [seed, "swarm", ..] = line.split(' ').collect::<Vec<_>>()[..] {
+                assert_eq!(
+                    Profile::Swarm.for_seed(seed.parse().unwrap()),
+                    Profile::Swarm,
+                    "{line}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn swarm_reaches_every_kind_of_fault_and_names_no_other() {
+        let shapes = (0..400).map(|seed| Shape::new(seed, Profile::Swarm, None, None));
+        let named: std::collections::BTreeSet<_> = shapes.flat_map(|shape| shape.kinds).collect();
+        assert_eq!(named, KINDS.iter().map(|kind| kind.name).collect());
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
@@ -16,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::bug::Bug;
 use crate::check::{self, End, Evidence, FinalLog, Replica, Violation};
-use crate::cluster::{CLIENT_PORT, Cluster, Connector, LAG_MAX, host};
+use crate::cluster::{CLIENT_PORT, Cluster, Connector, LAG_MAX, Order, host};
 use crate::entropy::{self, EPOCH_S, fork};
 use crate::faults::Nemesis;
 use crate::history::{ClientId, Ms, Outcome, Recorder};
@@ -59,6 +60,8 @@ const SERVE_MS: Ms = 2_000;
 const COMPARE_EVERY_MS: Ms = 5_000;
 /// How often it is looked whether a node has left or been rebuilt.
 const LOOK_EVERY_MS: Ms = 100;
+/// How often a growing cluster is rebalanced.
+const GROW_EVERY_MS: Ms = 500;
 
 /// Runs what is asked for, in this process.
 ///
@@ -159,6 +162,7 @@ struct Run {
     evidence: Evidence,
     samples: Vec<Replica>,
     stop: watch::Sender<bool>,
+    replace_cluster: Arc<AtomicBool>,
     /// What clients have told in the end: `None` while they work.
     clients: Vec<(String, Ended)>,
 }
@@ -186,6 +190,7 @@ impl Run {
             evidence: Evidence::default(),
             samples: Vec::new(),
             stop: watch::channel(false).0,
+            replace_cluster: Arc::default(),
             clients: Vec::new(),
         }
     }
@@ -193,10 +198,11 @@ impl Run {
     fn phases(&mut self, spec: &Spec) -> Result<(), Violation> {
         self.evidence.begun_ms = i64::try_from(EPOCH_S * 1_000).expect("it is small");
         self.found()?;
+        self.hire();
+        self.grow()?;
         let begin = self.cluster.now();
         self.nemesis = Nemesis::new(&self.cluster.shape, begin, &spec.drop);
         announce(&self.plan());
-        self.hire();
         let end = begin + self.cluster.shape.work_ms;
         while self.cluster.now() < end {
             self.step()?;
@@ -224,6 +230,7 @@ impl Run {
         let now = self.cluster.now();
         if now.is_multiple_of(LOOK_EVERY_MS) {
             self.look();
+            self.look_at_identity()?;
         }
         if now.is_multiple_of(COMPARE_EVERY_MS) {
             self.samples.extend(self.cluster.replicas(false));
@@ -251,6 +258,41 @@ impl Run {
             self.cluster.damaged.clear();
             self.cluster.note(None, "rebuilt", "every replica is whole again");
         }
+    }
+
+    /// A second cluster ends the run at once: nothing after it would be meaningful.
+    fn look_at_identity(&mut self) -> Result<(), Violation> {
+        self.cluster.observe_members();
+        self.evidence.observations.clone_from(&self.cluster.observations);
+        (check::ONE_CLUSTER.run)(&self.evidence)?;
+        if self.replace_cluster.swap(false, Ordering::Relaxed) {
+            self.cluster.replace();
+            // The new cluster uses the same terms, indexes and replica ids again.
+            self.probes().clear();
+            self.samples.clear();
+        }
+        Ok(())
+    }
+
+    /// Shards are spread from the only founder over the nodes that have joined it.
+    fn grow(&mut self) -> Result<(), Violation> {
+        let end = self.cluster.now() + FOUND_MS;
+        while self.cluster.shape.founders < self.cluster.shape.nodes {
+            self.step()?;
+            if !self.cluster.now().is_multiple_of(GROW_EVERY_MS) || self.cluster.operator.is_busy()
+            {
+                continue;
+            }
+            let ailments = self.cluster.ailments(LAG_MAX);
+            if ailments.is_empty() {
+                break;
+            }
+            if self.cluster.now() >= end {
+                return Err(broken("founding", ailments.join("; "), self.cluster.now()));
+            }
+            self.cluster.operator.order(Order::Rebalance);
+        }
+        Ok(())
     }
 
     fn client(&self, name: &str, rng: &mut SmallRng) -> Client {
@@ -284,6 +326,7 @@ impl Run {
             stop: self.stop.subscribe(),
             topics: self.topics.clone(),
             pace_ms: pace(&mut rng),
+            replace_cluster: Arc::clone(&self.replace_cluster),
             rng,
         }
     }

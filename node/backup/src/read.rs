@@ -8,6 +8,7 @@ use kontiki_proto::node::{CopyPart, Failure, ReadCopyRequest};
 use kontiki_raft::{ShardCopy, checksum};
 use kontiki_shards::{Error, sound};
 use kontiki_storage::id::{NodeId, ShardId};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 
@@ -115,7 +116,10 @@ async fn send_rows(
 ) -> Result<(), kontiki_storage::Error> {
     let mut rows = copy.rows(&after);
     loop {
-        let read = tokio::task::spawn_blocking(move || (rows.next_part(), rows)).await;
+        let read = move || (rows.next_part(), rows);
+        // The simulation has one thread: another one would make its runs differ.
+        let is_single = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
+        let read = if is_single { Ok(read()) } else { tokio::task::spawn_blocking(read).await };
         // The runtime ends.
         let Ok((part, rest)) = read else { return Ok(()) };
         rows = rest;

@@ -4,6 +4,7 @@ use kontiki_raft::Status;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::Cluster;
+use crate::check::Observation;
 
 impl Cluster {
     /// Whether a node has left for good, as any node knows.
@@ -14,6 +15,30 @@ impl Cluster {
             broker.is_some_and(|broker| broker.has_left(NodeId(node)))
         };
         self.up().any(knows)
+    }
+
+    /// Notes the cluster id of each running node.
+    pub fn observe_members(&mut self) {
+        for node in self.up().collect::<Vec<_>>() {
+            let Some(broker) = self.nodes[&node].broker() else { continue };
+            let cluster = broker.overview().cluster_id.clone();
+            if !cluster.is_empty() {
+                self.observe(Observation::Member { node, cluster });
+            }
+        }
+    }
+
+    /// Whether every shard has a leader whose whole log is on all voters but a stopped node.
+    #[must_use]
+    pub fn is_replicated_without(&self, stopped: u32) -> bool {
+        let brokers = self.up().filter_map(|node| self.nodes[&node].broker());
+        let statuses: Vec<Status> = brokers.flat_map(|broker| broker.shard_statuses()).collect();
+        let is_replicated = |status: &Status| {
+            let mut others = status.matched.iter().filter(|(it, _)| it.node().0 != stopped);
+            status.ready && others.all(|(_, matched)| *matched == status.last)
+        };
+        (0..=self.shape.cluster.shards)
+            .all(|shard| statuses.iter().any(|it| it.shard.0 == shard && is_replicated(it)))
     }
 
     /// Why the cluster isn't whole: a node that isn't ready, a shard without a leader, a replica

@@ -25,7 +25,7 @@ pub use self::logs::capture as capture_logs;
 pub use self::net::{Connector, Traced};
 pub use self::node::{AMQP_PORT, CLIENT_PORT, Node, PEER_PORT, Probes, host};
 pub use self::operator::{Operator, Order};
-use crate::check::Incident;
+use crate::check::{Incident, Observation};
 use crate::entropy::{EPOCH_S, fork};
 use crate::history::Ms;
 use crate::profile::Shape;
@@ -77,6 +77,10 @@ pub struct Cluster {
     pub flipped: BTreeSet<u32>,
     /// Wrong behaviour of nodes with full disks.
     pub full_disk_incidents: Vec<Incident>,
+    /// Observations about the identity of the cluster, each once.
+    pub observations: Vec<(Ms, Observation)>,
+    /// Removed nodes that still run; `None`: they are switched off at once.
+    lingering: Option<Vec<u32>>,
     links: links::Links,
     sim: Sim<'static>,
     down: BTreeMap<u32, Ms>,
@@ -108,6 +112,8 @@ impl Cluster {
             damaged: BTreeSet::new(),
             flipped: BTreeSet::new(),
             full_disk_incidents: Vec::new(),
+            observations: Vec::new(),
+            lingering: shape.keeps_removed_nodes.then(Vec::new),
             links: links::Links::default(),
             down: BTreeMap::new(),
             clients: Vec::new(),
@@ -116,7 +122,7 @@ impl Cluster {
             shape,
         };
         for id in 1..=cluster.shape.nodes {
-            cluster.add_node(id, true);
+            cluster.add_node(id, id <= cluster.shape.founders);
         }
         cluster
     }
@@ -181,6 +187,29 @@ impl Cluster {
     pub fn up(&self) -> impl Iterator<Item = u32> + '_ {
         let here = |node: &u32| !self.down.contains_key(node) && !self.removed.contains(node);
         self.nodes.keys().copied().filter(here)
+    }
+
+    /// Whether a node runs.
+    #[must_use]
+    pub fn is_up(&self, node: u32) -> bool {
+        self.up().any(|up| up == node)
+    }
+
+    /// Notes an observation, unless it is known.
+    pub fn observe(&mut self, observation: Observation) {
+        if self.observations.iter().all(|(_, known)| *known != observation) {
+            self.observations.push((self.now(), observation));
+        }
+    }
+
+    /// All nodes lose their disks at once, and found a new cluster.
+    pub fn replace(&mut self) {
+        self.note(None, "cluster replaced", "all disks are empty");
+        for node in self.members().collect::<Vec<_>>() {
+            self.end(node, Ending::DiskLost);
+            self.start_at(node, self.now() + 100);
+        }
+        self.observations.clear();
     }
 
     /// Nodes that are members, or want to be.
@@ -254,10 +283,13 @@ impl Cluster {
         }
     }
 
-    /// A node that was removed is switched off for good.
+    /// A node that was removed is switched off for good: now, or when everything is repaired.
     pub fn retire(&mut self, id: u32) {
         if !self.down.contains_key(&id) {
-            self.end(id, Ending::Killed);
+            match &mut self.lingering {
+                Some(lingering) => lingering.push(id),
+                None => self.end(id, Ending::Killed),
+            }
         }
         self.removed.insert(id);
         self.damaged.remove(&id);
@@ -318,6 +350,9 @@ impl Cluster {
 
     /// Everything is repaired: links, disks, clocks; nodes that are down are started.
     pub fn repair(&mut self) {
+        for node in self.lingering.take().unwrap_or_default() {
+            self.end(node, Ending::Killed);
+        }
         self.repair_links();
         for node in self.nodes.values() {
             node.clock.correct();

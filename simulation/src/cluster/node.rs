@@ -49,6 +49,8 @@ pub struct Node {
     broker: Mutex<Option<Broker>>,
     disk: Mutex<Disk>,
     lives: AtomicU64,
+    /// How long its next start answers other nodes before it opens its replicas.
+    opening_ms: AtomicU64,
     shape: Arc<Shape>,
     founders: BTreeMap<NodeId, String>,
     join: Vec<String>,
@@ -63,7 +65,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Node {
     /// A node that founds a cluster with the others of its shape, or joins one.
     pub fn new(id: u32, shape: &Arc<Shape>, founds: bool, trace: &Trace, probes: &Probes) -> Self {
-        let all = (1..=shape.nodes).map(|id| (NodeId(id), format!("{}:{PEER_PORT}", host(id))));
+        let known = if founds { shape.founders } else { shape.nodes };
+        let all = (1..=known)
+            .filter(|other| founds || *other != id)
+            .map(|id| (NodeId(id), format!("{}:{PEER_PORT}", host(id))));
         let (founders, join) = if founds {
             (all.collect(), Vec::new())
         } else {
@@ -76,6 +81,7 @@ impl Node {
             broker: Mutex::default(),
             disk: Mutex::default(),
             lives: AtomicU64::new(0),
+            opening_ms: AtomicU64::new(0),
             shape: Arc::clone(shape),
             founders,
             join,
@@ -93,7 +99,11 @@ impl Node {
 
     /// An empty disk takes the place of the old one. Only while the node is down.
     pub fn replace_disk(&self) {
-        let disk = Disk::new();
+        self.set_disk(Disk::new());
+    }
+
+    /// Another disk takes the place of the old one. Only while the node is down.
+    pub fn set_disk(&self, disk: Disk) {
         *lock(&self.disk) = disk;
         self.set_sync_ms(self.shape.sync_ms);
     }
@@ -104,6 +114,11 @@ impl Node {
         for device in [Device::Rows, Device::Payloads] {
             faults.set_sync_delay(device, Duration::from_millis(ms));
         }
+    }
+
+    /// Its next start takes so long to open its replicas. Code takes no simulated time otherwise.
+    pub fn delay_next_opening(&self, ms: u64) {
+        self.opening_ms.store(ms, Ordering::Relaxed);
     }
 
     /// The broker, while it runs.
@@ -155,9 +170,16 @@ impl Node {
         let amqp_in = incoming(AMQP_PORT).await.map_err(|error| error.to_string())?;
         *lock(&self.broker) = Some(broker.clone());
         let text = |error: tonic::transport::Error| error.to_string();
+        let opening_ms = self.opening_ms.swap(0, Ordering::Relaxed);
+        let run = async {
+            if opening_ms > 0 {
+                tokio::time::sleep(Duration::from_millis(opening_ms)).await;
+            }
+            broker.run().await
+        };
         tokio::select! {
             biased;
-            ended = broker.run() => match ended {
+            ended = run => match ended {
                 Ok(()) => Err("the broker ended by itself".to_owned()),
                 Err(error) => Err(error.to_string()),
             },

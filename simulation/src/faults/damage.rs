@@ -69,19 +69,32 @@ pub const LOST_DISK: Kind = Kind {
     damages: true,
     disk: true,
     lasts: (500, 4_000),
-    make: |rng| Box::new(LostDisk { rng, node: 0 }),
+    make: |rng| Box::new(LostDisk { rng, only: None, node: 0 }),
+    ..PLAIN
+};
+
+/// The disk of the only founder is gone: its settings tell it to found a cluster alone.
+pub const FOUNDER_DISK_LOST: Kind = Kind {
+    name: "founder-disk-lost",
+    about: "the node from which the cluster has grown comes back with an empty disk",
+    damages: true,
+    dedicated: true,
+    lasts: (500, 4_000),
+    make: |rng| Box::new(LostDisk { rng, only: Some(1), node: 0 }),
     ..PLAIN
 };
 
 struct LostDisk {
     rng: SmallRng,
+    /// The victim, if it is not chosen at random.
+    only: Option<u32>,
     node: u32,
 }
 
 impl Fault for LostDisk {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
         whole(cluster)?;
-        let node = victim(cluster, &mut self.rng)?;
+        let node = self.only.map_or_else(|| victim(cluster, &mut self.rng), Ok)?;
         if cluster.flipped.iter().any(|flipped| *flipped != node) {
             return Err("another node may be damaged".to_owned());
         }
@@ -98,7 +111,7 @@ impl Fault for LostDisk {
     }
 }
 
-fn whole(cluster: &Cluster) -> Result<(), String> {
+pub(super) fn whole(cluster: &Cluster) -> Result<(), String> {
     if !cluster.damaged.is_empty() {
         return Err("a node is being rebuilt".to_owned());
     }

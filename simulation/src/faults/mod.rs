@@ -10,6 +10,7 @@ mod damage;
 mod delay;
 mod disks;
 mod flap;
+mod identity;
 mod leases;
 mod members;
 mod partition;
@@ -54,6 +55,8 @@ pub struct Kind {
     pub membership: bool,
     /// It is about what followers have promised to their leader.
     pub leases: bool,
+    /// Only profiles that name it have it: it can't be combined with every other kind.
+    pub dedicated: bool,
     /// It lasts between so many milliseconds ...
     pub lasts: (u64, u64),
     /// One of them, with random numbers of its own.
@@ -91,6 +94,9 @@ pub const KINDS: &[Kind] = &[
     leases::RESTART_IN_LEASE,
     leases::UNHEARD_TRANSFER,
     leases::LEADER_REMOVED,
+    identity::OLDER_DISK,
+    identity::EMPTY_DISKS,
+    damage::FOUNDER_DISK_LOST,
 ];
 
 /// Most kinds are none of these.
@@ -101,6 +107,7 @@ const PLAIN: Kind = Kind {
     disk: false,
     membership: false,
     leases: false,
+    dedicated: false,
     lasts: (500, 6_000),
     make: |_| unreachable!("every kind says how it is made"),
 };

@@ -116,6 +116,7 @@ pub fn call(call: &Call) -> String {
             format!("unsubscribe, acknowledged: {}", all.join(", "))
         }
         Call::Amqp(call) => format!("{call:?} over AMQP"),
+        Call::Ledger(call) => short(&format!("{call:?}"), LETTERS),
         Call::Count { queue } => format!("count {queue}"),
         Call::Group { group, call } => format!("{}, {group}{}", call.name(), of_group(call)),
     }
@@ -207,6 +208,7 @@ fn answer(answer: &Answer) -> String {
             let offsets: Vec<String> = records.iter().map(|one| one.offset.to_string()).collect();
             format!("{} {}", part(at), offsets.join(", "))
         }
+        Answer::Messages(messages) => format!("{} messages", messages.len()),
         Answer::Counted(counts) => format!("{counts:?}"),
         Answer::Group(answer) => grouped(answer),
         Answer::Sent { message_id, duplicate } => {

@@ -79,6 +79,7 @@ pub(super) async fn ask(client: &Client, call: Call) -> Result<Answer, Error> {
         | Call::Unsubscribe { .. }
         | Call::Count { .. }
         | Call::Amqp(_)
+        | Call::Ledger(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => unreachable!("these are not about topics"),
     }

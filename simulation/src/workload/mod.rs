@@ -9,6 +9,7 @@ mod direct;
 mod everywhere;
 mod exchanges;
 mod groups;
+mod ledger;
 mod probe;
 mod produce;
 mod queue_receive;
@@ -25,6 +26,7 @@ mod tail;
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 pub use kontiki_checks::names::*;
@@ -100,6 +102,16 @@ pub enum Kind {
     WriterEverywhere,
     /// Asks every node at once where that partition ends.
     ReaderEverywhere,
+    /// Overfills queues that have limits.
+    Overfiller,
+    /// Deletes queues whose dead letters are in transit.
+    QueueDeleter,
+    /// Adds bindings, and publishes to them through every node.
+    BindingPublisher,
+    /// Writes as an idempotent producer to a topic with `durability=leader`.
+    LeaderOnlyProducer,
+    /// Keeps its receipts and producer ids through a backup and a restore.
+    Restorer,
 }
 
 impl Kind {
@@ -218,6 +230,8 @@ pub struct Context {
     pub topics: Topics,
     /// Pauses between two operations, from and to.
     pub pace_ms: (u64, u64),
+    /// Set by a client to have all disks replaced by empty ones; cleared when that is done.
+    pub replace_cluster: Arc<AtomicBool>,
 }
 
 /// Does what its kind does until it is told to stop.
@@ -255,6 +269,11 @@ pub async fn run(kind: Kind, context: Context) -> Result<(), String> {
         Kind::AmqpConsumer => amqp::consume(context).await,
         Kind::WriterEverywhere => everywhere::write(context).await,
         Kind::ReaderEverywhere => everywhere::read(context).await,
+        Kind::Overfiller => Box::pin(ledger::limits::run(context)).await?,
+        Kind::QueueDeleter => Box::pin(ledger::deletions::run(context)).await?,
+        Kind::BindingPublisher => Box::pin(ledger::bindings::run(context)).await?,
+        Kind::LeaderOnlyProducer => Box::pin(ledger::producers::run(context)).await?,
+        Kind::Restorer => Box::pin(ledger::restore::run(context)).await?,
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ pub(super) fn bulky(name: RecordName, rng: &mut SmallRng) -> Bytes {
     padded(name, more, rng)
 }
 
-fn padded(name: RecordName, more: usize, rng: &mut SmallRng) -> Bytes {
+pub(super) fn padded(name: RecordName, more: usize, rng: &mut SmallRng) -> Bytes {
     let mut value = BytesMut::with_capacity(16 + more);
     value.put_u32(MAGIC);
     value.put_u32(name.client);

@@ -90,7 +90,7 @@ pub async fn final_logs(
     Ok(logs)
 }
 
-async fn read(client: &Client, part: &Part) -> Result<FinalLog, String> {
+pub(super) async fn read(client: &Client, part: &Part) -> Result<FinalLog, String> {
     let bound = |latest| again(move || probe::list(client, part, latest));
     let text = |error: Error| error.to_string();
     let Answer::Offset(high_watermark) = bound(true).await.map_err(text)? else {

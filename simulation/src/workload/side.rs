@@ -130,7 +130,12 @@ impl Kind {
             | Self::BulkSender
             | Self::SideSender(_)
             | Self::SideWorker(_) => (100, 100 + 2 * most),
-            Self::Binder => (300, 1_200),
+            Self::Binder
+            | Self::Overfiller
+            | Self::QueueDeleter
+            | Self::BindingPublisher
+            | Self::LeaderOnlyProducer
+            | Self::Restorer => (300, 1_200),
             Self::Redriver => (500, 3_000),
             Self::IdempotentProducer
             | Self::PlainProducer

@@ -16,7 +16,7 @@ use crate::error::Error;
 type Touched = (u64, Vec<(Family, Bytes)>);
 
 /// The rows of a disk.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct RowsDevice {
     pub(super) condition: Condition,
     log: Rows,

@@ -33,7 +33,7 @@ impl Keep {
     pub const ALL: Self = Self { writes: usize::MAX, appends: usize::MAX };
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Switches {
     pub fail_sync: bool,
     pub full: bool,

@@ -49,6 +49,19 @@ fn a_crash_keeps_a_prefix_and_makes_handles_stale() {
 }
 
 #[test]
+fn a_copy_has_the_synced_rows_of_its_moment() {
+    let disk = Disk::new();
+    let engine = MemoryEngine::open(&disk);
+    put(&engine, 1);
+    sync(&*engine).unwrap();
+    put(&engine, 2);
+    let copy = disk.copy();
+    put(&engine, 3);
+    assert_eq!(keys(&*MemoryEngine::open(&copy)), [1]);
+    assert_eq!(keys(&*engine), [1, 2, 3]);
+}
+
+#[test]
 fn a_failed_sync_poisons_and_loses_what_was_not_synced() {
     let disk = Disk::new();
     let engine = MemoryEngine::open(&disk);

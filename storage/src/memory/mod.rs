@@ -33,6 +33,15 @@ impl Disk {
         Self::default()
     }
 
+    /// Another disk with the same contents, as a snapshot of a volume: only synced data is on it.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let (rows, payloads) = (self.rows().clone(), self.payloads().clone());
+        let copy = Self { rows: Arc::new(rows.into()), payloads: Arc::new(payloads.into()) };
+        copy.faults().crash(Keep::SYNCED);
+        copy
+    }
+
     /// What makes it fail.
     #[must_use]
     pub fn faults(&self) -> Faults {
@@ -62,7 +71,7 @@ impl std::fmt::Debug for Disk {
 }
 
 /// What both devices have: which handle is the newest, and how they are told to fail.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Condition {
     /// Handles of other epochs are stale.
     epoch: u64,

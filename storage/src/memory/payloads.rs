@@ -30,13 +30,13 @@ impl Default for Options {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Frame {
     payload: Bytes,
     crc: u32,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Segment {
     sealed: bool,
     bytes: u64,
@@ -50,7 +50,7 @@ impl Segment {
 }
 
 /// The payloads of a disk.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct PayloadsDevice {
     pub(super) condition: Condition,
     segments: BTreeMap<SegmentId, Segment>,

@@ -11,7 +11,7 @@ use crate::engine::{KeyRange, Order, Row, ScanLimit};
 type Version = (u64, Option<Bytes>);
 
 /// Rows by key, each with its versions in ascending order of their writes.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Rows {
     map: BTreeMap<Bytes, Vec<Version>>,
 }

@@ -17,12 +17,14 @@ use super::group_reads_all::GROUP_READS_ALL;
 use super::group_settles::GROUP_SETTLES;
 use super::liveness::LIVENESS;
 use super::log_matching::LOG_MATCHING;
+use super::messages_conserved::MESSAGES_CONSERVED;
 use super::no_duplicates::NO_DUPLICATES;
 use super::no_phantom::NO_PHANTOM;
 use super::not_before_its_time::NOT_BEFORE_ITS_TIME;
 use super::nothing_uncommitted_read::NOTHING_UNCOMMITTED_READ;
 use super::offsets_dense::OFFSETS_DENSE;
 use super::one_active_consumer::ONE_ACTIVE_CONSUMER;
+use super::one_cluster::ONE_CLUSTER;
 use super::one_leader_per_term::ONE_LEADER_PER_TERM;
 use super::one_record_per_offset::ONE_RECORD_PER_OFFSET;
 use super::producer_order::PRODUCER_ORDER;
@@ -46,6 +48,7 @@ use super::{Check, Evidence, Violation};
 
 /// All checks.
 pub const ALL: &[&Check] = &[
+    &ONE_CLUSTER,
     &ONE_LEADER_PER_TERM,
     &LOG_MATCHING,
     &SAME_ENTRIES_APPLIED,
@@ -65,6 +68,7 @@ pub const ALL: &[&Check] = &[
     &ONE_LEASE_AT_A_TIME,
     &SETTLED_STAYS_SETTLED,
     &MESSAGES_NOT_LOST,
+    &MESSAGES_CONSERVED,
     &PUBLISHED_EVERYWHERE,
     &SENT_ONCE,
     &ROUTED_AS_BOUND,

@@ -83,6 +83,7 @@ fn subject(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
         | Call::Unsubscribe { .. }
         | Call::Count { .. }
         | Call::Amqp(_)
+        | Call::Ledger(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => None,
     }

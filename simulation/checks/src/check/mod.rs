@@ -24,12 +24,14 @@ mod group_settles;
 mod liveness;
 mod log_matching;
 mod memberships;
+mod messages_conserved;
 mod no_duplicates;
 mod no_phantom;
 mod not_before_its_time;
 mod nothing_uncommitted_read;
 mod offsets_dense;
 mod one_active_consumer;
+mod one_cluster;
 mod one_leader_per_term;
 mod one_record_per_offset;
 mod producer_order;
@@ -56,6 +58,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::all::{ALL, first_violation};
+pub use self::one_cluster::{ONE_CLUSTER, Observation};
 use crate::history::{History, Ms, OpId, Part, Seen};
 
 /// What a partition had in the end, as a client reads it after everything is healed.
@@ -191,6 +194,8 @@ pub struct Evidence {
     pub probes: Vec<Probe>,
     /// Replicas at moments during the run (without their logs), and all of them in the end.
     pub replicas: Vec<Replica>,
+    /// Observations about the identity of the cluster, in the order of time.
+    pub observations: Vec<(Ms, Observation)>,
     /// How it ended.
     pub end: End,
 }

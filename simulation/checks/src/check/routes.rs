@@ -1,7 +1,7 @@
 //! Where a publication may have gone, by the bindings that there may have been when it was routed.
 //!
-//! A binding counts on every node that has applied it. When its call returns, nodes that can't be
-//! reached may not have: what they have applied is known from their probes.
+//! A binding counts on every node once it is acknowledged. Its removal counts on every node that
+//! has applied it, which is known from their probes.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +95,8 @@ impl<'e> Routes<'e> {
             let done = change.and_then(Op::answer).map(|(returned, _)| returned);
             done.is_some_and(|returned| self.knows(through, op.invoked, returned))
         };
-        let may_be_unbound = !is_known(bind) || began(unbind);
+        let is_bound = bind.and_then(Op::answer).is_some_and(|(returned, _)| returned < op.invoked);
+        let may_be_unbound = !is_bound || began(unbind);
         let may_be_bound = began(bind) && !(is_known(bind) && is_known(unbind));
         (may_be_bound, may_be_unbound)
     }
@@ -167,16 +168,16 @@ mod tests {
     }
 
     #[test]
-    fn who_was_not_reached_does_not_know() {
+    fn a_node_that_was_not_reached_may_miss_a_removal_but_not_a_binding() {
         let mut sample = sample();
         for op in &mut sample.0.history.ops {
             if let Call::Publish { through, .. } = &mut op.call {
                 *through = Some(2);
             }
         }
-        assert_eq!(ways(&sample, 1).len(), 2);
+        assert_eq!(ways(&sample, 1), [["routed-b"]]);
+        assert_eq!(ways(&sample, 3).len(), 2);
         apply(&mut sample.0, 2, 26, 8);
-        assert_eq!(ways(&sample, 1).len(), 2);
         assert_eq!(ways(&sample, 3), [["spared"]]);
     }
 

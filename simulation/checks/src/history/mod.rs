@@ -5,6 +5,7 @@
 
 mod amqp;
 mod group;
+mod ledger;
 pub mod linearizable;
 mod recorder;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::amqp::AmqpCall;
 pub use self::group::{Assignment, GroupAnswer, GroupCall};
+pub use self::ledger::{LedgerCall, Limit};
 pub use self::recorder::Recorder;
 
 /// Simulated milliseconds since the beginning of the run.
@@ -207,6 +209,8 @@ pub enum Call {
     },
     /// Something on a channel of AMQP.
     Amqp(AmqpCall),
+    /// An operation of a client that accounts for each of its messages.
+    Ledger(LedgerCall),
     /// Something that a member of a consumer group does.
     Group {
         /// The group.
@@ -309,6 +313,7 @@ impl Call {
             Self::Unsubscribe { .. } => "unsubscribe",
             Self::Count { .. } => "count",
             Self::Amqp(call) => call.name(),
+            Self::Ledger(call) => call.name(),
             Self::Group { call, .. } => call.name(),
         }
     }
@@ -402,6 +407,8 @@ pub enum Answer {
     Counted(Counts),
     /// To [`Call::Group`].
     Group(GroupAnswer),
+    /// To some of [`Call::Ledger`].
+    Messages(Vec<RecordName>),
 }
 
 /// What a queue says about itself.

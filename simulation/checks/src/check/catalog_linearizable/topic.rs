@@ -103,6 +103,7 @@ impl<'a> Did<'a> {
             | Call::Unsubscribe { .. }
             | Call::Count { .. }
             | Call::Amqp(_)
+            | Call::Ledger(_)
             | Call::Group { .. }
             | Call::DeleteRecords { .. } => None,
         }

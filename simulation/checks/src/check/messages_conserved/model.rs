@@ -1,0 +1,42 @@
+//! A queue with a limit that is sent one message at a time, and removes its oldest ones for it.
+
+use std::collections::VecDeque;
+
+use crate::history::{Limit, RecordName};
+
+/// Bytes that a stored message may count besides its body: its framing and its batch's header.
+pub(super) const OVERHEAD_BYTES_MAX: u64 = 128;
+
+pub(super) struct Model {
+    limit: Limit,
+    overhead_bytes: u64,
+    waiting: VecDeque<(RecordName, u64)>,
+}
+
+impl Model {
+    pub(super) fn new(limit: Limit, overhead_bytes: u64) -> Self {
+        Self { limit, overhead_bytes, waiting: VecDeque::new() }
+    }
+
+    pub(super) fn send(&mut self, message: RecordName, bytes: u64) {
+        self.waiting.push_back((message, bytes + self.overhead_bytes));
+        while self.is_over_limit() {
+            self.waiting.pop_front();
+        }
+    }
+
+    pub(super) fn settle(&mut self, messages: &[RecordName]) {
+        self.waiting.retain(|(message, _)| !messages.contains(message));
+    }
+
+    pub(super) fn keeps(&self, message: RecordName) -> bool {
+        self.waiting.iter().any(|(waiting, _)| *waiting == message)
+    }
+
+    fn is_over_limit(&self) -> bool {
+        match self.limit {
+            Limit::Length(max) => self.waiting.len() as u64 > max,
+            Limit::Bytes(max) => self.waiting.iter().map(|(_, bytes)| bytes).sum::<u64>() > max,
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! An empty disk neither founds a second cluster nor votes in the first one.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Check, Evidence, Violation};
+use crate::history::Ms;
+
+/// The check.
+pub const ONE_CLUSTER: Check = Check {
+    name: "one_cluster",
+    promise: "a node with an empty disk founds no second cluster and does not vote: no leader is \
+              elected while most disks are empty",
+    run,
+};
+
+/// An observation about the identity of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Observation {
+    /// A node reports the id of its cluster.
+    Member {
+        /// The node.
+        node: u32,
+        /// The id.
+        cluster: String,
+    },
+    /// A node leads a shard although most of the shard's voters have lost their disks.
+    LeaderWithoutQuorum {
+        /// The node.
+        node: u32,
+        /// The shard.
+        shard: u32,
+    },
+}
+
+fn run(evidence: &Evidence) -> Result<(), Violation> {
+    let mut first = None;
+    for (at, observation) in &evidence.observations {
+        match observation {
+            Observation::Member { node, cluster } => {
+                let (founder, id) = *first.get_or_insert((*node, cluster));
+                if id != cluster {
+                    let text = format!("n{node} serves cluster {cluster}; n{founder} was in {id}");
+                    return Err(violation(text, *at, *node));
+                }
+            }
+            Observation::LeaderWithoutQuorum { node, shard } => {
+                let text = format!("n{node} leads shard {shard} by the votes of empty disks");
+                return Err(violation(text, *at, *node));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn violation(text: String, at: Ms, node: u32) -> Violation {
+    let check = ONE_CLUSTER.name.to_owned();
+    Violation { check, text, at: Some(at), ops: Vec::new(), nodes: vec![node] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(node: u32, cluster: &str) -> (Ms, Observation) {
+        (node.into(), Observation::Member { node, cluster: cluster.to_owned() })
+    }
+
+    fn check(observations: Vec<(Ms, Observation)>) -> Result<(), Violation> {
+        run(&Evidence { observations, ..Evidence::default() })
+    }
+
+    #[test]
+    fn a_second_cluster_is_found() {
+        assert_eq!(check(vec![member(1, "a"), member(2, "a")]), Ok(()));
+        let found = check(vec![member(1, "a"), member(2, "a"), member(1, "b")]).unwrap_err();
+        assert_eq!(found.text, "n1 serves cluster b; n1 was in a");
+    }
+
+    #[test]
+    fn a_leader_elected_by_empty_disks_is_found() {
+        let leader = (9, Observation::LeaderWithoutQuorum { node: 3, shard: 0 });
+        let found = check(vec![member(1, "a"), leader]).unwrap_err();
+        assert_eq!((found.at, found.nodes), (Some(9), vec![3]));
+    }
+}

@@ -1,0 +1,142 @@
+//! Nodes that start with another disk than the one that they stopped with.
+
+use kontiki_storage::memory::Disk;
+use rand::Rng as _;
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom as _;
+
+use super::damage::whole;
+use super::{Fault, Kind, PLAIN, victim};
+use crate::check::Observation;
+use crate::cluster::{Cluster, Ending, host};
+use crate::history::Ms;
+
+const IDENTITY: Kind = Kind { damages: true, dedicated: true, ..PLAIN };
+
+/// A replica loses the tail of its log.
+pub const OLDER_DISK: Kind = Kind {
+    name: "older-disk",
+    about: "a node comes back with an older copy of its disk",
+    lasts: (5_000, 8_000),
+    make: |rng| Box::new(OlderDisk { rng, node: 0, copy: None, stop_at: 0 }),
+    ..IDENTITY
+};
+
+struct OlderDisk {
+    rng: SmallRng,
+    node: u32,
+    copy: Option<Disk>,
+    stop_at: Ms,
+}
+
+/// Longer than any message of the stopped node is under way.
+const SETTLE_MS: Ms = 200;
+
+impl Fault for OlderDisk {
+    fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
+        let node = victim(cluster, &mut self.rng)?;
+        alone(cluster)?;
+        cluster.impair(node, number);
+        self.node = node;
+        self.copy = Some(cluster.nodes[&node].disk().copy());
+        self.stop_at = cluster.now() + self.rng.random_range(200..2_000);
+        Ok(host(node))
+    }
+
+    fn tick(&mut self, cluster: &mut Cluster, number: usize) {
+        if self.copy.is_none() || cluster.now() < self.stop_at {
+            return;
+        }
+        if cluster.is_up(self.node) {
+            self.stop_at = cluster.now();
+            cluster.end(self.node, Ending::Killed);
+        }
+        // The node can't know what it has forgotten. An entry that only one other node has could
+        // be voted away, and no implementation prevents that.
+        if cluster.now() >= self.stop_at + SETTLE_MS
+            && cluster.is_replicated_without(self.node)
+            && let Some(copy) = self.copy.take()
+        {
+            cluster.note(Some(number), "log tail lost", &host(self.node));
+            cluster.nodes[&self.node].set_disk(copy);
+            cluster.damaged.insert(self.node);
+            cluster.start(self.node);
+        }
+    }
+
+    fn end(&mut self, cluster: &mut Cluster, _: usize) {
+        cluster.start(self.node);
+    }
+}
+
+/// Two of three nodes start without their volumes. Those are mounted again in the end, because
+/// nothing else brings a quorum back.
+pub const EMPTY_DISKS: Kind = Kind {
+    name: "empty-disks",
+    about: "two of three nodes start with empty disks while the third one starts",
+    lasts: (3_000, 6_000),
+    make: |rng| Box::new(EmptyDisks { rng, disks: Vec::new() }),
+    ..IDENTITY
+};
+
+struct EmptyDisks {
+    rng: SmallRng,
+    /// The nodes that have empty disks, with their real ones.
+    disks: Vec<(u32, Disk)>,
+}
+
+impl Fault for EmptyDisks {
+    fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
+        let mut nodes: Vec<u32> = cluster.members().collect();
+        if nodes.len() != 3 {
+            return Err("the cluster does not have three nodes".to_owned());
+        }
+        alone(cluster)?;
+        nodes.shuffle(&mut self.rng);
+        let now = cluster.now();
+        for node in &nodes {
+            cluster.impair(*node, number);
+            cluster.end(*node, Ending::Killed);
+            cluster.start_at(*node, now + self.rng.random_range(100..400));
+        }
+        cluster.nodes[&nodes[2]].delay_next_opening(self.rng.random_range(0..2_000));
+        for node in &nodes[..2] {
+            self.disks.push((*node, cluster.nodes[node].disk()));
+            cluster.nodes[node].replace_disk();
+        }
+        Ok(format!("{:?}", &nodes[..2]))
+    }
+
+    fn tick(&mut self, cluster: &mut Cluster, _: usize) {
+        for shard in 0..=cluster.shape.cluster.shards {
+            if let Some(node) = cluster.leader(shard) {
+                cluster.observe(Observation::LeaderWithoutQuorum { node, shard });
+            }
+        }
+    }
+
+    fn end(&mut self, cluster: &mut Cluster, _: usize) {
+        // The member restarts too: a request to join that it still holds would be granted as soon
+        // as there is a quorum, and would replace two nodes at once.
+        let nodes: Vec<u32> = cluster.members().collect();
+        for node in &nodes {
+            cluster.end(*node, Ending::Killed);
+        }
+        for (node, disk) in self.disks.drain(..) {
+            cluster.nodes[&node].set_disk(disk);
+        }
+        let now = cluster.now();
+        for node in nodes {
+            cluster.start_at(node, now + SETTLE_MS);
+        }
+    }
+}
+
+/// No other fault is under way, and every replica has everything.
+fn alone(cluster: &Cluster) -> Result<(), String> {
+    // No node has the number 0.
+    if !cluster.others_are_whole(0) {
+        return Err("another fault is under way".to_owned());
+    }
+    whole(cluster)
+}

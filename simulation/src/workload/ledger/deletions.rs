@@ -1,0 +1,55 @@
+//! Rejects many messages, and deletes their queue while they are on their way to the dead-letter
+//! queue.
+
+use std::collections::BTreeSet;
+
+use kontiki_client::v1;
+use rand::Rng as _;
+use tonic::transport::Channel;
+use v1::queue_client::QueueClient;
+
+use super::{Context, Ledger, Settlement};
+use crate::history::{Answer, LedgerCall};
+
+const DEAD_LETTERS: &str = "deleted-dead";
+
+pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
+    let mut ledger = Ledger::new(context);
+    ledger.create(DEAD_LETTERS, None, None).await?;
+    let mut rejected = BTreeSet::new();
+    for round in 0_u32.. {
+        if ledger.context.stopped() {
+            break;
+        }
+        let (queue, node) = (format!("deleted-{round}"), ledger.any_node());
+        ledger.create(&queue, None, Some(DEAD_LETTERS)).await?;
+        // Sometimes more than the outbox moves in one step.
+        let most = if ledger.context.rng.random_bool(0.15) { 600 } else { 20 };
+        let count = ledger.context.rng.random_range(most / 2..most);
+        let batch = ledger.batch(count, 0);
+        ledger.send(node, &queue, batch).await;
+        let leases = ledger.receive(node, &queue, 1_000).await.unwrap_or_default();
+        rejected.extend(ledger.settle(node, &queue, &leases, Settlement::Reject).await);
+        let request = v1::DeleteQueueRequest { queue: queue.clone() };
+        let delete = async |channel: Channel| QueueClient::new(channel).delete_queue(request).await;
+        let work = async { ledger.context.direct.call(node, delete).await.map(|_| Answer::Done) };
+        if ledger.op(LedgerCall::Delete { queue: queue.clone() }, work).await.is_none() {
+            delete_finally(&ledger, queue).await?;
+        }
+        ledger.context.pause().await;
+    }
+    ledger.list(DEAD_LETTERS, &rejected).await.map(drop)
+}
+
+/// Deleted queues are not listed at the end, so none may remain.
+async fn delete_finally(ledger: &Ledger, queue: String) -> Result<(), String> {
+    let admin = ledger.context.client.admin();
+    let delete =
+        async || match admin.delete_queue(v1::DeleteQueueRequest { queue: queue.clone() }).await {
+            Err(error) if error.kind != v1::ErrorKind::NotFound => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        };
+    super::retry(&queue, delete).await?;
+    ledger.record(LedgerCall::Delete { queue }, Answer::Done).await;
+    Ok(())
+}

@@ -1,0 +1,247 @@
+//! Clients that account for each of their messages, for the check `messages_conserved`.
+//!
+//! Each has queues and topics of its own, and lists their contents at the end. Calls that change
+//! messages go to one node, once, so that their outcome is that of a single attempt.
+
+pub(super) mod bindings;
+pub(super) mod deletions;
+pub(super) mod limits;
+pub(super) mod producers;
+pub(super) mod restore;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kontiki_client::{Error, v1};
+use rand::Rng as _;
+use tonic::transport::Channel;
+use v1::peek_response::Standing;
+use v1::queue_client::QueueClient;
+
+use super::{Context, record};
+use crate::history::{Answer, Call, LedgerCall, Limit, RecordName};
+
+/// Attempts of a step that must succeed; each has the shipped client's retries.
+const ATTEMPTS_MAX: u32 = 100;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Longer than a run, so that no lease ends by itself.
+const LEASE_MS: u64 = 600_000;
+const TIMEOUT_MS: u32 = 1_500;
+
+/// A leased message and its receipt.
+type Lease = (RecordName, String);
+
+/// The ways to settle messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Settlement {
+    Acknowledge { even_if_ended: bool },
+    Reject,
+}
+
+/// Repeats an idempotent step until it succeeds.
+async fn retry<T>(step: &str, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, String> {
+    let mut attempts = 1;
+    loop {
+        match Box::pin(attempt()).await {
+            Ok(done) => return Ok(done),
+            Err(error) if attempts == ATTEMPTS_MAX => return Err(format!("{step}: {error}")),
+            Err(_) => attempts += 1,
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+fn names(messages: &[v1::OutgoingMessage]) -> Vec<(RecordName, u64)> {
+    let name = |message: &v1::OutgoingMessage| {
+        let name = record::name(Some(&message.body)).expect("the client has made it");
+        (name, message.body.len() as u64)
+    };
+    messages.iter().map(name).collect()
+}
+
+struct Ledger {
+    context: Context,
+    next_number: u64,
+}
+
+impl Ledger {
+    fn new(context: Context) -> Self {
+        Self { context, next_number: 0 }
+    }
+
+    fn any_node(&mut self) -> u32 {
+        self.context.direct.any(&mut self.context.rng)
+    }
+
+    fn message(&mut self, padding_max: usize) -> (RecordName, v1::OutgoingMessage) {
+        let name = RecordName { client: self.context.id.0, number: self.next_number };
+        self.next_number += 1;
+        let padding = self.context.rng.random_range(0..=padding_max);
+        let body = record::padded(name, padding, &mut self.context.rng);
+        (name, v1::OutgoingMessage { body, ..v1::OutgoingMessage::default() })
+    }
+
+    fn batch(&mut self, count: usize, padding_max: usize) -> Vec<v1::OutgoingMessage> {
+        (0..count).map(|_| self.message(padding_max).1).collect()
+    }
+
+    async fn op(
+        &self,
+        call: LedgerCall,
+        work: impl Future<Output = Result<Answer, Error>>,
+    ) -> Option<Answer> {
+        self.context.op(Call::Ledger(call), Box::pin(work)).await
+    }
+
+    /// Records a step that has succeeded.
+    async fn record(&self, call: LedgerCall, answer: Answer) {
+        self.op(call, async { Ok(answer) }).await;
+    }
+
+    async fn create(
+        &self,
+        queue: &str,
+        limit: Option<Limit>,
+        dead_letter: Option<&str>,
+    ) -> Result<(), String> {
+        let mut request = v1::CreateQueueRequest {
+            queue: queue.to_owned(),
+            if_not_exists: true,
+            ..v1::CreateQueueRequest::default()
+        };
+        let mut set = |name: &str, value: String| request.settings.insert(name.to_owned(), value);
+        if let Some(limit) = limit {
+            match limit {
+                Limit::Length(max) => set("length_max", max.to_string()),
+                Limit::Bytes(max) => set("bytes_max", max.to_string()),
+            };
+            let overflow = if dead_letter.is_some() { "dead-letter-head" } else { "drop-head" };
+            set("overflow", overflow.to_owned());
+        }
+        if let Some(queue) = dead_letter {
+            set("dead_letter", queue.to_owned());
+        }
+        let admin = self.context.client.admin();
+        retry(queue, async || admin.create_queue(request.clone()).await).await?;
+        let (queue, dead_letter) = (queue.to_owned(), dead_letter.map(str::to_owned));
+        self.record(LedgerCall::Create { queue, limit, dead_letter }, Answer::Done).await;
+        Ok(())
+    }
+
+    /// Returns whether the batch was acknowledged.
+    async fn send(&self, node: u32, queue: &str, messages: Vec<v1::OutgoingMessage>) -> bool {
+        let queue = queue.to_owned();
+        let call = LedgerCall::Send { queue: queue.clone(), messages: names(&messages) };
+        let request =
+            v1::SendRequest { queue, messages, timeout_ms: TIMEOUT_MS, correlation_id: 0 };
+        let send = async |channel: Channel| QueueClient::new(channel).send(request).await;
+        let work = async { self.context.direct.call(node, send).await.map(|_| Answer::Done) };
+        self.op(call, work).await.is_some()
+    }
+
+    /// Returns `None` if the call failed.
+    async fn receive(&self, node: u32, queue: &str, max_messages: u32) -> Option<Vec<Lease>> {
+        let request = v1::ReceiveRequest {
+            queue: queue.to_owned(),
+            max_messages,
+            lease_ms: LEASE_MS,
+            wait_ms: 200,
+            ..v1::ReceiveRequest::default()
+        };
+        let receive = async |channel: Channel| QueueClient::new(channel).receive(request).await;
+        let mut leases = Vec::new();
+        let work = async {
+            let messages = self.context.direct.call(node, receive).await?.messages;
+            let lease = |it: v1::IncomingMessage| Some((record::name(Some(&it.body))?, it.receipt));
+            leases.extend(messages.into_iter().filter_map(lease));
+            Ok(Answer::Messages(leases.iter().map(|(name, _)| *name).collect()))
+        };
+        self.op(LedgerCall::Receive { queue: queue.to_owned() }, work).await?;
+        Some(leases)
+    }
+
+    /// Settles messages in one call, and returns those for which that succeeded.
+    async fn try_settle(
+        &self,
+        node: u32,
+        queue: &str,
+        leases: &[Lease],
+        settlement: Settlement,
+    ) -> Result<Answer, Error> {
+        let queue = queue.to_owned();
+        let receipts = leases.iter().map(|(_, receipt)| receipt.clone()).collect();
+        let settle = async move |channel: Channel| {
+            let mut client = QueueClient::new(channel);
+            match settlement {
+                Settlement::Acknowledge { even_if_ended } => {
+                    let request = v1::AcknowledgeRequest { queue, receipts, even_if_ended };
+                    client.acknowledge(request).await
+                }
+                Settlement::Reject => {
+                    client.reject(v1::RejectRequest { queue, receipts, ..Default::default() }).await
+                }
+            }
+        };
+        let results = self.context.direct.call(node, settle).await?.results;
+        let done = leases.iter().zip(results).filter(|(_, result)| result.error.is_none());
+        Ok(Answer::Messages(done.map(|((name, _), _)| *name).collect()))
+    }
+
+    /// The same, as an operation of the history.
+    async fn settle(
+        &self,
+        node: u32,
+        queue: &str,
+        leases: &[Lease],
+        settlement: Settlement,
+    ) -> Vec<RecordName> {
+        if leases.is_empty() {
+            return Vec::new();
+        }
+        let work = self.try_settle(node, queue, leases, settlement);
+        match self.op(settle_call(queue, leases, settlement), work).await {
+            Some(Answer::Messages(done)) => done,
+            _ => Vec::new(),
+        }
+    }
+
+    /// The messages of a queue, without those on their way to another one.
+    async fn peek(&self, queue: &str) -> Result<BTreeSet<RecordName>, Error> {
+        let (mut found, mut from) = (BTreeSet::new(), 0);
+        loop {
+            let request = v1::PeekRequest { queue: queue.to_owned(), from, max_messages: 1_000 };
+            let page = self.context.client.admin().peek(request).await?;
+            let staying = page.messages.iter().filter(|it| it.standing() != Standing::Moving);
+            found.extend(staying.filter_map(|it| record::name(Some(&it.message.as_ref()?.body))));
+            if !page.more {
+                return Ok(found);
+            }
+            from = page.next;
+        }
+    }
+
+    /// Records the final contents of a queue, after waiting for messages that may be in transit.
+    async fn list(
+        &self,
+        queue: &str,
+        awaited: &BTreeSet<RecordName>,
+    ) -> Result<BTreeSet<RecordName>, String> {
+        let mut found = BTreeSet::new();
+        for _ in 0..ATTEMPTS_MAX {
+            found = retry(queue, async || self.peek(queue).await).await?;
+            if found.is_superset(awaited) {
+                break;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        let answer = Answer::Messages(found.iter().copied().collect());
+        self.record(LedgerCall::List { name: queue.to_owned() }, answer).await;
+        Ok(found)
+    }
+}
+
+fn settle_call(queue: &str, leases: &[Lease], settlement: Settlement) -> LedgerCall {
+    let messages = leases.iter().map(|(name, _)| *name).collect();
+    let reject = settlement == Settlement::Reject;
+    LedgerCall::Settle { queue: queue.to_owned(), messages, reject }
+}

@@ -1,0 +1,142 @@
+//! A client that outlives its cluster. It makes a backup, collects receipts and producer ids, has
+//! the cluster replaced, restores the backup, and uses what it holds beside new clients.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use kontiki_client::{Admin, Error, v1};
+use rand::Rng as _;
+
+use super::{Context, Lease, Ledger, RETRY_PAUSE, Settlement, retry};
+use crate::history::{Answer, LedgerCall};
+use crate::workload::direct::failure;
+
+const QUEUE: &str = "restored";
+const TOPIC: &str = "restored-log";
+
+struct Backup {
+    begun: v1::BeginBackupResponse,
+    shards: Vec<(u32, Vec<v1::BackupPart>)>,
+}
+
+pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
+    let mut ledger = Ledger::new(context);
+    ledger.create(QUEUE, None, None).await?;
+    ledger.create_topic(TOPIC, "quorum-fsync").await?;
+    let (mut leases, mut producers) = (Vec::new(), Vec::new());
+    if ledger.context.rng.random_bool(0.5) {
+        leases = send_and_receive(&mut ledger).await;
+        let node = ledger.any_node();
+        producers.extend(ledger.init_producer(node).await);
+        producers = append(&mut ledger, producers).await;
+    }
+    ledger.context.pause().await;
+
+    let admin = ledger.context.client.admin();
+    let backup = retry("backup", async || back_up(&admin).await).await?;
+    ledger.record(LedgerCall::Backup, Answer::Done).await;
+    leases.extend(send_and_receive(&mut ledger).await);
+    producers.extend(init_producers(&ledger).await);
+    if ledger.context.rng.random_bool(0.5) {
+        producers = append(&mut ledger, producers).await;
+    }
+    ledger.context.pause().await;
+
+    ledger.context.replace_cluster.store(true, Ordering::Relaxed);
+    while ledger.context.replace_cluster.load(Ordering::Relaxed) {
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    retry("restore", async || restore(&admin, &backup).await).await?;
+    ledger.record(LedgerCall::Restore, Answer::Done).await;
+
+    // The new leases are never settled: only an old receipt can remove their messages.
+    send_and_receive(&mut ledger).await;
+    if ledger.context.rng.random_bool(0.7) {
+        let even_if_ended = ledger.context.rng.random_bool(0.5);
+        let node = ledger.any_node();
+        ledger.settle(node, QUEUE, &leases, Settlement::Acknowledge { even_if_ended }).await;
+    }
+    let new = init_producers(&ledger).await;
+    producers.extend(append(&mut ledger, new).await);
+    append(&mut ledger, producers).await;
+
+    while !ledger.context.stopped() {
+        ledger.context.pause().await;
+    }
+    ledger.list(QUEUE, &BTreeSet::new()).await?;
+    ledger.list_topic(TOPIC).await
+}
+
+async fn send_and_receive(ledger: &mut Ledger) -> Vec<Lease> {
+    let node = ledger.any_node();
+    let count = ledger.context.rng.random_range(2..8);
+    let batch = ledger.batch(count, 6_000);
+    ledger.send(node, QUEUE, batch).await;
+    let count = ledger.context.rng.random_range(1..8);
+    ledger.receive(node, QUEUE, count).await.unwrap_or_default()
+}
+
+/// One producer from each node, because nodes reserve ids in blocks.
+async fn init_producers(ledger: &Ledger) -> Vec<v1::ProducerSequence> {
+    let mut producers = Vec::new();
+    for node in ledger.context.direct.all() {
+        producers.extend(ledger.init_producer(node).await);
+    }
+    producers
+}
+
+/// Each producer writes a record. Returns those that can continue.
+async fn append(
+    ledger: &mut Ledger,
+    producers: Vec<v1::ProducerSequence>,
+) -> Vec<v1::ProducerSequence> {
+    let mut next = Vec::new();
+    for producer in producers {
+        let node = ledger.any_node();
+        next.extend(ledger.append(node, TOPIC, producer, 0).await);
+    }
+    next
+}
+
+async fn back_up(admin: &Admin) -> Result<Backup, Error> {
+    let begun = admin.begin_backup(v1::BeginBackupRequest {}).await?;
+    let mut shards = Vec::new();
+    for v1::BackupShard { shard, node_id } in begun.shards.iter().copied() {
+        let backup_id = begun.backup_id.clone();
+        let request = v1::ReadBackupRequest { backup_id, shard, node_id, ..Default::default() };
+        let mut stream = admin.read_backup(request).await?;
+        let mut parts = Vec::new();
+        loop {
+            let interrupted = || failure(v1::ErrorKind::Unavailable, "the copy was interrupted");
+            let part = stream.next().await?.ok_or_else(interrupted)?;
+            if part.last {
+                break;
+            }
+            parts.push(part);
+        }
+        shards.push((shard, parts));
+    }
+    Ok(Backup { begun, shards })
+}
+
+/// Every step may be repeated.
+async fn restore(admin: &Admin, Backup { begun, shards }: &Backup) -> Result<(), Error> {
+    let id = || begun.backup_id.clone();
+    let request = v1::BeginRestoreRequest {
+        backup_id: id(),
+        shard_count: u32::try_from(shards.len() - 1).expect("there are a few"),
+        feature_level: begun.feature_level,
+    };
+    admin.begin_restore(request).await?;
+    let mut restored = Vec::new();
+    for (shard, parts) in shards {
+        let shard = *shard;
+        for (part, v1::BackupPart { rows, crc, .. }) in (0..).zip(parts.clone()) {
+            let request = v1::RestorePartRequest { backup_id: id(), shard, part, rows, crc };
+            admin.restore_part(request).await?;
+        }
+        restored.push(v1::RestoredShard { shard, parts: parts.len() as u64, finished: false });
+    }
+    let request = v1::FinishRestoreRequest { backup_id: id(), shards: restored };
+    admin.finish_restore(request).await.map(drop)
+}
