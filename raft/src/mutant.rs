@@ -38,7 +38,7 @@ pub enum Mutant {
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::AckBeforeSync,
         Self::ForgetProducersInSnapshot,
         Self::ServeOnExpiredLease,
@@ -49,6 +49,7 @@ impl Mutant {
         Self::TrustOwnClock,
         Self::VoteAfterRestart,
         Self::TransferWithinLease,
+        Self::TrustOlderDisk,
     ];
 
     /// Its name on a command line.

@@ -37,6 +37,15 @@ impl Bug {
         match self {
             // Found only where power fails often.
             Self::Raft(OfRaft::AckBeforeSync) => Profile::Disk,
+            Self::Raft(OfRaft::TrustOlderDisk) | Self::Queues(OfQueues::FoundsAgain) => {
+                Profile::Identity
+            }
+            Self::Queues(
+                OfQueues::LimitDropsTooMany
+                | OfQueues::DeleteDropsOutbox
+                | OfQueues::CatalogLeaseNeverEnds,
+            ) => Profile::Conservation,
+            Self::Queues(OfQueues::RestoreReusesIds) => Profile::Restore,
             Self::Raft(bug) if of_leases.contains(&bug) => Profile::Leases,
             Self::Queues(bug) if bug.name().starts_with("group-") => Profile::Groups,
             Self::Queues(bug) if bug.name().starts_with("amqp-") => Profile::Amqp,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kontiki_domain::catalog::FeatureLevel;
 use kontiki_domain::era::Era;
+use kontiki_domain::mutant::{self, Mutant};
 use kontiki_domain::restore::{BackupId, NewEra, QueueEnds, Restore, Restored, RestoredRow};
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
@@ -124,7 +125,7 @@ impl Backups {
         let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let mut era = None;
-        if self.node.is_at(FeatureLevel::RESTORE_ERAS) {
+        if self.node.is_at(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
             let ends = try_join_all(others().map(|(shard, _)| self.queue_ends(*shard, backup)));
             let ends = ends.await?.into_iter().flatten().collect();
             era = Some(NewEra { era: Era::at(self.node.time_ms()), ends });

@@ -48,6 +48,16 @@ pub enum Mutant {
     RequeueDrops,
     /// A message that a consumer gives back comes again as if it were new.
     RequeueLooksNew,
+    /// A full queue makes twice as much room as a message needs.
+    LimitDropsTooMany,
+    /// A node takes its copy of the catalog for current after its lease has expired.
+    CatalogLeaseNeverEnds,
+    /// An empty node founds a cluster although members of an existing one contact it.
+    FoundsAgain,
+    /// Deleting a queue discards its dead letters in transit.
+    DeleteDropsOutbox,
+    /// A restored cluster issues the receipts and producer ids of the old one again.
+    RestoreReusesIds,
 }
 
 /// Whether this process has the bug.
@@ -63,7 +73,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 26] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -85,6 +95,11 @@ impl Mutant {
         Self::GroupCommitsAhead,
         Self::RequeueDrops,
         Self::RequeueLooksNew,
+        Self::LimitDropsTooMany,
+        Self::CatalogLeaseNeverEnds,
+        Self::FoundsAgain,
+        Self::DeleteDropsOutbox,
+        Self::RestoreReusesIds,
     ];
 
     /// Its name on a command line.
@@ -112,6 +127,11 @@ impl Mutant {
             Self::GroupCommitsAhead => "group-commits-ahead",
             Self::RequeueDrops => "amqp-requeue-drops",
             Self::RequeueLooksNew => "amqp-requeue-looks-new",
+            Self::LimitDropsTooMany => "queue-limit-drops-too-many",
+            Self::CatalogLeaseNeverEnds => "catalog-lease-never-ends",
+            Self::FoundsAgain => "empty-disk-founds-again",
+            Self::DeleteDropsOutbox => "queue-delete-drops-outbox",
+            Self::RestoreReusesIds => "restore-reuses-ids",
         }
     }
 }

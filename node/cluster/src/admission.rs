@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_domain::catalog::{NodeSpec, NodeState};
+use kontiki_domain::mutant::{self, Mutant};
 use kontiki_proto::node::IdentifyResponse;
 use kontiki_raft::ForeignCaller;
 use kontiki_shards::{Code, Error, Kind};
@@ -17,6 +18,9 @@ impl Cluster {
     pub(super) fn existing_members(&self, founding: Option<&str>) -> Vec<ForeignCaller> {
         let mut callers = self.0.raft.foreign_callers().list();
         callers.retain(|caller| is_evidence(caller, founding, &self.0.initial_members));
+        if mutant::is(Mutant::FoundsAgain) {
+            callers.clear();
+        }
         callers
     }
 
@@ -30,7 +34,7 @@ impl Cluster {
         };
         let node = self.0.node;
         let founded_alone = self.identity().membership.is_some_and(|it| it.founders == [node.0]);
-        if !founded_alone || self.known_nodes().len() > 1 {
+        if !founded_alone || self.known_nodes().len() > 1 || mutant::is(Mutant::FoundsAgain) {
             return Ok(());
         }
         let detail = format!(

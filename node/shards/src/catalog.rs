@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use kontiki_domain::catalog::{Catalog, CatalogVersion};
+use kontiki_domain::mutant::{self, Mutant};
 use kontiki_domain::settings::Settings;
 use kontiki_domain::shard::ShardMachine;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
@@ -137,6 +138,7 @@ impl CatalogCopy {
         match self.lease_end_ms.load(Ordering::Acquire) {
             0 => false,
             end if self.elapsed_ms(Instant::now()) < end => true,
+            _ if mutant::is(Mutant::CatalogLeaseNeverEnds) => true,
             // The only node of a cluster takes part in every change.
             _ => self.look(|catalog| catalog.nodes().count() == 1),
         }

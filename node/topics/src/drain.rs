@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kontiki_domain::catalog::FeatureLevel;
+use kontiki_domain::mutant::{self, Mutant};
 use kontiki_domain::partition::{Command, read};
 use kontiki_domain::queue::read as rows;
 use kontiki_raft::Shard;
@@ -20,7 +21,7 @@ use tokio::time::Instant;
 /// The command that deletes a partition, and keeps messages in transit if the cluster can.
 pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
     let limit = node.options.timers.purge_rows;
-    if node.is_at(FeatureLevel::DRAINING) {
+    if node.is_at(FeatureLevel::DRAINING) && !mutant::is(Mutant::DeleteDropsOutbox) {
         Command::DrainPartition { partition, limit }
     } else {
         Command::DeletePartition { partition, limit }

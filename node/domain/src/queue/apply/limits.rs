@@ -152,8 +152,9 @@ impl Admission {
         }
         // Dropping can't make room for a message that exceeds the limit by itself.
         let can_fit = !over(arrival.size, parts.settings.bytes_max);
+        let size = arrival.size * if mutant::is(Mutant::LimitDropsTooMany) { 2 } else { 1 };
         self.drop_while(parts, |parts| {
-            let usage = Usage::of(parts).plus(arrival.size);
+            let usage = Usage::of(parts).plus(size);
             usage.is_too_long(parts) || can_fit && usage.is_too_large(parts)
         })
     }
