@@ -25,6 +25,10 @@ impl Cluster {
         let view = disk.look();
         for (shard, replica) in inspect::replicas(&view)? {
             let state = inspect::state(&view, shard)?;
+            if state.applied == 0 {
+                // Ambiguous: a new replica reports the same before and after its first entry.
+                continue;
+            }
             let mut log = Vec::new();
             if with_logs {
                 let entries = inspect::log(&view, shard)?;
