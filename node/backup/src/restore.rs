@@ -119,11 +119,14 @@ impl Backups {
             Err(Error::invalid(&what, parts, &format!("{}, as many as it has", done.parts)))
         });
         try_join_all(known).await?;
-        let of_catalog = parts.get(&ShardId::CATALOG);
-        let of_catalog = *of_catalog
-            .ok_or_else(|| Error::invalid("shards", "without the catalog", "all of them"))?;
-        let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
         self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let is_complete = self.node.catalog.look(|catalog| {
+            catalog.placements().all(|placement| parts.contains_key(&placement.shard))
+        });
+        let Some(&of_catalog) = parts.get(&ShardId::CATALOG).filter(|_| is_complete) else {
+            return Err(Error::invalid("shards", "incomplete", "all of them, with the catalog"));
+        };
+        let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
         let mut era = None;
         if self.node.is_at(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
             let ends = try_join_all(others().map(|(shard, _)| self.queue_ends(*shard, backup)));

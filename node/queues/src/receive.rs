@@ -117,6 +117,8 @@ impl Queues {
             refuse_at_limit: receive.refuse_at_limit.then_some(true),
             sole: receive.sole.then_some(true),
         };
+        // Before the wait, during which the queue may be deleted.
+        let ids = self.ids(place.partition);
         let request = wire::Request::Receive(request);
         let read = self.node.read(place.shard, request, deadline, Routing::Forward).await;
         let (response, payloads) = read.map_err(|error| of_queue(&queue, error))?;
@@ -131,7 +133,6 @@ impl Queues {
         leased.given(|_| true);
         self.metrics.queue.delivered.inc_by(delivered.len() as u64);
         self.traffic.went(place.topic, records.iter().map(bytes_of).sum());
-        let ids = self.ids(place.partition);
         Ok(delivered
             .iter()
             .zip(records)

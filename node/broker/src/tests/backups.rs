@@ -87,6 +87,9 @@ impl Stored {
         let all = parts.clone();
         *parts.get_mut(&ShardId(1)).expect("it has one") += 1;
         assert!(session.finish_restore(backup, parts).await.is_err(), "one is missing");
+        let mut fewer = all.clone();
+        fewer.pop_last();
+        assert!(session.finish_restore(backup, fewer).await.is_err(), "a shard is left out");
         for _ in 0..2 {
             session.finish_restore(backup, all.clone()).await.expect("all are there");
         }
@@ -182,7 +185,12 @@ async fn users_roles_and_rules_come_back_without_secrets() {
     assert!(has(b"ann") && !has(secret.as_bytes()));
     assert!(!has(&password.sha256.stored_key) && !has(&password.sha512.server_key));
 
+    let theirs = old.broker.list_rules().unwrap();
     stored.restore(&new.broker).await;
+    for ours in new.broker.list_rules().unwrap() {
+        let same_number = theirs.iter().find(|row| row.number == ours.number);
+        assert!(same_number.is_none_or(|row| row.rule == ours.rule), "{ours:?}");
+    }
     let ann = access::User { password: None, keys: Vec::new(), ..(*users(&old)[0]).clone() };
     assert_eq!(users(&new), [Arc::new(ann), bob]);
     assert_eq!(new.broker.list_roles(), old.broker.list_roles());

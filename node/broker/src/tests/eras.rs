@@ -99,6 +99,7 @@ async fn producers_queues_and_redrives_get_ids_that_no_other_cluster_has_issued(
         let redrive = node.broker.start_redrive(redrive).await.unwrap();
         for (old_producer, old_message, old_redrive) in &earlier {
             assert!(producer > *old_producer && redrive > *old_redrive);
+            assert!(sequence_of(&message.message_id) > sequence_of(&old_message.message_id));
             let next_epoch = node.broker.init_producer(Some((*old_producer, 0))).await;
             assert_eq!(next_epoch.unwrap(), (*old_producer, 1), "it can continue");
             let deleted = settle(&node, "later", old_message, Action::Delete).await;

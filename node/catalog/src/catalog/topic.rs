@@ -73,7 +73,7 @@ pub struct Topic {
     /// Set where it is a queue: then it has one partition.
     #[cbor(n(8), with = "crate::codec::shared", has_nil)]
     pub queue: Option<Arc<QueueSettings>>,
-    /// Set for a queue that was restored from a backup.
+    /// Set for a queue of a cluster that was restored from a backup.
     #[cbor(n(9), with = "crate::codec::shared", has_nil)]
     pub eras: Option<Arc<EraStarts>>,
 }

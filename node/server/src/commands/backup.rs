@@ -2,6 +2,8 @@
 
 use clap::{Args, Subcommand};
 use kontiki_archive::{Error, Listed, Manifest, Newest, State, Target};
+use kontiki_broker::FeatureLevel;
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use super::output::{self, line};
@@ -71,6 +73,7 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
             let target = Target::open(&target, false)?;
             let admin = globals.client()?.admin();
             let name = choose(&target, backup).await?;
+            warn_of_reused_ids(&admin).await;
             let (name, manifest) = kontiki_archive::restore(&admin, &target, Some(&name)).await?;
             say(json, &name, &manifest, "it is restored, and the cluster can be used")
         }
@@ -90,6 +93,19 @@ async fn choose(target: &Target, named: Option<String>) -> Result<String, Error>
         );
     }
     Ok(name)
+}
+
+/// Best effort: the user may lack the right to describe the cluster.
+async fn warn_of_reused_ids(admin: &Admin) {
+    let needed = FeatureLevel::RESTORE_ERAS.0;
+    if let Ok(cluster) = admin.describe_cluster(v1::DescribeClusterRequest {}).await
+        && cluster.feature_level < needed
+    {
+        eprintln!(
+            "kontiki: warning: this cluster is below feature level {needed}, so SQS message ids \
+             change and other ids are reused: stop all clients of the old cluster"
+        );
+    }
 }
 
 fn say(json: bool, name: &str, manifest: &Manifest, what: &str) -> Result<(), CommandError> {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::collections::BTreeSet;
 
 use kontiki_storage::batch::WriteBatch;
-use kontiki_storage::id::{PartitionId, ShardId, TopicId};
+use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
 
 use crate::catalog::command::CreateTopic;
 use crate::catalog::{
     Catalog, FeatureLevel, PartitionPlacement, Reply, Topic, TopicState, validate_name,
     validate_new,
 };
+use crate::era::EraStarts;
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
@@ -69,7 +70,7 @@ pub(super) fn create(
         created_ms: stamp.time_ms,
         request: create.request,
         queue: create.queue.clone().map(Arc::new),
-        eras: None,
+        eras: create.queue.as_ref().and_then(|_| current_era(catalog)),
     };
     catalog.counters.next_topic.0 += 1;
     let reply = created(&topic, false);
@@ -175,4 +176,11 @@ fn give_out(
         given.push(PartitionPlacement { partition, shard });
     }
     given
+}
+
+/// A queue of this name may have existed after the backup: its sequence numbers must not repeat.
+fn current_era(catalog: &Catalog) -> Option<Arc<EraStarts>> {
+    let mut starts = EraStarts::default();
+    starts.begin(catalog.cluster()?.lineage.as_ref()?.era, Offset(0));
+    Some(Arc::new(starts))
 }

@@ -40,8 +40,25 @@ impl AccessRows {
         Ok(found)
     }
 
+    /// Renumbers the cluster's rules whose number names another rule in the backup. That one is
+    /// renumbered by [`add_to`](Self::add_to), so an ambiguous number deletes neither.
+    fn retire_ambiguous_numbers(&self, catalog: &mut Catalog, batch: &mut WriteBatch) {
+        for row in &self.rules {
+            let own = catalog.access().rules.get(&row.number).filter(|own| own.rule != row.rule);
+            if let Some(own) = own.map(|own| RuleRow::clone(own)) {
+                catalog.remove_rule(own.number, batch);
+                catalog.counters.version.0 += 1;
+                catalog.put_rule(RuleRow { number: catalog.counters.version.0, ..own }, batch);
+            }
+        }
+    }
+
     /// Nothing that the cluster has is replaced: the user who restores keeps their password.
     pub(super) fn add_to(self, catalog: &mut Catalog, batch: &mut WriteBatch) {
+        let own = catalog.access().rules.clone();
+        if catalog.cluster().is_some_and(|cluster| cluster.lineage.is_some()) {
+            self.retire_ambiguous_numbers(catalog, batch);
+        }
         for role in self.roles {
             if !catalog.access().has_role(&role.name) {
                 catalog.put_role(role, batch);
@@ -52,7 +69,6 @@ impl AccessRows {
                 catalog.put_user(user, batch);
             }
         }
-        let own = catalog.access().rules.clone();
         let is_new = |row: &RuleRow| own.values().all(|known| known.rule != row.rule);
         for mut row in self.rules.into_iter().filter(is_new) {
             if own.contains_key(&row.number) {
