@@ -37,6 +37,7 @@ mod snapshot;
 mod succession;
 mod supervisor;
 #[cfg(test)]
+#[path = "fixture_test.rs"]
 mod testing;
 mod types;
 mod upkeep;

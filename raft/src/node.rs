@@ -405,6 +405,9 @@ impl RaftNode {
         self.shards_mut().remove(&shard);
         if let Some(present) = present {
             stop(&present).await;
+            // openraft does not wait for its state machine, which may still be applying entries.
+            let mut closed = present.0.progress.machine_closed.subscribe();
+            let _ = closed.wait_for(|closed| *closed).await;
         }
         // First what would let it take part again, at once and durably; then the rest.
         let mut rows = WriteBatch::new();

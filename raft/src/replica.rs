@@ -161,6 +161,12 @@ impl StateMachine {
     }
 }
 
+impl Drop for StateMachine {
+    fn drop(&mut self) {
+        self.context.progress.machine_closed.send_replace(true);
+    }
+}
+
 fn applied_entry(entry: &Entry, replies: &Replies) -> AppliedEntry {
     AppliedEntry {
         index: entry.log_id.index,

@@ -47,9 +47,11 @@ impl Cluster {
     /// shards are given to it by [`rebalance`](Self::rebalance) or by repairs.
     ///
     /// # Errors
-    /// The node doesn't answer, is another one, or belongs to another cluster.
+    /// The node doesn't answer, is another one, or belongs to another cluster; or a member with
+    /// its number is running.
     pub async fn add_node(&self, node: NodeId, peer_address: &str) -> Result<(), Error> {
         let cluster_id = self.cluster_id().ok_or_else(|| super::not_ready("no cluster yet"))?;
+        self.check_invitation(node, peer_address).await?;
         let members = self.known_nodes().into_values().collect();
         let request = InviteRequest { cluster_id, node_id: node.0, members };
         let asked = self.within(self.peer(peer_address).invite(self.request(request))).await;

@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use kontiki_domain::catalog::{NodeSpec, NodeState};
 use kontiki_domain::mutant::{self, Mutant};
-use kontiki_proto::node::IdentifyResponse;
+use kontiki_proto::node::status_response::shard::Role;
+use kontiki_proto::node::{IdentifyResponse, StatusRequest};
 use kontiki_raft::ForeignCaller;
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_storage::id::NodeId;
+use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 
 use super::Cluster;
@@ -25,16 +27,23 @@ impl Cluster {
     }
 
     /// Fails if this node has founded a cluster alone, and another cluster turns out to count on
-    /// it. The node cannot tell which of the two is wanted, so it deletes nothing.
-    pub(super) fn check_second_cluster(&self) -> Result<(), Error> {
-        let callers = self.0.raft.foreign_callers().take();
+    /// it. The node cannot tell which of the two is wanted, so it deletes nothing. A leftover of a
+    /// cluster that has no quorum does not stop a node with data.
+    pub(super) async fn check_second_cluster(&self) -> Result<(), Error> {
+        let mut callers = self.0.raft.foreign_callers().take_recent();
         let Some(own) = self.cluster_id() else { return Ok(()) };
-        let Some(caller) = callers.iter().find(|caller| caller.cluster_id != own) else {
-            return Ok(());
-        };
+        callers.retain(|caller| caller.cluster_id != own);
+        let Some(caller) = callers.first() else { return Ok(()) };
         let node = self.0.node;
         let founded_alone = self.identity().membership.is_some_and(|it| it.founders == [node.0]);
         if !founded_alone || self.known_nodes().len() > 1 || mutant::is(Mutant::FoundsAgain) {
+            return Ok(());
+        }
+        let is_empty = self.with_catalog(|catalog| {
+            catalog.cluster().is_some() && catalog.topics().next().is_none()
+        });
+        let leads = callers.iter().map(|caller| self.leads_its_catalog(caller));
+        if !is_empty && !join_all(leads).await.contains(&true) {
             return Ok(());
         }
         let detail = format!(
@@ -45,6 +54,36 @@ impl Cluster {
             caller.node, caller.cluster_id
         );
         Err(Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail))
+    }
+
+    async fn leads_its_catalog(&self, caller: &ForeignCaller) -> bool {
+        let Some(address) = &caller.peer_address else { return false };
+        let request = self.request(StatusRequest::default());
+        let status = self.within(self.peer(address).status(request)).await;
+        let mut shards = status.into_iter().flat_map(|status| status.shards);
+        shards.any(|shard| shard.shard == ShardId::CATALOG.0 && shard.role() == Role::Leader)
+    }
+
+    /// Refuses to invite a node to take the number of a member that runs at another address.
+    pub(super) async fn check_invitation(&self, node: NodeId, address: &str) -> Result<(), Error> {
+        let member = self.member(node).filter(|member| member.peer_address != address);
+        let Some(member) = member else { return Ok(()) };
+        may_replace(self.occupant(&member).await, false, true).map_err(|why| refusal(&member, why))
+    }
+
+    fn member(&self, node: NodeId) -> Option<NodeSpec> {
+        self.with_catalog(|catalog| {
+            let member = catalog.node(node).filter(|it| it.state != NodeState::Removed);
+            member.map(|member| member.spec.clone())
+        })
+    }
+
+    async fn occupant(&self, member: &NodeSpec) -> Occupant {
+        // A joining node waits for no longer than the whole timeout.
+        let timeout = self.0.options.call_timeout() / 2;
+        let probe = tokio::time::timeout(timeout, self.identify(&member.peer_address)).await;
+        let cluster_id = self.cluster_id().unwrap_or_default();
+        Occupant::of(probe.ok().and_then(Result::ok).as_ref(), member.node, &cluster_id)
     }
 
     /// Refuses a joining node that would take the number of a member that may still have its data.
@@ -59,25 +98,17 @@ impl Cluster {
         let timeout = self.0.options.call_timeout();
         // A stale copy of the catalog may not know the member.
         self.0.shards.catalog_barrier(Instant::now() + timeout).await?;
-        let member = self.with_catalog(|catalog| {
-            let member = catalog.node(joining.node).filter(|it| it.state != NodeState::Removed);
-            member.map(|member| member.spec.clone()).filter(|spec| spec.disk != joining.disk)
-        });
+        let member = self.member(joining.node).filter(|member| member.disk != joining.disk);
         let Some(member) = member else { return Ok(()) };
-        // The joining node waits for no longer than the whole timeout.
-        let probe = tokio::time::timeout(timeout / 2, self.identify(&member.peer_address)).await;
-        let occupant = Occupant::of(
-            probe.ok().and_then(Result::ok).as_ref(),
-            joining.node,
-            &self.cluster_id().unwrap_or_default(),
-        );
         let same_address = member.peer_address == joining.peer_address;
-        may_replace(occupant, same_address, invited).map_err(|why| {
-            let (node, address) = (joining.node, &member.peer_address);
-            let detail = format!("node {node} is a member at {address} and {why}");
-            Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
-        })
+        may_replace(self.occupant(&member).await, same_address, invited)
+            .map_err(|why| refusal(&member, why))
     }
+}
+
+fn refusal(member: &NodeSpec, why: &str) -> Error {
+    let detail = format!("node {} is a member at {} and {why}", member.node, member.peer_address);
+    Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
 }
 
 /// Initial members are asked directly before a cluster is founded, which is more recent.

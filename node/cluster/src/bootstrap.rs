@@ -26,8 +26,8 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::identity::{Identity, Membership};
-use super::{Cluster, Standing, new_follower};
-use kontiki_shards::Error;
+use super::{Cluster, Standing, is_follower, new_follower};
+use kontiki_shards::{Code, Error};
 
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -225,6 +225,7 @@ impl Cluster {
             founders: founders.map(|(node, _)| node.0).collect(),
             catalog_replica: ReplicaId::new(self.0.node, 1).0,
             acted_at: 0,
+            dropped_replica: None,
         };
         self.remember(membership).await
     }
@@ -239,6 +240,9 @@ impl Cluster {
         let internal = |error: &dyn std::fmt::Display| Error::internal(error.to_string());
         let Some(mut membership) = self.identity().membership else { return Ok(()) };
         membership.catalog_replica = new.0;
+        if !is_follower(old) {
+            membership.dropped_replica = Some(old.0);
+        }
         self.remember(membership).await.map_err(|error| internal(&error))?;
         let raft = &self.0.raft;
         let dropped = raft.drop_replica(ShardId::CATALOG, old).await;
@@ -314,6 +318,10 @@ impl Cluster {
         let asked = self.within(self.peer(address).join(self.request(request))).await;
         let answer = asked.map_err(|why| format!("{address}: {}", why.message()))?;
         if let Some(failure) = answer.failure {
+            if invited && failure.code == Code::CHANGE_REFUSED.0 {
+                // The member is running: the invitation must not win at its next restart.
+                *self.0.invited_to.lock().expect("nothing panics under this lock") = None;
+            }
             return Err(format!("{address} doesn't let this node in: {}", failure.message));
         }
         if self.identity().membership.is_some() {
@@ -327,6 +335,7 @@ impl Cluster {
             founders: Vec::new(),
             catalog_replica: new_follower(self.0.node, (self.0.random)()).0,
             acted_at: 0,
+            dropped_replica: None,
         };
         self.remember(membership).await.map_err(|error| error.to_string())
     }

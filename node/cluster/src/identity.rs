@@ -54,6 +54,10 @@ pub struct Membership {
     /// names replicas that have gone since.
     #[n(4)]
     pub acted_at: u64,
+    /// The last catalog replica with an id from the catalog that this node has dropped. The catalog
+    /// may still name it, and it must not be made again.
+    #[n(5)]
+    pub dropped_replica: Option<u64>,
 }
 
 /// Why a data directory can't be used.

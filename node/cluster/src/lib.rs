@@ -238,7 +238,7 @@ impl Cluster {
         let mut peers = peers::Reachable::default();
         let mut disk = self.0.raft.watch_disk();
         loop {
-            self.check_second_cluster()?;
+            self.check_second_cluster().await?;
             if self.check_standing() {
                 return Ok(true);
             }

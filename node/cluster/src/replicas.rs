@@ -8,14 +8,18 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_domain::catalog::{Command, NodeState, Placement};
+use kontiki_domain::catalog::{Command, NodeState, Placement, PlacementVersion};
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, ControlShardResponse};
 use kontiki_raft::Status;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use tokio::time::Instant;
 
 use super::peers::Reachable;
 use super::{Cluster, is_follower, new_follower};
+
+/// The version of a placement whose group has been founded, and has not changed since.
+const FOUNDED: PlacementVersion = PlacementVersion(2);
 
 /// What is to be done about one data shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,8 +45,7 @@ fn step(
         (None, None) => None,
         (None, Some(wanted)) => {
             let placement = placement.expect("it names the replica");
-            // Only the first voters of a shard become voters without having caught up.
-            if placement.founded && placement.voters.contains(&wanted) && wanted.incarnation() > 1 {
+            if was_here(placement, wanted) {
                 return Some(Step::Report(wanted));
             }
             let voters = (!placement.founded).then(|| placement.voters.clone());
@@ -57,6 +60,20 @@ fn step(
         (Some((here, true)), None) if placement.is_some_and(|it| is_last_resort(it, here)) => None,
         (Some((here, _)), _) => Some(Step::Drop(here)),
     }
+}
+
+/// Whether a replica that is missing on its node is taken for lost.
+fn was_here(placement: &Placement, replica: ReplicaId) -> bool {
+    if !placement.founded || !placement.voters.contains(&replica) {
+        return false;
+    }
+    // Only a shard's first voters become voters without having caught up. Once the placement has
+    // changed, they cannot be told from others of incarnation 1; rebuilding one that is merely late
+    // is harmless while the rest are a majority.
+    let sound =
+        placement.voters.iter().filter(|it| **it != replica && !placement.lost.contains(it));
+    let is_dispensable = sound.count() * 2 > placement.voters.len();
+    replica.incarnation() > 1 || (placement.version > FOUNDED && is_dispensable)
 }
 
 /// Whether so many voters are lost, this one among them, that the others can't decide anything:
@@ -147,14 +164,16 @@ impl Cluster {
         let version = self.with_catalog(|catalog| catalog.version().0);
         let wanted = placement.replica_on(node);
         // A copy that is catching up may not know yet that a replica has become a voter.
-        let has_voted = |replica: ReplicaId| {
-            placement.voters.contains(&replica)
+        let dropped = self.identity().membership.and_then(|it| it.dropped_replica);
+        let is_used = |replica: ReplicaId| {
+            dropped == Some(replica.0)
+                || placement.voters.contains(&replica)
                 || self.word_of_catalog_leader(|leader| leader.voters.contains(&replica.0))
         };
         let replaced = match wanted {
             Some(wanted) if wanted == here || is_later(here, wanted) => return,
-            // The voter that the catalog remembers was here and is gone.
-            Some(wanted) if is_follower(here) && has_voted(wanted) => {
+            // The replica that the catalog remembers was here and is gone.
+            Some(wanted) if is_follower(here) && is_used(wanted) => {
                 let (shard, replica) = (ShardId::CATALOG, wanted);
                 let _ = self.propose(Command::MarkReplicaLost { shard, replica }).await;
                 // Until the catalog has heard that, its leader takes this follower for needless and
@@ -229,18 +248,18 @@ impl Cluster {
         false
     }
 
-    /// Every data shard's replica on this node, one after the other.
-    pub(super) async fn check_replicas(&self) {
+    /// The steps for all data shards, and the version of the catalog that they follow from.
+    fn steps(&self) -> (Vec<(ShardId, Step)>, u64) {
         let node = self.0.node;
         if !self.catalog_is_current() {
-            return;
+            return (Vec::new(), 0);
         }
         let raft = &self.0.raft;
         let mut here: BTreeMap<ShardId, (ReplicaId, bool)> =
             raft.shards().iter().map(|shard| (shard.id(), (shard.replica(), false))).collect();
         here.extend(raft.failed().into_iter().map(|(shard, replica)| (shard, (replica, true))));
         here.remove(&ShardId::CATALOG);
-        let (steps, version) = self.with_catalog(|catalog| {
+        self.with_catalog(|catalog| {
             let mut steps = Vec::new();
             for placement in catalog.placements().filter(|p| p.shard != ShardId::CATALOG) {
                 let present = here.remove(&placement.shard);
@@ -249,7 +268,21 @@ impl Cluster {
                 }
             }
             (steps, catalog.version().0)
-        });
+        })
+    }
+
+    /// Every data shard's replica on this node, one after the other.
+    pub(super) async fn check_replicas(&self) {
+        let is_creation = |(_, step): &(ShardId, Step)| matches!(step, Step::Create(..));
+        let (mut steps, mut version) = self.steps();
+        if steps.iter().any(is_creation) {
+            // The catalog on an older disk shows a replica as new that has been a voter since.
+            let deadline = Instant::now() + self.0.options.call_timeout();
+            match self.0.shards.catalog_barrier(deadline).await {
+                Ok(()) => (steps, version) = self.steps(),
+                Err(_) => steps.retain(|step| !is_creation(step)),
+            }
+        }
         if steps.is_empty() {
             return;
         }

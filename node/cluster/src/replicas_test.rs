@@ -1,8 +1,6 @@
 //! Tests of what is done about a shard: every combination of what the catalog wants and what is
 //! here.
 
-use kontiki_domain::catalog::PlacementVersion;
-
 use super::*;
 
 const NODE: NodeId = NodeId(1);
@@ -91,6 +89,11 @@ fn the_dangerous_rows() {
     // A voter that an older disk does not have is not made again with an empty log.
     assert_eq!(step(Some(&old), NODE, None), Some(Step::Report(mine)));
     assert_eq!(step(Some(&old), NODE, Some((mine, false))), None);
+    // Nor is one that was moved here, unless the shard has no majority without it.
+    let moved = Placement { version: PlacementVersion(4), ..first };
+    assert_eq!(step(Some(&moved), NODE, None), Some(Step::Report(former)));
+    let needed = Placement { lost: vec![id(2, 1)], ..moved };
+    assert_eq!(step(Some(&needed), NODE, None), Some(Step::Create(former, None)));
     // A replica that was made before a crash, without its group, founds it later.
     let founds = Some(Step::Initialize(voters.to_vec()));
     assert_eq!(step(Some(&young), NODE, Some((mine, false))), founds);

@@ -21,33 +21,51 @@ pub struct ForeignCaller {
     pub peer_address: Option<String>,
 }
 
-/// The latest attempt of each such node.
+struct Entry {
+    caller: ForeignCaller,
+    /// It has called since the last [`ForeignCallers::take_recent`].
+    recent: bool,
+    logged: bool,
+}
+
+/// The latest attempt of each such node. Entries do not expire: a cluster that has gone silent
+/// still exists.
 #[derive(Default)]
-pub struct ForeignCallers(Mutex<BTreeMap<NodeId, ForeignCaller>>);
+pub struct ForeignCallers(Mutex<BTreeMap<NodeId, Entry>>);
 
 impl ForeignCallers {
-    pub(crate) fn record(&self, hello: &Hello) {
-        let (node, mut callers) = (NodeId(hello.from_node), self.lock());
-        if callers.len() < CALLERS_MAX || callers.contains_key(&node) {
-            let cluster_id = hello.cluster_id.clone();
-            let peer_address = Some(hello.peer_address.clone()).filter(|at| !at.is_empty());
-            callers.insert(node, ForeignCaller { node, cluster_id, peer_address });
+    /// With `is_member`, this node has a cluster of its own, and the caller is logged once.
+    pub(crate) fn record(&self, hello: &Hello, is_member: bool) {
+        let (node, mut entries) = (NodeId(hello.from_node), self.lock());
+        if entries.len() >= CALLERS_MAX && !entries.contains_key(&node) {
+            return;
         }
+        let cluster_id = hello.cluster_id.clone();
+        let peer_address = Some(hello.peer_address.clone()).filter(|at| !at.is_empty());
+        let caller = ForeignCaller { node, cluster_id, peer_address };
+        let logged = entries.get(&node).is_some_and(|it| it.logged && it.caller == caller);
+        if is_member && !logged {
+            tracing::error!(peer = %node, address = hello.peer_address, cluster = hello.cluster_id,
+                "a node of another cluster expects this node as a member: stop that node or, if \
+                 this node belongs there, start it with an empty data directory");
+        }
+        entries.insert(node, Entry { caller, recent: true, logged: logged || is_member });
     }
 
-    /// All of them since the process started, or since [`take`](Self::take).
+    /// All of them since the process started.
     #[must_use]
     pub fn list(&self) -> Vec<ForeignCaller> {
-        self.lock().values().cloned().collect()
+        self.lock().values().map(|entry| entry.caller.clone()).collect()
     }
 
-    /// The same, and forgets them.
+    /// Those that have called since this was last asked.
     #[must_use]
-    pub fn take(&self) -> Vec<ForeignCaller> {
-        std::mem::take(&mut *self.lock()).into_values().collect()
+    pub fn take_recent(&self) -> Vec<ForeignCaller> {
+        let take = |it: &mut Entry| std::mem::take(&mut it.recent).then(|| it.caller.clone());
+        self.lock().values_mut().filter_map(take).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, ForeignCaller>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Entry>> {
         self.0.lock().expect("nothing panics under this lock")
     }
 }

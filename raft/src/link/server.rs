@@ -59,7 +59,8 @@ impl RaftService {
         }
         self.check_cluster(&hello.cluster_id).inspect_err(|_| {
             if hello.to_node == self.node.node().0 {
-                self.node.0.foreign_callers.record(hello);
+                let is_member = !self.node.0.links.cluster().is_empty();
+                self.node.0.foreign_callers.record(hello, is_member);
             }
         })?;
         if hello.to_node != self.node.node().0 {

@@ -81,3 +81,18 @@ async fn no_replica_outlives_the_shutdown_of_its_node() {
     assert!(matches!(late, Err(ControlError::Stopped)));
     assert!(node.open_replicas().await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_is_erased_only_after_its_state_machine_has_ended() {
+    let (node, committer) = RaftNode::start(testing::parts(ONE.node(), &Disk::new())).unwrap();
+    tokio::spawn(committer.run());
+    let shard = node.create_replica(SHARD, ONE).await.unwrap();
+    let (done, mut finished) = tokio::sync::oneshot::channel();
+    let work = async move {
+        tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        let _ = done.send(());
+    };
+    shard.0.raft.external_state_machine_request(move |_| Box::pin(work)).await.unwrap();
+    node.drop_replica(SHARD, ONE).await.unwrap();
+    assert_eq!(finished.try_recv(), Ok(()));
+}

@@ -41,6 +41,8 @@ pub(crate) struct Progress {
     handed_over: AtomicU64,
     /// Something that is stored here was found damaged while it was read for another replica.
     pub(crate) unreadable: Notify,
+    /// The state machine has been dropped, and writes nothing more.
+    pub(crate) machine_closed: watch::Sender<bool>,
 }
 
 impl Progress {
@@ -84,6 +86,7 @@ impl Progress {
             corrupt: AtomicBool::new(false),
             handed_over: AtomicU64::new(0),
             unreadable: Notify::new(),
+            machine_closed: watch::channel(false).0,
         }
     }
 

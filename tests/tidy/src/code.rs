@@ -62,7 +62,12 @@ pub const REFUSED: &[Refused] = &[
         reason: "use tokio::time::Instant, which the simulation can set",
         allowed: CLOCKS,
     },
-    Refused { code: "thread_rng", reason: "randomness is handed in, with its seed", allowed: &[] },
+    Refused {
+        code: "thread_rng",
+        reason: "randomness is handed in, with its seed",
+        // A method of openraft's runtime trait, which is only forwarded.
+        allowed: &["raft/src/supervisor.rs"],
+    },
     Refused { code: "rand::rng", reason: "randomness is handed in, with its seed", allowed: &[] },
     Refused {
         code: "mutant::arm",

@@ -123,13 +123,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
             for_clients(config, broker.clone(), registry, ports, listener, stopped.clone());
         tasks.spawn(async move { ("a listener for clients", clients.await) });
     }
-    let membership = broker.clone();
-    tasks.spawn(async move {
-        let ended = membership.run().await;
-        let is_conflict = ended.as_ref().is_err_and(|it| it.kind == kontiki_broker::Kind::Conflict);
-        let part = if is_conflict { IDENTITY_CHECK } else { "membership" };
-        (part, ended.map_err(|error| error.to_string()))
-    });
+    tasks.spawn(run_membership(broker.clone()));
     assert!(state.broker.set(broker.clone()).is_ok(), "a node has one broker");
 
     let failed = tokio::select! {
@@ -229,6 +223,13 @@ fn pages(config: &Config, metrics: &Metrics, state: &State) -> Pages {
 
 /// Its failure concerns the data directory, and a restart does not help.
 const IDENTITY_CHECK: &str = "the identity check";
+
+async fn run_membership(broker: Broker) -> (&'static str, Result<(), String>) {
+    let ended = broker.run().await;
+    let is_conflict = ended.as_ref().is_err_and(|it| it.kind == kontiki_broker::Kind::Conflict);
+    let part = if is_conflict { IDENTITY_CHECK } else { "membership" };
+    (part, ended.map_err(|error| error.to_string()))
+}
 
 type Ended = Result<(&'static str, Result<(), String>), tokio::task::JoinError>;
 

@@ -80,7 +80,16 @@ async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
     cluster.node(1).wipe();
     cluster.node(1).start();
     cluster.node(1).ready().await;
+    cluster.create_topic("kept", 1).await;
+    // One node has no quorum, and is only reported.
     cluster.node(2).start();
+    let log = cluster.node(1).spec.log.clone();
+    wait::until("a report of the other cluster", || async {
+        let text = std::fs::read_to_string(&log).expect("it has a log");
+        if text.contains("a node of another cluster expects") { Ok(()) } else { Err("none yet") }
+    })
+    .await;
+    cluster.create_topic("also-kept", 1).await;
     cluster.node(3).start();
     assert_eq!(cluster.node(1).exited().await.code(), Some(12));
     assert!(cluster.node(1).log_end().contains("expects it as a member"));
@@ -107,9 +116,13 @@ async fn only_an_operator_gives_the_number_of_a_member_to_another_node() {
     let mut other = Node::new(spec.clone(), &members, None);
     other.start();
     not_ready(&other, "and is running").await;
+    let addresses = format!("--client-address {} --peer-address {}", spec.client, spec.peer);
+    let add_node = format!("cluster add-node 3 {addresses}");
+    let arguments: Vec<&str> = add_node.split(' ').collect();
+    let refused = kontiki(&cluster, &arguments).output().expect("it starts");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("and is running"), "{refused:?}");
     cluster.node(3).kill();
     not_ready(&other, "may still have its data").await;
-    let addresses = format!("--client-address {} --peer-address {}", spec.client, spec.peer);
-    run(&cluster, &format!("cluster add-node 3 {addresses}"));
+    run(&cluster, &add_node);
     other.ready().await;
 }
