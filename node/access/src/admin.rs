@@ -12,7 +12,7 @@ use kontiki_shards::Error;
 use crate::Door;
 use crate::door::random;
 use crate::options::BYTES_PER_S_MIN;
-use crate::password;
+use crate::{password, rules};
 
 /// The shortest password, in bytes.
 pub(crate) const PASSWORD_BYTES_MIN: usize = 8;
@@ -173,11 +173,14 @@ impl Door {
     /// # Errors
     /// No such role, a name that can't be, or the catalog can't be asked.
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
+        let exists = || self.node().catalog.look(|catalog| rules::matches_existing(&rule, catalog));
+        rules::check_effect(&rule, exists)?;
         let deadline = self.node().default_deadline();
         let reply = self.node().ask_catalog(Command::AddRule { rule }, deadline).await?;
         let Reply::RuleAdded { number, existed } = reply else {
             return Err(Error::internal("an answer about a rule was expected"));
         };
+        self.node().catalog_everywhere().await;
         Ok((number, existed))
     }
 

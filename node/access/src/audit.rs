@@ -5,18 +5,25 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::sync::mpsc::{self, SyncSender};
 use std::sync::{Mutex, PoisonError};
 
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{Duration, Instant};
 
-use crate::Principal;
+use crate::{Door, Principal};
 
 /// Events that wait to be written.
 const WAITING: usize = 10_000;
 /// Refusals that are written in a second: somebody who does nothing else must not fill the disk.
 const REFUSALS_PER_S: u32 = 100;
+/// Clients choose names and verbs; longer ones are truncated.
+const NAME_BYTES_MAX: usize = 1_024;
+/// The same for the detail.
+const DETAIL_BYTES_MAX: usize = 8_192;
+
+/// The target of audit events in the node's log. No log filter hides it.
+pub const AUDIT_TARGET: &str = "kontiki_audit";
 
 /// Something worth remembering.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +40,18 @@ pub struct Event<'a> {
     pub thing: (&'a str, &'a str),
     /// Whether it was permitted.
     pub allowed: bool,
+    /// `ok`, or the kind of the failure.
+    pub outcome: &'a str,
+    /// The arguments of a change, without secrets.
+    pub detail: &'a str,
+}
+
+impl Door {
+    /// Whether changes are audited: clients are authenticated, or there is an audit file.
+    #[must_use]
+    pub fn is_audited(&self) -> bool {
+        self.is_closed() || self.options().audit_file.is_some()
+    }
 }
 
 /// Where events go.
@@ -64,22 +83,26 @@ impl Audit {
             self.dropped.inc();
             return;
         }
-        let Event { who, from, protocol, verb, thing: (kind, name), allowed } = event;
+        let Event { who, from, protocol, verb, thing: (kind, name), allowed, outcome, detail } =
+            *event;
         let from = from.map(|from| from.to_string()).unwrap_or_default();
-        let Some(file) = &self.file else {
-            tracing::info!(
-                target: "kontiki_audit", %who, from, protocol, verb, kind, name, allowed, "audit"
-            );
-            return;
-        };
-        let line = serde_json::json!({
-            "time_ms": time_ms, "who": who.name(), "from": from, "protocol": protocol,
-            "verb": verb, "kind": kind, "name": name, "allowed": allowed,
-        });
-        match file.try_send(format!("{line}\n")) {
-            Ok(()) => {}
-            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => drop(self.dropped.inc()),
+        let [who, verb, name] = [who.name(), verb, name].map(|it| truncated(it, NAME_BYTES_MAX));
+        let detail = truncated(detail, DETAIL_BYTES_MAX);
+        if let Some(file) = &self.file {
+            let line = serde_json::json!({
+                "time_ms": time_ms, "who": who, "from": from, "protocol": protocol, "verb": verb,
+                "kind": kind, "name": name, "allowed": allowed, "outcome": outcome,
+                "detail": detail,
+            });
+            if file.try_send(format!("{line}\n")).is_ok() {
+                return;
+            }
         }
+        // Also where the file lags behind. As strings, all fields are escaped in every log format.
+        tracing::info!(
+            target: AUDIT_TARGET,
+            who, from, protocol, verb, kind, name, allowed, outcome, detail, "audit"
+        );
     }
 
     fn has_room(&self) -> bool {
@@ -93,17 +116,23 @@ impl Audit {
     }
 }
 
+fn truncated(text: &str, bytes_max: usize) -> &str {
+    let end = (0..=bytes_max.min(text.len())).rfind(|end| text.is_char_boundary(*end));
+    &text[..end.unwrap_or_default()]
+}
+
 /// Writes until the node ends.
 fn write(mut file: File, lines: &mpsc::Receiver<String>, path: &str) {
     let mut failed = false;
     while let Ok(line) = lines.recv() {
         match file.write_all(line.as_bytes()) {
             Ok(()) => failed = false,
-            Err(error) if !failed => {
-                failed = true;
-                tracing::error!(path, %error, "the audit log can't be written");
+            Err(error) => {
+                if !std::mem::replace(&mut failed, true) {
+                    tracing::error!(path, %error, "the audit log can't be written");
+                }
+                tracing::info!(target: AUDIT_TARGET, line = line.trim_end(), "audit");
             }
-            Err(_) => {}
         }
     }
 }
@@ -115,7 +144,16 @@ mod tests {
     fn event<'a>(who: &'a Principal, allowed: bool) -> Event<'a> {
         let from = Some(IpAddr::from([127, 0, 0, 1]));
         let thing = ("topic", "a \"b\"");
-        Event { who, from, protocol: "grpc", verb: "delete_topic", thing, allowed }
+        Event {
+            who,
+            from,
+            protocol: "grpc",
+            verb: "delete_topic",
+            thing,
+            allowed,
+            outcome: "ok",
+            detail: "a\nb",
+        }
     }
 
     #[test]
@@ -134,6 +172,7 @@ mod tests {
         let expected = serde_json::json!({
             "time_ms": 7, "who": "ann", "from": "127.0.0.1", "protocol": "grpc",
             "verb": "delete_topic", "kind": "topic", "name": "a \"b\"", "allowed": true,
+            "outcome": "ok", "detail": "a\nb",
         });
         assert_eq!(line, expected);
     }

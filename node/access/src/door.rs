@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
-use kontiki_domain::catalog::access::{Access, Right};
+use kontiki_domain::catalog::access::Access;
 use kontiki_shards::{Code, Error, Kind, Node};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -72,7 +72,7 @@ type Cached<T> = (u64, Arc<T>);
 
 /// See the module. Cheap to clone.
 #[derive(Clone)]
-pub struct Door(Arc<Inner>);
+pub struct Door(Arc<Inner>, &'static str);
 
 struct Inner {
     node: Arc<Node>,
@@ -120,7 +120,7 @@ impl Door {
         let secrets = files.read(&options)?.unwrap_or_default();
         let audit = Audit::open(options.audit_file.as_deref())
             .map_err(|error| format!("access.audit_file can't be written: {error}"))?;
-        Ok(Self(Arc::new(Inner {
+        let inner = Inner {
             node: Arc::clone(node),
             options,
             files: Mutex::new(files),
@@ -134,7 +134,14 @@ impl Door {
             hashing: Semaphore::new(1),
             audit,
             counts: Family::default(),
-        })))
+        };
+        Ok(Self(Arc::new(inner), ""))
+    }
+
+    /// The same, naming a protocol in the audit entries of refused logins.
+    #[must_use]
+    pub fn via(&self, protocol: &'static str) -> Self {
+        Self(Arc::clone(&self.0), protocol)
     }
 
     /// Whether clients have to say who they are.
@@ -321,7 +328,7 @@ impl Door {
     }
 
     /// Counts a login, and notes a refusal.
-    fn noted<T>(
+    pub(crate) fn noted<T>(
         &self,
         checked: Result<T, Error>,
         name: &str,
@@ -329,14 +336,16 @@ impl Door {
     ) -> Result<T, Error> {
         let outcome = if checked.is_ok() { "ok" } else { "refused" };
         self.0.counts.get_or_create(&[("outcome", outcome)]).inc();
-        checked.inspect_err(|_| {
+        checked.inspect_err(|error| {
             self.audit(&Event {
                 who: &Principal::Anonymous,
                 from,
-                protocol: "",
+                protocol: self.1,
                 verb: "login",
                 thing: ("user", name),
                 allowed: false,
+                outcome: error.kind.name(),
+                detail: "",
             });
         })
     }
@@ -466,16 +475,5 @@ impl Door {
     /// Notes something in the audit log.
     pub fn audit(&self, event: &Event<'_>) {
         self.0.audit.add(self.0.node.time_ms(), event);
-    }
-}
-
-impl Event<'_> {
-    /// Whether what is done by this right is in the audit log, and not only refusals.
-    #[must_use]
-    pub fn is_administrative(right: Right) -> bool {
-        match right {
-            Right::Create | Right::Alter | Right::Delete => true,
-            Right::Read | Right::Write | Right::Describe => false,
-        }
     }
 }

@@ -6,8 +6,9 @@ use kontiki_domain::catalog::access::{
     ADMINISTRATOR, Access, Kind, Names, READER, Right, Rights, Rule, WRITER, Who,
 };
 use kontiki_domain::catalog::host;
+use kontiki_shards::Seen;
 
-use crate::Permission;
+use crate::{Permission, Scope};
 
 /// The kinds of things that are in virtual hosts.
 const HOSTED: [Kind; 3] = [Kind::Queue, Kind::Exchange, Kind::Topic];
@@ -19,11 +20,33 @@ struct Masks {
     denied: [Rights; Kind::ALL.len()],
 }
 
+impl Masks {
+    fn add(&mut self, rule: &Rule, kind: Kind) {
+        let side = if rule.allow { &mut self.allowed } else { &mut self.denied };
+        side[kind as usize].0 |= rule.rights.0;
+    }
+}
+
+/// The topics that a user with these roles may read.
+#[must_use]
+pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> Seen {
+    let grants = Grants::of(access, user, roles);
+    Seen::those(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
+}
+
+/// Whether a prefix ends inside the mark of virtual hosts, like `v`. It is meant for plain names,
+/// and must not grant the names of all virtual hosts.
+fn splits_mark(prefix: &str) -> bool {
+    !prefix.is_empty() && prefix.len() < host::MARK.len() && host::MARK.starts_with(prefix)
+}
+
 /// See the module.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Grants {
     /// Everything, whatever rules say.
     everything: bool,
+    /// Cluster-wide rights; only the kinds of a [`Scope`] are set.
+    scopes: Masks,
     names: BTreeMap<String, Masks>,
     prefixes: Vec<(String, Masks)>,
     /// By virtual host.
@@ -81,6 +104,9 @@ impl Grants {
     }
 
     pub(crate) fn add(&mut self, rule: &Rule) {
+        for scope in Scope::ALL.into_iter().filter(|scope| scope.is_subject_of(rule)) {
+            self.scopes.add(rule, scope.kind());
+        }
         let masks = match &rule.names {
             Names::Exactly(name) => self.names.entry(name.clone()).or_default(),
             Names::Prefix(prefix) => {
@@ -92,12 +118,28 @@ impl Grants {
                 &mut self.prefixes[at].1
             }
         };
-        let side = if rule.allow { &mut masks.allowed } else { &mut masks.denied };
-        for (kind, rights) in Kind::ALL.iter().zip(side) {
+        for kind in Kind::ALL.iter().filter(|kind| Scope::of(**kind).is_none()) {
             if rule.kind.is_none_or(|wanted| wanted == *kind) {
-                rights.0 |= rule.rights.0;
+                masks.add(rule, *kind);
             }
         }
+    }
+
+    /// The rights that rules allow and deny. A [`Scope`] has no name, so none is looked at.
+    fn rights(&self, kind: Kind, name: &str) -> (u32, u32) {
+        let of = |masks: &Masks| (masks.allowed[kind as usize].0, masks.denied[kind as usize].0);
+        if Scope::of(kind).is_some() {
+            return of(&self.scopes);
+        }
+        let (mut allowed, mut denied) = self.names.get(name).map_or((0, 0), of);
+        for (prefix, masks) in self.prefixes.iter().filter(|it| name.starts_with(it.0.as_str())) {
+            let rights = of(masks);
+            if !(name.starts_with(host::MARK) && splits_mark(prefix)) {
+                allowed |= rights.0;
+            }
+            denied |= rights.1;
+        }
+        (allowed, denied)
     }
 
     /// Whether something may be done with a thing. What is denied is, whatever else is allowed;
@@ -106,13 +148,7 @@ impl Grants {
         if self.everything {
             return true;
         }
-        let prefixes = self.prefixes.iter().filter(|(prefix, _)| name.starts_with(prefix.as_str()));
-        let matching = self.names.get(name).into_iter().chain(prefixes.map(|(_, masks)| masks));
-        let (mut allowed, mut denied) = (0, 0);
-        for masks in matching {
-            allowed |= masks.allowed[kind as usize].0;
-            denied |= masks.denied[kind as usize].0;
-        }
+        let (mut allowed, denied) = self.rights(kind, name);
         if !self.permissions.is_empty() && HOSTED.contains(&kind) {
             let (host, name) = host::split(name);
             let name = if name.is_empty() && kind == Kind::Exchange { "amq.default" } else { name };
@@ -139,7 +175,9 @@ impl Grants {
         let allows = |masks: &Masks| HOSTED.iter().any(|kind| masks.allowed[*kind as usize].0 != 0);
         let all = host::prefix(host);
         self.masks().any(|(name, masks)| allows(masks) && host::split(name).0 == host)
-            || self.prefixes.iter().any(|(prefix, masks)| allows(masks) && all.starts_with(prefix))
+            || self.prefixes.iter().any(|(prefix, masks)| {
+                allows(masks) && all.starts_with(prefix) && !splits_mark(prefix)
+            })
     }
 
     /// Only a permission allows it, and only while no rule denies a write that it could evade.
@@ -149,6 +187,36 @@ impl Grants {
         self.everything
             || self.permissions.get(host).is_some_and(permits)
                 && !self.masks().any(|(_, masks)| denies(masks))
+    }
+
+    /// Whether a rule denies a right, as opposed to none granting it.
+    pub(crate) fn is_denied(&self, right: Right, kind: Kind, name: &str) -> bool {
+        Rights(self.rights(kind, name).1).has(right)
+    }
+
+    /// Whether a rule denies a right to some name of a virtual host, or of any.
+    pub(crate) fn is_denied_any(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
+        let is_in_host = |name: &str| {
+            host.is_none_or(|host| {
+                host::split(name).0 == host || host::prefix(host).starts_with(name)
+            })
+        };
+        self.masks().any(|(name, masks)| masks.denied[kind as usize].has(right) && is_in_host(name))
+    }
+
+    /// Whether one rule grants a right to all names of a virtual host. Others may deny it.
+    pub(crate) fn is_granted_all(&self, right: Right, kind: Kind, host: &str) -> bool {
+        let covers = |prefix: &str| {
+            prefix.is_empty()
+                || host != host::DEFAULT
+                    && !splits_mark(prefix)
+                    && host::prefix(host).starts_with(prefix)
+        };
+        self.everything
+            || self
+                .prefixes
+                .iter()
+                .any(|(prefix, masks)| masks.allowed[kind as usize].has(right) && covers(prefix))
     }
 
     /// Whether there is nothing that it would refuse.
@@ -216,6 +284,42 @@ mod tests {
         assert!(!grants.may_use_default_exchange("shop"));
         grants.add(&rule(true, &[Right::Read], None, prefix("jobs.")));
         assert!(grants.may_enter("/") && !grants.may_enter("other"));
+    }
+
+    #[test]
+    fn names_grant_no_cluster_wide_right() {
+        for scope in Scope::ALL {
+            let (kind, name) = (scope.kind(), scope.kind().name());
+            let may = |rules: &[Rule]| grants(rules).allow(Right::Alter, kind, name);
+            let allow = |kind, names| rule(true, Right::ALL, kind, names);
+            for end in 1..=name.len() {
+                assert!(!may(&[allow(None, prefix(&name[..end]))]), "{name} {end}");
+                assert!(may(&[allow(Some(kind), prefix(&name[..end]))]), "{name} {end}");
+            }
+            assert!(!may(&[allow(None, exactly(name))]));
+            assert!(!may(&[allow(Some(kind), exactly("ann"))]));
+            assert!(may(&[allow(Some(kind), exactly(name))]));
+            assert!(may(&[allow(Some(kind), prefix(""))]));
+            let unless =
+                |names| may(&[allow(None, prefix("")), rule(false, Right::ALL, None, names)]);
+            assert!(unless(prefix(&name[..1])));
+            assert!(!unless(prefix("")) && !unless(exactly(name)));
+        }
+    }
+
+    #[test]
+    fn only_the_whole_mark_grants_names_of_virtual_hosts() {
+        for (text, expected) in [("v", false), ("vhost", false), ("vhost:", true), ("", true)] {
+            let grants = grants(&[rule(true, Right::ALL, None, prefix(text))]);
+            assert_eq!(grants.allow(Right::Read, Kind::Queue, "vhost:shop:a"), expected, "{text}");
+            assert_eq!(grants.may_enter("shop"), expected, "{text}");
+            assert_eq!(
+                grants.is_granted_all(Right::Write, Kind::Queue, "shop"),
+                expected,
+                "{text}"
+            );
+            assert!(grants.allow(Right::Read, Kind::Queue, &format!("{text}s")), "{text}");
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //! * `credential`: identifies the password, key or token of a login, to detect its revocation
 //! * `scram`: a login that doesn't need the password itself
 //! * `password`, `tokens`: what clients prove themselves by; `files`: secrets that are in files
-//! * `grants`: what rules permit somebody
+//! * `grants`: what rules permit somebody; `scope`: cluster-wide rights; `rules`: validation
 //! * `permissions`, `pattern`: what a user may do in a virtual host, by regular expressions
 //! * `usage`: connections, requests and bytes of somebody, against limits
 //! * `audit`: what administrators did, and what was refused
@@ -26,6 +26,8 @@ mod options;
 mod password;
 mod pattern;
 mod permissions;
+mod rules;
+mod scope;
 mod scram;
 mod tokens;
 mod usage;
@@ -35,12 +37,15 @@ pub use kontiki_domain::catalog::access::{
 };
 
 pub use self::admin::{NewUser, UserChange};
-pub use self::audit::Event;
+pub use self::audit::{AUDIT_TARGET, Event};
 pub use self::client::{Client, Principal};
 pub use self::door::{Credentials, Door, Entry};
+pub use self::grants::readable_topics;
 pub use self::options::Options;
 pub use self::password::{is_rabbitmq_hash_of, rabbitmq_hash};
 pub use self::pattern::Pattern;
 pub use self::permissions::Permission;
+pub use self::rules::format_rule;
+pub use self::scope::Scope;
 pub use self::scram::{Scram, ScramHash};
 pub use self::usage::{Occupied, Usage};

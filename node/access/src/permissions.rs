@@ -1,11 +1,11 @@
 //! Permissions as RabbitMQ has them: for a user and a virtual host, three patterns over names.
 //! They add to what rules allow; a rule that denies wins over them.
 
-use kontiki_domain::catalog::access::{Right, Rights};
+use kontiki_domain::catalog::access::{Kind, Right, Rights};
 use kontiki_shards::Error;
 use serde::Deserialize;
 
-use crate::{Client, Pattern};
+use crate::{Client, Pattern, Scope};
 
 /// What a user may do with the queues, exchanges and topics of one virtual host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +46,30 @@ impl Permission {
 }
 
 impl Client {
+    /// Whether they have a cluster-wide right.
+    #[must_use]
+    pub fn allowed_on(&self, right: Right, scope: Scope) -> bool {
+        self.allowed(right, scope.kind(), "")
+    }
+
+    /// Whether a rule denies them a right, as opposed to none granting it.
+    #[must_use]
+    pub fn is_denied(&self, right: Right, kind: Kind, name: &str) -> bool {
+        self.known.grants.is_denied(right, kind, name)
+    }
+
+    /// Whether a rule denies them a right to some name of a virtual host, or of any.
+    #[must_use]
+    pub fn is_denied_any(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
+        self.known.grants.is_denied_any(right, kind, host)
+    }
+
+    /// Whether one rule grants them a right to all names of a virtual host. Others may deny it.
+    #[must_use]
+    pub fn is_granted_all(&self, right: Right, kind: Kind, host: &str) -> bool {
+        self.known.grants.is_granted_all(right, kind, host)
+    }
+
     /// Whether a permission or a rule allows them anything in a virtual host.
     #[must_use]
     pub fn may_enter(&self, host: &str) -> bool {

@@ -75,7 +75,7 @@ impl Scram {
     ) -> Result<(Vec<u8>, Self), Error> {
         let message = std::str::from_utf8(message).map_err(|_| wrong("it is no text"))?;
         let First { binding, bare, name, nonce } = First::read(message)?;
-        door.attempt(&name, from)?;
+        door.attempt(&name, from).or_else(|error| door.noted(Err(error), &name, from))?;
         let (keys, credential) = keys(door, hash, &name);
         let nonce = format!("{nonce}{}", STANDARD.encode(random::<18>()));
         let salt = STANDARD.encode(&keys.salt);

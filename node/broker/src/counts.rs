@@ -21,6 +21,11 @@ macro_rules! verbs {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Verb { $($verb,)* }
 
+        #[cfg(test)]
+        impl Verb {
+            pub(crate) const ALL: &[Self] = &[$(Self::$verb,)*];
+        }
+
         /// Their names in metrics and logs, by their numbers.
         const VERBS: &[&str] = &[$($name,)*];
 

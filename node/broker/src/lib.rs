@@ -48,4 +48,4 @@ pub use kontiki_topics::metadata;
 
 pub use self::broker::{Broker, Start, StartError};
 pub use self::peer::PeerService;
-pub use self::session::{Listener, Protocol, Publisher, Session};
+pub use self::session::{Destination, Listener, Protocol, Publisher, Session};

@@ -3,6 +3,7 @@
 pub mod tokens;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use kontiki_storage::memory::{MemoryEngine, MemoryPayloads};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{Broker, Options, Start, access, cluster};
+use crate::{Broker, Client, Listener, Options, Protocol, Start, access, cluster};
 
 /// No other node is there.
 struct Nowhere;
@@ -75,6 +76,72 @@ pub async fn run(start: Start) -> Broker {
     tokio::spawn(async move { running.run().await.expect("it runs") });
     eventually("the node is ready", async || broker.is_ready().is_ok()).await;
     broker
+}
+
+/// An audit file for one node; it is deleted with this value.
+#[derive(Debug)]
+pub struct AuditFile {
+    path: PathBuf,
+    /// Lines that were returned already.
+    read: usize,
+}
+
+impl Default for AuditFile {
+    fn default() -> Self {
+        static NUMBER: AtomicU64 = AtomicU64::new(0);
+        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
+        let name = format!("kontiki-audit-{}-{number}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        let _ = std::fs::remove_file(&path);
+        Self { path, read: 0 }
+    }
+}
+
+impl AuditFile {
+    /// Options of a node that authenticates clients and writes to this file.
+    #[must_use]
+    pub fn options(&self) -> access::Options {
+        let audit_file = Some(self.path.clone());
+        access::Options {
+            enabled: true,
+            audit_file,
+            password_iterations: 4_096,
+            ..Default::default()
+        }
+    }
+
+    /// The entries since the last call, as `who protocol verb kind name outcome: detail`.
+    ///
+    /// # Panics
+    /// A line is not a complete entry.
+    pub fn take(&mut self, broker: &Broker) -> Vec<String> {
+        // Another thread writes the file, in order: all earlier entries precede this marker.
+        let session = broker.session(Listener::own(Protocol::Http), Client::anonymous());
+        session.audit_change("marker", "", "");
+        loop {
+            let text = std::fs::read_to_string(&self.path).expect("the node has created it");
+            let lines: Vec<&str> = text.lines().skip(self.read).collect();
+            let is_marker = |line: &&str| line.contains(r#""verb":"marker""#);
+            if let Some(end) = lines.iter().position(is_marker) {
+                self.read += end + 1;
+                return lines[..end].iter().copied().map(summary).collect();
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+}
+
+fn summary(line: &str) -> String {
+    let entry: serde_json::Value = serde_json::from_str(line).expect("each line is JSON");
+    let field = |name: &str| entry[name].as_str().expect("each entry has all fields");
+    let fields = ["who", "protocol", "verb", "kind", "name", "outcome"].map(field);
+    format!("{}: {}", fields.join(" "), field("detail"))
+}
+
+impl Drop for AuditFile {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.path);
+    }
 }
 
 /// Waits until a condition holds.

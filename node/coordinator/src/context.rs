@@ -32,6 +32,20 @@ pub struct Pattern {
     /// How it is written.
     #[n(1)]
     pub syntax: PatternSyntax,
+    /// Only topics that this user may read match; `None`: all do. Needs feature level 8.
+    #[n(2)]
+    pub reader: Option<Box<Reader>>,
+}
+
+/// The user of a member, as far as rules depend on it.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Reader {
+    /// The user's name.
+    #[n(0)]
+    pub user: String,
+    /// The roles at the time of subscribing, which may come from a token.
+    #[n(1)]
+    pub roles: Vec<String>,
 }
 
 /// The topics that there are.

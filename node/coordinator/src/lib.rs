@@ -27,7 +27,7 @@ pub use self::ask::{
     About, Answer, Ask, Assigned, Beat, Beaten, Committer, Described, Description, Heartbeat, Join,
     Joined, Leaver, Peer, Protocol, Refusal, State, Subscription, Sync, Synced, Unchanged,
 };
-pub use self::context::{Limits, Moment, Pattern, PatternSyntax, Token, Topics};
+pub use self::context::{Limits, Moment, Pattern, PatternSyntax, Reader, Token, Topics};
 pub use self::coordinator::{Coordinator, Saved, Step};
 pub use self::partitions::Partitions;
 pub use kontiki_domain::group::{Kind, TopicPartition};

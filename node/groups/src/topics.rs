@@ -1,9 +1,12 @@
 //! The topics that there are, for coordinators.
 
+use std::sync::Arc;
+
+use kontiki_access::readable_topics;
 use kontiki_coordinator::{Pattern, PatternSyntax, Topics};
 use kontiki_domain::catalog::{Catalog, Topic};
 use kontiki_routing::Syntax;
-use kontiki_shards::CatalogCopy;
+use kontiki_shards::{CatalogCopy, Seen};
 use kontiki_storage::id::TopicId;
 use regex::RegexBuilder;
 
@@ -29,8 +32,14 @@ impl Topics for CatalogTopics<'_> {
 
     fn matching(&self, pattern: &Pattern) -> Option<Vec<(TopicId, u32)>> {
         let matches = matcher(pattern)?;
+        let readable = pattern.reader.as_ref().map_or_else(Seen::all, |reader| {
+            let access = self.0.look(|catalog| Arc::clone(catalog.access()));
+            readable_topics(&access, &reader.user, &reader.roles)
+        });
         let found = |catalog: &Catalog| {
-            let all = catalog.active_topics().filter(|topic| matches(&topic.name));
+            let all = catalog
+                .active_topics()
+                .filter(|topic| matches(&topic.name) && readable.has(&topic.name));
             all.filter_map(counted).collect()
         };
         Some(self.0.look(found))
@@ -71,11 +80,11 @@ mod tests {
             (PatternSyntax::Nats, "orders.>", "orders.eu.de", true),
         ];
         for (syntax, text, name, expected) in rows {
-            let pattern = Pattern { text: text.to_owned(), syntax };
+            let pattern = Pattern { text: text.to_owned(), syntax, reader: None };
             let matches = matcher(&pattern).expect("it can be understood");
             assert_eq!(matches(name), expected, "{text} {name}");
         }
-        let pattern = Pattern { text: "(".to_owned(), syntax: PatternSyntax::Regex };
+        let pattern = Pattern { text: "(".to_owned(), syntax: PatternSyntax::Regex, reader: None };
         assert!(matcher(&pattern).is_none());
     }
 }

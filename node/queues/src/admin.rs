@@ -93,17 +93,15 @@ struct Known {
 
 impl Queues {
     /// Creates a queue; when it returns, any node can be asked to send to it. Returns its id (0
-    /// where it was only checked) and its name: one that nobody else has, where none was given.
+    /// where it was only checked) and its name. `permit` may refuse its settings.
     ///
     /// # Errors
     /// It exists, a name or setting that can't be, a limit, or the catalog can't be asked.
     pub async fn create_queue(
         self: &Arc<Self>,
-        mut create: Create,
+        create: Create,
+        permit: impl FnOnce(&QueueSettings) -> Result<(), Error>,
     ) -> Result<(u64, String), Error> {
-        if create.queue.is_empty() {
-            create.queue = format!("kontiki.gen-{}", self.node.random_name());
-        }
         let name = create.queue.clone();
         let defaults = QueueSettings::of_new(self.node.feature_level());
         let mut queue = defaults.clone();
@@ -115,6 +113,7 @@ impl Queues {
                 settings::set(&mut queue, &name, Some(&value), &defaults)?;
             }
         }
+        permit(&queue)?;
         check(&create.queue, &queue)?;
         if self.queue(&name).is_err() {
             self.takes_dead_letters(queue.dead_letter.as_deref())?;
@@ -135,7 +134,8 @@ impl Queues {
         Ok((id, name))
     }
 
-    /// Changes settings; returns all of them. One that is both reset and set is set.
+    /// Changes settings; returns all of them. One that is both reset and set is set. `permit` gets
+    /// the old and new settings, so that no concurrent change evades it.
     ///
     /// # Errors
     /// No such queue, a setting that can't be, somebody else changed it meanwhile, or the catalog
@@ -146,6 +146,7 @@ impl Queues {
         set: BTreeMap<String, String>,
         reset: Vec<String>,
         validate_only: bool,
+        permit: impl FnOnce(&QueueSettings, &QueueSettings) -> Result<(), Error>,
     ) -> Result<BTreeMap<String, String>, Error> {
         let deadline = self.node.default_deadline();
         let Known { topic, queue } = self.known_queue(name).await?;
@@ -166,6 +167,7 @@ impl Queues {
                 settings::set(&mut changed, &name, Some(&value), &defaults)?;
             }
         }
+        permit(&queue, &changed)?;
         check(name, &changed)?;
         changed.check_level(self.node.feature_level())?;
         if changed.dead_letter != queue.dead_letter {

@@ -41,6 +41,7 @@ mod lookup;
 mod message;
 mod metrics;
 mod moves;
+mod origins;
 mod outbox;
 mod path;
 mod peek;

@@ -16,8 +16,8 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Kind};
 use kontiki_storage::id::{Offset, PartitionId};
 
-use crate::envelope::ORIGINAL_QUEUE;
 use crate::lookup::misunderstood;
+use crate::origins::origin;
 use crate::peek::{Peeked, Standing};
 use crate::receipt::offset_of;
 use crate::receive::Message;
@@ -191,11 +191,7 @@ impl Sieve<'_> {
             self.counted.stranded += 1;
             return None;
         }
-        let target = self.spec.target.clone().or_else(|| {
-            let origin = message.headers.iter().rev().find(|one| one.name == ORIGINAL_QUEUE);
-            let origin = origin.and_then(|header| header.value.as_deref());
-            origin.map(|name| String::from_utf8_lossy(name).into_owned())
-        });
+        let target = self.spec.target.clone().or_else(|| origin(message));
         let target = target.filter(|name| self.takes(name, message));
         match &target {
             Some(_) => self.counted.moved += 1,

@@ -38,6 +38,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
+pub use crate::list::Visible;
 use crate::metadata::PartitionInfo;
 pub use crate::sizes::Stored;
 

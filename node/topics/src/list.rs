@@ -7,6 +7,27 @@ use kontiki_shards::{Error, Seen};
 
 use crate::{Listed, Topics};
 
+/// The topics and queues that a client may see. They share one name space, but not their rules.
+#[derive(Debug, Clone)]
+pub struct Visible {
+    /// The topics.
+    pub topics: Seen,
+    /// The queues.
+    pub queues: Seen,
+}
+
+impl Visible {
+    pub(crate) fn has(&self, topic: &Topic) -> bool {
+        let seen = if topic.queue.is_some() { &self.queues } else { &self.topics };
+        seen.has(&topic.name)
+    }
+
+    /// Whether a topic or a queue of this name would be visible.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.topics.has(name) || self.queues.has(name)
+    }
+}
+
 impl Topics {
     /// Names with a prefix, after a name, at most `limit` (0 is the default); and whether more
     /// follow.
@@ -18,9 +39,9 @@ impl Topics {
         prefix: &str,
         after: &str,
         limit: u32,
-        seen: &Seen,
+        visible: &Visible,
     ) -> Result<(Vec<Listed>, bool), Error> {
-        self.list(prefix, after, limit, |topic| seen.has(&topic.name).then(|| listed(topic)))
+        self.list(prefix, after, limit, |topic| visible.has(topic).then(|| listed(topic)))
     }
 
     /// What `show` makes of topics with a prefix, after a name, at most `limit` (0 is the default);

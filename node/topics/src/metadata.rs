@@ -6,9 +6,9 @@ use kontiki_domain::catalog::{Catalog, NodeSpec, NodeState, PartitionPlacement, 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId, TopicId};
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, Seen};
+use kontiki_shards::{Code, Error, Kind};
 
-use crate::Topics;
+use crate::{Topics, Visible};
 
 /// Which topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -154,9 +154,9 @@ fn topics(
     is_current: bool,
     which: Which,
     shards: &ShardInfos,
-    seen: &Seen,
+    seen: &Visible,
 ) -> (Vec<TopicInfo>, bool) {
-    let is_seen = |topic: &&Topic| seen.has(&topic.name);
+    let is_seen = |topic: &&Topic| seen.has(topic);
     let unknown = |name: &str| {
         if is_current { Error::unknown_topic(name) } else { Error::not_caught_up() }
     };
@@ -178,10 +178,10 @@ fn topics(
         }
         Which::Named(names) => {
             let one = |name: String| match catalog.topic_named(&name) {
+                Some(topic) if seen.has(topic) => topic_info(topic, shards),
+                None if seen.has_name(&name) => failed(unknown(&name), name),
                 // It is said of topics that don't exist as well.
-                _ if !seen.has(&name) => failed(hidden(&name), name),
-                Some(topic) => topic_info(topic, shards),
-                None => failed(unknown(&name), name),
+                Some(_) | None => failed(hidden(&name), name),
             };
             names.into_iter().map(one).collect()
         }
@@ -208,7 +208,7 @@ impl Topics {
         &self,
         which: Which,
         address: impl Fn(&NodeSpec) -> Option<String>,
-        seen: &Seen,
+        seen: &Visible,
     ) -> Result<Metadata, Error> {
         let named = match &which {
             Which::Named(names) => names.len(),

@@ -68,6 +68,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kontiki-groups",
         &[
+            "kontiki-access",
             "kontiki-coordinator",
             "kontiki-domain",
             "kontiki-log",

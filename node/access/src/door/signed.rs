@@ -10,6 +10,11 @@ use crate::client::Client;
 use crate::credential::Credential;
 
 impl Door {
+    /// Counts and audits a request whose signature is missing, malformed or expired.
+    pub fn note_invalid_signature(&self, id: &str, from: Option<IpAddr>) {
+        let _ = self.noted::<()>(Err(refused("invalid signature")), id, from);
+    }
+
     /// Lets in the owner of the key `id` if `verify` accepts its secret. Failures cause no pause:
     /// secrets are random, and too long to guess.
     ///

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use kontiki_access::{NewUser, QuotaChange, Role, Rule, RuleRow, User, UserChange};
+use kontiki_access::{NewUser, QuotaChange, Role, Rule, RuleRow, User, UserChange, format_rule};
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds;
 
 use crate::counts::Verb;
 use crate::session::Session;
-
-/// What users, roles and rules are called where a rule is about them.
-pub(super) const ACCESS: &str = "access";
+use crate::session::audit::Call;
 
 impl Session {
     /// Counts that somebody asked who they are. [`Session::client`] knows.
@@ -18,8 +16,8 @@ impl Session {
     /// # Errors
     /// They ask too often.
     pub fn who_am_i(&self) -> Result<(), Error> {
-        self.caller.may(Verb::WhoAmI, "")?;
-        self.caller.done(Verb::WhoAmI, Ok(()))
+        let call = self.caller.may(Verb::WhoAmI, "")?;
+        call.done(Ok(()))
     }
 
     /// Creates a user.
@@ -27,12 +25,13 @@ impl Session {
     /// # Errors
     /// A name, role or password that can't be, one that exists, or the catalog can't be asked.
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
-        self.caller.may(Verb::CreateUser, ACCESS)?;
+        let detail = || format!("roles={:?} quota={:?}", new.roles, new.quota);
+        let mut call = self.caller.may_with(Verb::CreateUser, &new.name, detail)?;
         if !new.password.is_empty() {
-            self.may_create_credentials(Verb::CreateUser)?;
+            call = call.admit(self.caller.client.may_create_credentials())?;
         }
         let done = self.caller.door.create_user(new).await;
-        self.caller.done(Verb::CreateUser, done)
+        call.done(done)
     }
 
     /// Changes a user. A user who logged in with their password may replace it.
@@ -44,14 +43,15 @@ impl Session {
         let client = &self.caller.client;
         let is_own =
             *name == client.principal().name() && client.used_password() && client.is_current();
+        let mut call = Call::new(&self.caller, Verb::AlterUser, name, || user_change(&change));
         if !(is_own && roles.is_none() && disabled.is_none() && quota.is_none()) {
-            self.caller.may(Verb::AlterUser, ACCESS)?;
+            call = call.admit(self.caller.check(Verb::AlterUser, name))?;
         }
         if change.password.is_some() {
-            self.may_create_credentials(Verb::AlterUser)?;
+            call = call.admit(client.may_create_credentials())?;
         }
         let done = self.caller.door.alter_user(change).await;
-        self.caller.done(Verb::AlterUser, done)
+        call.done(done)
     }
 
     /// Changes some limits of a user, and keeps the others.
@@ -59,14 +59,9 @@ impl Session {
     /// # Errors
     /// No such user, a limit out of range, or the catalog is unavailable.
     pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
-        self.caller.may(Verb::AlterUser, ACCESS)?;
+        let call = self.caller.may_with(Verb::AlterUser, &name, || format!("quota={change:?}"))?;
         let done = self.caller.door.alter_user_limits(name, change).await;
-        self.caller.done(Verb::AlterUser, done)
-    }
-
-    fn may_create_credentials(&self, verb: Verb) -> Result<(), Error> {
-        let permitted = self.caller.client.may_create_credentials();
-        permitted.inspect_err(|error| self.caller.count(verb, Some(error)))
+        call.done(done)
     }
 
     /// Gives a user the password of which RabbitMQ has this hash.
@@ -74,11 +69,12 @@ impl Session {
     /// # Errors
     /// No such user, a hash that is none, or the catalog can't be asked.
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
-        self.caller.may(Verb::AlterUser, ACCESS)?;
-        self.may_create_credentials(Verb::AlterUser)?;
-        self.rooms.queues.check_amqp_level("an imported password")?;
+        let detail = || "password=imported".to_owned();
+        let call = self.caller.may_with(Verb::AlterUser, &name, detail)?;
+        let call = call.admit(self.caller.client.may_create_credentials())?;
+        let call = call.admit(self.rooms.queues.check_amqp_level("an imported password"))?;
         let done = self.caller.door.import_password(name, hash).await;
-        self.caller.done(Verb::AlterUser, done)
+        call.done(done)
     }
 
     /// Deletes a user.
@@ -86,9 +82,9 @@ impl Session {
     /// # Errors
     /// No such user, or the catalog can't be asked.
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
-        self.caller.may(Verb::DeleteUser, ACCESS)?;
+        let call = self.caller.may(Verb::DeleteUser, &name)?;
         let done = self.caller.door.delete_user(name).await;
-        self.caller.done(Verb::DeleteUser, done)
+        call.done(done)
     }
 
     /// Users by name, a page; and whether more follow.
@@ -96,10 +92,10 @@ impl Session {
     /// # Errors
     /// A limit out of bounds.
     pub fn list_users(&self, after: &str, limit: u32) -> Result<(Vec<Arc<User>>, bool), Error> {
-        self.caller.may(Verb::ListUsers, ACCESS)?;
+        let call = self.caller.may(Verb::ListUsers, "")?;
         let limit = bounds::LIST.size(limit);
         let done = limit.map(|limit| self.caller.door.users(after, limit as usize));
-        self.caller.done(Verb::ListUsers, done)
+        call.done(done)
     }
 
     /// Makes an access key for a user: its id and its secret.
@@ -107,10 +103,13 @@ impl Session {
     /// # Errors
     /// No such user, one with as many keys as there may be, or the catalog can't be asked.
     pub async fn create_access_key(&self, user: String) -> Result<(String, String), Error> {
-        self.caller.may(Verb::CreateAccessKey, ACCESS)?;
-        self.may_create_credentials(Verb::CreateAccessKey)?;
+        let call = self.caller.may(Verb::CreateAccessKey, &user)?;
+        let mut call = call.admit(self.caller.client.may_create_credentials())?;
         let done = self.caller.door.create_key(user).await;
-        self.caller.done(Verb::CreateAccessKey, done)
+        if let Ok((id, _)) = &done {
+            call.describe(&format!("key={id:?}"));
+        }
+        call.done(done)
     }
 
     /// Deletes an access key.
@@ -118,9 +117,10 @@ impl Session {
     /// # Errors
     /// No such user or key, or the catalog can't be asked.
     pub async fn delete_access_key(&self, user: String, id: String) -> Result<(), Error> {
-        self.caller.may(Verb::DeleteAccessKey, ACCESS)?;
+        let detail = || format!("key={id:?}");
+        let call = self.caller.may_with(Verb::DeleteAccessKey, &user, detail)?;
         let done = self.caller.door.delete_key(user, id).await;
-        self.caller.done(Verb::DeleteAccessKey, done)
+        call.done(done)
     }
 
     /// Creates a role.
@@ -128,9 +128,9 @@ impl Session {
     /// # Errors
     /// A name that can't be, one that exists, or the catalog can't be asked.
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
-        self.caller.may(Verb::CreateRole, ACCESS)?;
+        let call = self.caller.may(Verb::CreateRole, &name)?;
         let done = self.caller.door.create_role(name).await;
-        self.caller.done(Verb::CreateRole, done)
+        call.done(done)
     }
 
     /// Deletes a role that nobody has.
@@ -138,9 +138,9 @@ impl Session {
     /// # Errors
     /// No such role, one that somebody has, or the catalog can't be asked.
     pub async fn delete_role(&self, name: String) -> Result<(), Error> {
-        self.caller.may(Verb::DeleteRole, ACCESS)?;
+        let call = self.caller.may(Verb::DeleteRole, &name)?;
         let done = self.caller.door.delete_role(name).await;
-        self.caller.done(Verb::DeleteRole, done)
+        call.done(done)
     }
 
     /// The roles that were created, by name.
@@ -148,8 +148,8 @@ impl Session {
     /// # Errors
     /// The client may not see them.
     pub fn list_roles(&self) -> Result<Vec<Role>, Error> {
-        self.caller.may(Verb::ListRoles, ACCESS)?;
-        self.caller.done(Verb::ListRoles, Ok(self.caller.door.roles()))
+        let call = self.caller.may(Verb::ListRoles, "")?;
+        call.done(Ok(self.caller.door.roles()))
     }
 
     /// Adds a rule: its number, and whether it was there already.
@@ -157,9 +157,13 @@ impl Session {
     /// # Errors
     /// No such role, a name that can't be, or the catalog can't be asked.
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
-        self.caller.may(Verb::AddRule, ACCESS)?;
+        let detail = || format_rule(&rule);
+        let mut call = self.caller.may_with(Verb::AddRule, "", detail)?;
         let done = self.caller.door.add_rule(rule).await;
-        self.caller.done(Verb::AddRule, done)
+        if let Ok((number, _)) = &done {
+            call.name(number);
+        }
+        call.done(done)
     }
 
     /// Deletes a rule.
@@ -167,9 +171,13 @@ impl Session {
     /// # Errors
     /// No such rule, or the catalog can't be asked.
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
-        self.caller.may(Verb::DeleteRule, ACCESS)?;
+        let detail = || {
+            let found = self.caller.door.rules().into_iter().find(|row| row.number == number);
+            found.map(|row| format_rule(&row.rule)).unwrap_or_default()
+        };
+        let call = self.caller.may_with(Verb::DeleteRule, &number.to_string(), detail)?;
         let done = self.caller.door.delete_rule(number).await;
-        self.caller.done(Verb::DeleteRule, done)
+        call.done(done)
     }
 
     /// All rules, by number.
@@ -177,7 +185,18 @@ impl Session {
     /// # Errors
     /// The client may not see them.
     pub fn list_rules(&self) -> Result<Vec<Arc<RuleRow>>, Error> {
-        self.caller.may(Verb::ListRules, ACCESS)?;
-        self.caller.done(Verb::ListRules, Ok(self.caller.door.rules()))
+        let call = self.caller.may(Verb::ListRules, "")?;
+        call.done(Ok(self.caller.door.rules()))
     }
+}
+
+/// The fields that change, for the audit log.
+fn user_change(change: &UserChange) -> String {
+    let fields = [
+        change.password.as_ref().map(|_| "password=changed".to_owned()),
+        change.roles.as_ref().map(|roles| format!("roles={roles:?}")),
+        change.disabled.map(|disabled| format!("disabled={disabled}")),
+        change.quota.as_ref().map(|quota| format!("quota={quota:?}")),
+    ];
+    fields.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }

@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use kontiki_access::{Kind, Right};
+use kontiki_access::{Kind, Right, Scope};
 use kontiki_cluster::ClusterDescription;
 use kontiki_shards::Error;
 
-use super::cluster::CLUSTER;
 use crate::activity::SeenActivity;
 use crate::counts::Verb;
 use crate::session::Session;
@@ -21,7 +20,7 @@ impl Session {
     pub fn overview(&self) -> Result<Option<Arc<ClusterDescription>>, Error> {
         let begun = self.caller.begin();
         self.caller.done(Verb::Overview, begun)?;
-        let allowed = self.caller.client.allowed(Right::Describe, Kind::Cluster, CLUSTER);
+        let allowed = self.caller.client.allowed_on(Right::Describe, Scope::Cluster);
         Ok(allowed.then(|| self.cluster.latest()))
     }
 

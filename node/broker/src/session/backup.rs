@@ -11,7 +11,6 @@ use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::counts::Verb;
 use crate::session::Session;
-use crate::session::cluster::CLUSTER;
 
 impl Session {
     /// Copies all shards as they are at one moment.
@@ -19,9 +18,9 @@ impl Session {
     /// # Errors
     /// That was not possible in time.
     pub async fn begin_backup(&self) -> Result<Begun, Error> {
-        self.caller.may(Verb::BeginBackup, CLUSTER)?;
+        let call = self.caller.may(Verb::BeginBackup, "")?;
         let done = Box::pin(self.rooms.backups.begin()).await;
-        self.caller.done(Verb::BeginBackup, done)
+        call.done(done)
     }
 
     /// Says that the copies of a backup are still needed.
@@ -29,9 +28,9 @@ impl Session {
     /// # Errors
     /// A node has lost its own.
     pub async fn keep_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
-        self.caller.may(Verb::KeepBackup, CLUSTER)?;
+        let call = self.caller.may(Verb::KeepBackup, "")?;
         let done = self.rooms.backups.keep(backup, nodes).await;
-        self.caller.done(Verb::KeepBackup, done)
+        call.done(done)
     }
 
     /// Reads the copy that a node has of a shard, after a key.
@@ -44,9 +43,9 @@ impl Session {
         of: (ShardId, NodeId),
         after: Bytes,
     ) -> Result<Parts, Error> {
-        self.caller.may(Verb::ReadBackup, CLUSTER)?;
+        let call = self.caller.may(Verb::ReadBackup, "")?;
         let done = self.rooms.backups.read(backup, of, after).await;
-        self.caller.done(Verb::ReadBackup, done)
+        call.done(done)
     }
 
     /// Says that the copies of a backup are not needed any more.
@@ -54,9 +53,9 @@ impl Session {
     /// # Errors
     /// The client may not make backups.
     pub async fn end_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
-        self.caller.may(Verb::EndBackup, CLUSTER)?;
+        let call = self.caller.may(Verb::EndBackup, "")?;
         self.rooms.backups.end(backup, nodes).await;
-        self.caller.done(Verb::EndBackup, Ok(()))
+        call.done(Ok(()))
     }
 
     /// Prepares this cluster for a backup: how far each shard is.
@@ -67,9 +66,10 @@ impl Session {
         &self,
         contents: Contents,
     ) -> Result<BTreeMap<ShardId, Restored>, Error> {
-        self.caller.may(Verb::BeginRestore, CLUSTER)?;
+        let detail = || format!("backup={}", contents.backup);
+        let call = self.caller.may_with(Verb::BeginRestore, "", detail)?;
         let done = Box::pin(self.rooms.backups.begin_restore(contents)).await;
-        self.caller.done(Verb::BeginRestore, done)
+        call.done(done)
     }
 
     /// Gives a shard the rows of a part: how far it is then.
@@ -83,15 +83,16 @@ impl Session {
         rows: Vec<Row>,
         crc: u32,
     ) -> Result<Restored, Error> {
-        self.caller.may(Verb::RestorePart, CLUSTER)?;
+        let detail = || format!("backup={backup} shard={} part={}", part.0.0, part.1);
+        let mut call = self.caller.may_with(Verb::RestorePart, "", detail)?;
         // Otherwise a backup of one's own making would be a way to more rights.
         if part.0 == ShardId::CATALOG && rows.iter().any(|row| is_about_access(&row.key)) {
             let (verb, kind) = (Verb::RestorePart, Kind::Access);
-            let permitted = self.caller.permit_to(verb, Right::Alter, kind, kind.name());
-            permitted.inspect_err(|error| self.caller.count(verb, Some(error)))?;
+            let permitted = self.caller.permit_to(verb, Right::Alter, kind, "");
+            call = call.admit(permitted)?;
         }
         let done = Box::pin(self.rooms.backups.restore_part(backup, part, rows, crc)).await;
-        self.caller.done(Verb::RestorePart, done)
+        call.done(done)
     }
 
     /// Makes the cluster what the parts say.
@@ -103,8 +104,9 @@ impl Session {
         backup: BackupId,
         parts: BTreeMap<ShardId, u64>,
     ) -> Result<(), Error> {
-        self.caller.may(Verb::FinishRestore, CLUSTER)?;
+        let detail = || format!("backup={backup}");
+        let call = self.caller.may_with(Verb::FinishRestore, "", detail)?;
         let done = Box::pin(self.rooms.backups.finish_restore(backup, parts)).await;
-        self.caller.done(Verb::FinishRestore, done)
+        call.done(done)
     }
 }

@@ -2,14 +2,23 @@
 
 use std::sync::Arc;
 
-use kontiki_access::{Client, Door, Event, Kind, Right};
+use kontiki_access::{Client, Door, Kind, Right};
 use kontiki_shards::{Error, Kind as ErrorKind, Seen};
 
 use super::Protocol;
+use super::audit::Call;
 use crate::counts::{Counts, Verb};
 
 /// An answer for each thing that a request was about.
 pub(super) type Many<T> = Result<Vec<Result<T, Error>>, Error>;
+
+/// The outcome of a request about many things is that of the first one that failed.
+pub(super) fn first_failure<T>(results: &Many<T>) -> Option<&Error> {
+    match results {
+        Ok(each) => each.iter().find_map(|one| one.as_ref().err()),
+        Err(error) => Some(error),
+    }
+}
 
 /// See the module.
 #[derive(Clone)]
@@ -21,8 +30,13 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Counts a request that has been answered.
+    /// Counts an answered request that has no [`Call`], because it outlives the session's borrow.
     pub(super) fn count(&self, verb: Verb, failure: Option<&Error>) {
+        debug_assert!(verb.changes().is_none(), "{verb:?} must end through its audited call");
+        self.add_to_counts(verb, failure);
+    }
+
+    pub(super) fn add_to_counts(&self, verb: Verb, failure: Option<&Error>) {
         self.counts.add(self.protocol, verb, failure.map(|error| error.kind));
         if let Some(error) = failure.filter(|error| error.kind == ErrorKind::Internal) {
             let (protocol, verb, by) = (self.protocol.name(), verb.name(), self.client.principal());
@@ -38,21 +52,27 @@ impl Caller {
 
     /// The same for one that is about many things.
     pub(super) fn all_done<T>(&self, verb: Verb, results: Many<T>) -> Many<T> {
-        let failure = match &results {
-            Ok(each) => each.iter().find_map(|one| one.as_ref().err()),
-            Err(error) => Some(error),
-        };
-        self.count(verb, failure);
+        self.count(verb, first_failure(&results));
         results
     }
 
     /// A request begins: refused, and counted, where the client has made as many as it may, or may
     /// not do this with the thing of this name.
-    pub(super) fn may(&self, verb: Verb, name: &str) -> Result<(), Error> {
-        self.check(verb, name).inspect_err(|error| self.count(verb, Some(error)))
+    pub(super) fn may(&self, verb: Verb, name: &str) -> Result<Call<'_>, Error> {
+        self.may_with(verb, name, String::new)
     }
 
-    /// The same, not counted.
+    /// The same for a change whose arguments belong in the audit log.
+    pub(super) fn may_with(
+        &self,
+        verb: Verb,
+        name: &str,
+        detail: impl FnOnce() -> String,
+    ) -> Result<Call<'_>, Error> {
+        Call::new(self, verb, name, detail).admit(self.check(verb, name))
+    }
+
+    /// The checks of [`may`](Self::may) alone.
     pub(super) fn check(&self, verb: Verb, name: &str) -> Result<(), Error> {
         self.begin()?;
         self.permit(verb, name)
@@ -89,33 +109,33 @@ impl Caller {
         kind: Kind,
         name: &str,
     ) -> Result<(), Error> {
-        let permitted = self.client.may(right, kind, name);
-        let allowed = permitted.is_ok();
-        if !allowed || self.door.is_closed() && Event::is_administrative(right) {
-            self.audit(verb, kind, name, allowed);
+        match verb.changes() {
+            // Its call writes the refusal, with the object and the arguments.
+            Some(_) => self.client.may(right, kind, name),
+            None => self.authorize(verb.name(), right, kind, name),
         }
-        permitted
     }
 
-    /// Writes a decision into the audit log.
-    fn audit(&self, verb: Verb, kind: Kind, name: &str, allowed: bool) {
-        self.door.audit(&Event {
-            who: self.client.principal(),
-            from: self.client.from(),
-            protocol: self.protocol.name(),
-            verb: verb.name(),
-            thing: (kind.name(), name),
-            allowed,
-        });
+    /// Checks a right, and audits a refusal.
+    pub(super) fn authorize(
+        &self,
+        verb: &str,
+        right: Right,
+        kind: Kind,
+        name: &str,
+    ) -> Result<(), Error> {
+        self.client.may(right, kind, name).inspect_err(|error| {
+            if error.kind == ErrorKind::Denied {
+                self.audit_refusal(verb, kind.name(), name);
+            }
+        })
     }
 
     /// Whether the client may purge a queue. As in RabbitMQ, an AMQP client may if it may read: it
     /// could take all of the messages anyway.
-    pub(super) fn may_purge(&self, queue: &str) -> Result<(), Error> {
-        let reads = self.client.may(Right::Read, Kind::Queue, queue).is_ok();
-        if self.protocol == Protocol::Amqp && self.door.is_closed() && reads {
-            self.audit(Verb::PurgeQueue, Kind::Queue, queue, true);
-            return Ok(());
+    pub(super) fn may_purge(&self, queue: &str) -> Result<Call<'_>, Error> {
+        if self.protocol == Protocol::Amqp && self.client.allowed(Right::Read, Kind::Queue, queue) {
+            return Call::new(self, Verb::PurgeQueue, queue, String::new).admit(self.begin());
         }
         self.may(Verb::PurgeQueue, queue)
     }

@@ -11,18 +11,15 @@ use kontiki_topics::Stored;
 use crate::counts::Verb;
 use crate::session::Session;
 
-/// What the cluster is called where a rule is about it.
-pub(super) const CLUSTER: &str = "cluster";
-
 impl Session {
     /// Nodes and shards, as they are.
     ///
     /// # Errors
     /// The client may not see them.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
-        self.caller.may(Verb::DescribeCluster, CLUSTER)?;
+        let call = self.caller.may(Verb::DescribeCluster, "")?;
         let described = self.cluster.describe().await;
-        self.caller.done(Verb::DescribeCluster, Ok(described))
+        call.done(Ok(described))
     }
 
     /// Whether this node has a link to another one. Like metadata, it needs no right.
@@ -51,9 +48,8 @@ impl Session {
     /// # Errors
     /// The client may not see them.
     pub fn node_options(&self) -> Result<&Options, Error> {
-        self.caller.may(Verb::DescribeCluster, CLUSTER)?;
-        self.caller.count(Verb::DescribeCluster, None);
-        Ok(&self.rooms.node.options)
+        let call = self.caller.may(Verb::DescribeCluster, "")?;
+        call.done(Ok(&self.rooms.node.options))
     }
 
     /// What this node has of topics, and its disk, where that is known.
@@ -61,12 +57,12 @@ impl Session {
     /// # Errors
     /// The client may not see it.
     pub async fn describe_storage(&self) -> Result<(Vec<Stored>, Option<DiskSpace>), Error> {
-        self.caller.may(Verb::DescribeCluster, CLUSTER)?;
+        let call = self.caller.may(Verb::DescribeCluster, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Topic]);
         let stored = self.rooms.topics.stored_here(&seen).await;
         let cluster = self.cluster.latest();
         let here = cluster.nodes.iter().find(|node| node.node == self.node());
-        self.caller.done(Verb::DescribeCluster, Ok((stored, here.and_then(|node| node.disk))))
+        call.done(Ok((stored, here.and_then(|node| node.disk))))
     }
 
     /// Invites a node that waits for it.
@@ -74,9 +70,10 @@ impl Session {
     /// # Errors
     /// A node that can't be reached or belongs to another cluster, or the catalog can't be asked.
     pub async fn add_node(&self, node: NodeId, peer_address: &str) -> Result<(), Error> {
-        self.caller.may(Verb::AddNode, CLUSTER)?;
+        let detail = || format!("node={} peer_address={peer_address:?}", node.0);
+        let call = self.caller.may_with(Verb::AddNode, "", detail)?;
         let done = self.cluster.add_node(node, peer_address).await;
-        self.caller.done(Verb::AddNode, done)
+        call.done(done)
     }
 
     /// Removes a node, once its shards have moved: how many have to.
@@ -84,9 +81,10 @@ impl Session {
     /// # Errors
     /// No such node, too few others, or the catalog can't be asked.
     pub async fn remove_node(&self, node: NodeId) -> Result<usize, Error> {
-        self.caller.may(Verb::RemoveNode, CLUSTER)?;
+        let detail = || format!("node={}", node.0);
+        let call = self.caller.may_with(Verb::RemoveNode, "", detail)?;
         let done = self.cluster.remove_node(node).await;
-        self.caller.done(Verb::RemoveNode, done)
+        call.done(done)
     }
 
     /// Takes the removal of a node back.
@@ -94,9 +92,10 @@ impl Session {
     /// # Errors
     /// No such node, one that has left already, or the catalog can't be asked.
     pub async fn keep_node(&self, node: NodeId) -> Result<(), Error> {
-        self.caller.may(Verb::KeepNode, CLUSTER)?;
+        let detail = || format!("node={}", node.0);
+        let call = self.caller.may_with(Verb::KeepNode, "", detail)?;
         let done = self.cluster.keep_node(node).await;
-        self.caller.done(Verb::KeepNode, done)
+        call.done(done)
     }
 
     /// Moves the replicas of a shard to these nodes.
@@ -104,9 +103,10 @@ impl Session {
     /// # Errors
     /// No such shard or node, or the catalog can't be asked.
     pub async fn move_shard(&self, shard: ShardId, nodes: Vec<NodeId>) -> Result<(), Error> {
-        self.caller.may(Verb::MoveShard, CLUSTER)?;
+        let detail = || format!("shard={} nodes={nodes:?}", shard.0);
+        let call = self.caller.may_with(Verb::MoveShard, "", detail)?;
         let done = self.cluster.move_shard(shard, nodes).await;
-        self.caller.done(Verb::MoveShard, done)
+        call.done(done)
     }
 
     /// Makes another node lead a shard.
@@ -114,9 +114,10 @@ impl Session {
     /// # Errors
     /// No such shard, a node that has no replica of it, or one that doesn't answer.
     pub async fn transfer_leadership(&self, shard: ShardId, to: NodeId) -> Result<(), Error> {
-        self.caller.may(Verb::TransferLeadership, CLUSTER)?;
+        let detail = || format!("shard={} node={}", shard.0, to.0);
+        let call = self.caller.may_with(Verb::TransferLeadership, "", detail)?;
         let done = self.cluster.transfer_leadership(shard, to).await;
-        self.caller.done(Verb::TransferLeadership, done)
+        call.done(done)
     }
 
     /// Spreads replicas and leaderships over the nodes: what is moved.
@@ -124,9 +125,10 @@ impl Session {
     /// # Errors
     /// The catalog can't be asked.
     pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
-        self.caller.may(Verb::Rebalance, CLUSTER)?;
+        let detail = || format!("dry_run={dry_run}");
+        let call = self.caller.may_with(Verb::Rebalance, "", detail)?;
         let done = self.cluster.rebalance(dry_run).await;
-        self.caller.done(Verb::Rebalance, done)
+        call.done(done)
     }
 
     /// Raises what the nodes may do together: the level then.
@@ -134,8 +136,9 @@ impl Session {
     /// # Errors
     /// A node that can't do it yet, or the catalog can't be asked.
     pub async fn raise_feature_level(&self, level: Option<u32>) -> Result<u32, Error> {
-        self.caller.may(Verb::RaiseFeatureLevel, CLUSTER)?;
+        let detail = || level.map(|level| format!("level={level}")).unwrap_or_default();
+        let call = self.caller.may_with(Verb::RaiseFeatureLevel, "", detail)?;
         let done = self.cluster.raise_feature_level(level).await;
-        self.caller.done(Verb::RaiseFeatureLevel, done)
+        call.done(done)
     }
 }

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use kontiki_access::{Kind, Right};
 use kontiki_domain::catalog::host;
 use kontiki_queues::exchanges::{
-    self, AlterExchange, Bound, CreateExchange, Description, Ends, Exchange, Listed, Publication,
-    Publish, Published, To,
+    self, AlterExchange, Bound, CreateExchange, Description, Ends, Exchange, Listed, Publish,
+    Published, To,
 };
 use kontiki_shards::{Error, Node};
 
 use crate::counts::Verb;
 use crate::headers;
-use crate::session::Session;
+use crate::session::audit::Call;
 use crate::session::caller::{Caller, Many};
+use crate::session::{Destination, Session};
 
 impl Session {
     /// Creates an exchange. False: it was there already.
@@ -21,9 +22,27 @@ impl Session {
     /// # Errors
     /// What can't be, another one of that name, a limit, or the catalog can't be asked.
     pub async fn create_exchange(&self, create: CreateExchange) -> Result<bool, Error> {
-        self.caller.may(Verb::CreateExchange, &create.name)?;
-        let done = self.rooms.queues.create_exchange(create).await;
-        self.caller.done(Verb::CreateExchange, done)
+        let alternate = create.alternate.clone();
+        self.declare_exchange(create, alternate.as_deref()).await
+    }
+
+    /// The same where a policy, whose routes were checked when it was set, may have given the
+    /// alternate exchange. `requested` is the one that the client itself has named.
+    ///
+    /// # Errors
+    /// As [`Session::create_exchange`].
+    pub async fn declare_exchange(
+        &self,
+        create: CreateExchange,
+        requested: Option<&str>,
+    ) -> Result<bool, Error> {
+        let (verb, source) = (Verb::CreateExchange, (Kind::Exchange, create.name.as_str()));
+        let detail = || format!("kind={} {}", create.kind, alternate(create.alternate.as_deref()));
+        let call = self.caller.may_with(verb, &create.name, detail)?;
+        let call =
+            call.admit(self.may_route(verb, source, requested.map(Destination::exchange)))?;
+        let done = Box::pin(self.rooms.queues.create_exchange(create)).await;
+        call.done(done)
     }
 
     /// Replaces the alternate exchange and the labels of an exchange.
@@ -31,9 +50,12 @@ impl Session {
     /// # Errors
     /// No such exchange, a value that can't be, or the catalog can't be asked.
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
-        self.caller.may(Verb::AlterExchange, &alter.name)?;
+        let (verb, named) = (Verb::AlterExchange, alter.alternate.as_deref());
+        let call = self.caller.may_with(verb, &alter.name, || alternate(named))?;
+        let source = (Kind::Exchange, alter.name.as_str());
+        let call = call.admit(self.may_route(verb, source, named.map(Destination::exchange)))?;
         let done = self.rooms.queues.alter_exchange(alter).await;
-        self.caller.done(Verb::AlterExchange, done)
+        call.done(done)
     }
 
     /// An exchange, as this node knows it. Not counted as a request.
@@ -50,9 +72,9 @@ impl Session {
     /// # Errors
     /// No such exchange, one that is used, or the catalog can't be asked.
     pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<u64, Error> {
-        self.caller.may(Verb::DeleteExchange, name)?;
+        let call = self.caller.may(Verb::DeleteExchange, name)?;
         let done = self.rooms.queues.delete_exchange(name, if_unused).await;
-        self.caller.done(Verb::DeleteExchange, done)
+        call.done(done)
     }
 
     /// An exchange, and how many bindings it has.
@@ -60,9 +82,9 @@ impl Session {
     /// # Errors
     /// No such exchange, or the catalog can't be asked.
     pub async fn describe_exchange(&self, name: &str) -> Result<Description, Error> {
-        self.caller.may(Verb::DescribeExchange, name)?;
+        let call = self.caller.may(Verb::DescribeExchange, name)?;
         let done = self.rooms.queues.describe_exchange(name).await;
-        self.caller.done(Verb::DescribeExchange, done)
+        call.done(done)
     }
 
     /// Exchanges by name, a page; and whether more follow.
@@ -75,10 +97,10 @@ impl Session {
         after: &str,
         limit: u32,
     ) -> Result<(Vec<Arc<Exchange>>, bool), Error> {
-        self.caller.may(Verb::ListExchanges, "")?;
+        let call = self.caller.may(Verb::ListExchanges, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Exchange]);
         let done = self.rooms.queues.list_exchanges(prefix, after, limit, &seen);
-        self.caller.done(Verb::ListExchanges, done)
+        call.done(done)
     }
 
     /// Binds; when it returns, it counts on every node. False: it was bound already.
@@ -86,11 +108,8 @@ impl Session {
     /// # Errors
     /// No such exchange or queue, what can't be, a limit, or the catalog can't be asked.
     pub async fn bind(&self, bound: Bound) -> Result<bool, Error> {
-        let done = match self.may_bind(Verb::Bind, &bound) {
-            Ok(()) => self.rooms.queues.bind(bound).await,
-            Err(error) => Err(error),
-        };
-        self.caller.done(Verb::Bind, done)
+        let call = self.may_bind(Verb::Bind, &bound)?;
+        call.done(self.rooms.queues.bind(bound).await)
     }
 
     /// Takes a binding back. False: there was none.
@@ -98,11 +117,8 @@ impl Session {
     /// # Errors
     /// No such exchange or queue, or the catalog can't be asked.
     pub async fn unbind(&self, bound: Bound) -> Result<bool, Error> {
-        let done = match self.may_bind(Verb::Unbind, &bound) {
-            Ok(()) => self.rooms.queues.unbind(bound).await,
-            Err(error) => Err(error),
-        };
-        self.caller.done(Verb::Unbind, done)
+        let call = self.may_bind(Verb::Unbind, &bound)?;
+        call.done(self.rooms.queues.unbind(bound).await)
     }
 
     /// Bindings by number, a page; and whether more follow.
@@ -110,10 +126,10 @@ impl Session {
     /// # Errors
     /// No such exchange or queue, a limit out of bounds, or no catalog yet.
     pub fn list_bindings(&self, ends: &Ends) -> Result<(Vec<Listed>, bool), Error> {
-        self.caller.may(Verb::ListBindings, "")?;
+        let call = self.caller.may(Verb::ListBindings, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Exchange]);
         let done = self.rooms.queues.list_bindings(ends, &seen);
-        self.caller.done(Verb::ListBindings, done)
+        call.done(done)
     }
 
     /// Publishes messages: one answer for each, when every queue that gets it has it on disk.
@@ -129,14 +145,15 @@ impl Session {
     }
 
     /// Whoever binds takes what is published to the exchange, and brings it to the destination.
-    pub(super) fn may_bind(&self, verb: Verb, bound: &Bound) -> Result<(), Error> {
-        self.caller.check(verb, &bound.source)?;
-        let (kind, name) = match &bound.to {
-            To::Queue(name) => (Kind::Queue, name),
-            To::Topic(name) => (Kind::Topic, name),
-            To::Exchange(name) => (Kind::Exchange, name),
+    pub(super) fn may_bind(&self, verb: Verb, bound: &Bound) -> Result<Call<'_>, Error> {
+        let (kind, name, destination) = match &bound.to {
+            To::Queue(name) => (Kind::Queue, name, Destination::Queue(name)),
+            To::Topic(name) => (Kind::Topic, name, Destination::Topic(name)),
+            To::Exchange(name) => (Kind::Exchange, name, Destination::exchange(name)),
         };
-        self.caller.permit_to(verb, Right::Write, kind, name)
+        let detail = || format!("{kind}={name:?} key={:?}", bound.key);
+        let call = self.caller.may_with(verb, &bound.source, detail)?;
+        call.admit(self.may_route(verb, (Kind::Exchange, &bound.source), Some(destination)))
     }
 
     /// Publishes in the order of its calls, many of which may be under way.
@@ -147,6 +164,11 @@ impl Session {
             node: Arc::clone(&self.rooms.node),
         }
     }
+}
+
+/// An alternate exchange in the audit log.
+fn alternate(name: Option<&str>) -> String {
+    format!("alternate={:?}", name.unwrap_or_default())
 }
 
 /// Publishes for one client in the order of its calls: see [`exchanges::Publisher`].
@@ -184,18 +206,9 @@ fn may_publish(node: &Node, caller: &Caller, publish: &Publish) -> Result<(), Er
     } else if !caller.client.may_do_everything()
         && !host.as_ref().is_some_and(|host| caller.client.may_use_default_exchange(host))
     {
-        let keys = |one: &Publication| {
-            let further = one.cc.iter().chain(&one.bcc).cloned();
-            further.chain([one.routing_key.clone()]).collect::<Vec<_>>()
-        };
-        for key in publish.messages.iter().flat_map(keys) {
-            let queue = host.as_ref().map_or(key.as_str().into(), |host| host::native(host, &key));
-            let is_stream = host.is_some()
-                && node.catalog.look(|catalog| {
-                    catalog.topic_named(&queue).is_some_and(|it| it.queue.is_none())
-                });
-            let kind = if is_stream { Kind::Topic } else { Kind::Queue };
-            caller.permit_to(Verb::Publish, Right::Write, kind, &queue)?;
+        for one in &publish.messages {
+            let mut keys = one.cc.iter().chain(&one.bcc).chain([&one.routing_key]);
+            keys.try_for_each(|key| caller.may_publish_by_key(node, host.as_deref(), key))?;
         }
     }
     headers::check_all(

@@ -3,13 +3,14 @@
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
+use kontiki_domain::catalog::FeatureLevel;
 use kontiki_groups::admin::Listed;
 use kontiki_groups::coordinator::{
-    Answer, Ask, Committer, Described, Description, Heartbeat, Subscription,
+    Answer, Ask, Committer, Described, Description, Heartbeat, Reader, Subscription,
 };
 use kontiki_groups::membership::{Join, Membership};
 use kontiki_groups::offsets::{Lag, Offset, Position};
-use kontiki_shards::{Error, Routing};
+use kontiki_shards::{Error, Kind as ErrorKind, Routing};
 use kontiki_storage::id::NodeId;
 
 use crate::counts::Verb;
@@ -21,9 +22,9 @@ impl Session {
     /// # Errors
     /// A name that can't be, or that the client may not know.
     pub fn group_coordinator(&self, group: &str) -> Result<Option<NodeId>, Error> {
-        self.caller.may(Verb::DescribeGroup, group)?;
+        let call = self.caller.may(Verb::DescribeGroup, group)?;
         let done = self.rooms.groups.coordinator(group);
-        self.caller.done(Verb::DescribeGroup, done)
+        call.done(done)
     }
 
     /// Whether this node coordinates a group, as far as it knows.
@@ -40,41 +41,53 @@ impl Session {
     pub async fn ask_group(
         &self,
         group: &str,
-        ask: Ask,
+        mut ask: Ask,
         routing: Routing,
     ) -> Result<Answer, Error> {
-        self.caller.may(Verb::JoinGroup, group)?;
-        if let Ask::Heartbeat(Heartbeat { subscription: Some(subscription), .. }) = &ask {
-            self.may_read(subscription)?;
+        let mut call = self.caller.may(Verb::JoinGroup, group)?;
+        if let Ask::Heartbeat(Heartbeat { subscription: Some(subscription), .. }) = &mut ask {
+            call = call.admit(self.may_read(subscription))?;
         }
         let permits = |client: &Client| client.allowed(Right::Read, Kind::Group, group);
         let done =
             self.while_permitted(permits, pin!(self.rooms.groups.ask(group, ask, routing))).await;
-        self.caller.done(Verb::JoinGroup, done)
+        call.done(done)
     }
 
-    fn may_read(&self, subscription: &Subscription) -> Result<(), Error> {
+    /// Checks the named topics, and limits a pattern to the topics that the client may read.
+    fn may_read(&self, subscription: &mut Subscription) -> Result<(), Error> {
         for topic in &subscription.topics {
             self.caller.permit_to(Verb::JoinGroup, Right::Read, Kind::Topic, topic)?;
         }
-        match &subscription.pattern {
-            Some(pattern) if !self.caller.client.may_do_everything() => {
-                let client = &self.caller.client;
-                let may_read = |topic: &str| client.allowed(Right::Read, Kind::Topic, topic);
-                self.rooms.groups.check_pattern(pattern, may_read)
-            }
-            Some(_) | None => Ok(()),
+        let client = &self.caller.client;
+        let pattern = subscription.pattern.as_mut().filter(|_| !client.may_do_everything());
+        let Some(pattern) = pattern else { return Ok(()) };
+        if self.is_at(FeatureLevel::PATTERN_READER) {
+            let (user, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
+            pattern.reader = Some(Box::new(Reader { user, roles }));
+            return Ok(());
         }
+        // A coordinator of an older release would assign all topics that match.
+        let may_read = |topic: &str| client.allowed(Right::Read, Kind::Topic, topic);
+        self.rooms.groups.check_pattern(pattern, may_read).inspect_err(|error| {
+            if error.kind == ErrorKind::Denied {
+                self.caller.audit_refusal(
+                    Verb::JoinGroup.name(),
+                    Kind::Topic.name(),
+                    &pattern.text,
+                );
+            }
+        })
     }
 
     /// The client takes part in a group for as long as it is connected.
     ///
     /// # Errors
     /// A name that can't be, or the client may not join the group or read a topic.
-    pub fn join_group(&self, join: Join) -> Result<Membership, Error> {
-        self.caller.may(Verb::JoinGroup, &join.group)?;
-        self.may_read(&join.subscription)?;
-        self.caller.done(Verb::JoinGroup, self.rooms.groups.attend(join))
+    pub fn join_group(&self, mut join: Join) -> Result<Membership, Error> {
+        let call = self.caller.may(Verb::JoinGroup, &join.group)?;
+        let call = call.admit(self.may_read(&mut join.subscription))?;
+        call.done(self.rooms.groups.attend(join))
     }
 
     /// Commits how far a group has come: one answer for each offset.
@@ -88,14 +101,14 @@ impl Session {
         mut offsets: Vec<Offset>,
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.caller.may(Verb::CommitOffsets, group)?;
+        let call = self.caller.may(Verb::CommitOffsets, group)?;
         let sifted = self.caller.sift(Verb::Fetch, &mut offsets, |one| &one.topic);
         let done = match sifted.is_all() {
             true => Ok(Vec::new()),
             false => self.rooms.groups.commit(group, by, offsets, routing).await,
         };
         let done = done.map(|done| sifted.merge(done, |_, error| Err(error)));
-        self.caller.all_done(Verb::CommitOffsets, done)
+        call.all_done(done)
     }
 
     /// How far a group has come: in these partitions, or in all of them.
@@ -108,7 +121,7 @@ impl Session {
         partitions: Option<Vec<(String, u32)>>,
         routing: Routing,
     ) -> Result<Vec<Position>, Error> {
-        self.caller.may(Verb::FetchOffsets, group)?;
+        let call = self.caller.may(Verb::FetchOffsets, group)?;
         let done = self.rooms.groups.committed(group, partitions, routing).await;
         let seen = self.caller.seen(Right::Describe, &[Kind::Topic]);
         let done = done.map(|mut found| {
@@ -118,7 +131,7 @@ impl Session {
                 .for_each(|one| one.committed = None);
             found
         });
-        self.caller.done(Verb::FetchOffsets, done)
+        call.done(done)
     }
 
     /// Sets how far a group without members has come.
@@ -130,10 +143,15 @@ impl Session {
         group: &str,
         offsets: Vec<Offset>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.caller.may(Verb::ResetOffsets, group)?;
+        let detail = || {
+            let each =
+                offsets.iter().map(|it| format!("{:?}/{}={}", it.topic, it.partition, it.offset));
+            each.collect::<Vec<_>>().join(" ")
+        };
+        let call = self.caller.may_with(Verb::ResetOffsets, group, detail)?;
         let by = Committer::default();
         let done = self.rooms.groups.commit(group, by, offsets, Routing::Forward).await;
-        self.caller.all_done(Verb::ResetOffsets, done)
+        call.all_done(done)
     }
 
     /// Forgets how far a group without members has come in some partitions.
@@ -146,9 +164,10 @@ impl Session {
         partitions: Vec<(String, u32)>,
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.caller.may(Verb::ResetOffsets, group)?;
+        let detail = || format!("delete={partitions:?}");
+        let call = self.caller.may_with(Verb::ResetOffsets, group, detail)?;
         let done = self.rooms.groups.forget(group, partitions, routing).await;
-        self.caller.all_done(Verb::ResetOffsets, done)
+        call.all_done(done)
     }
 
     /// How far a group is behind, wherever it has committed anything after this partition, a page;
@@ -161,13 +180,13 @@ impl Session {
         group: &str,
         after: Option<(String, u32)>,
     ) -> Result<(Vec<Lag>, bool), Error> {
-        self.caller.may(Verb::FetchOffsets, group)?;
+        let call = self.caller.may(Verb::FetchOffsets, group)?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Topic]);
         let done = self.rooms.groups.lag(group, after).await.map(|(mut lags, more)| {
             lags.retain(|lag| seen.has(&lag.position.topic));
             (lags, more)
         });
-        self.caller.done(Verb::FetchOffsets, done)
+        call.done(done)
     }
 
     /// How a group is, and who its members are.
@@ -179,9 +198,9 @@ impl Session {
         group: &str,
         routing: Routing,
     ) -> Result<Description, Error> {
-        self.caller.may(Verb::DescribeGroup, group)?;
+        let call = self.caller.may(Verb::DescribeGroup, group)?;
         let done = self.rooms.groups.describe(group, routing).await;
-        self.caller.done(Verb::DescribeGroup, done)
+        call.done(done)
     }
 
     /// The partitions that a member has, as far as the client may know of them.
@@ -198,10 +217,10 @@ impl Session {
     /// # Errors
     /// A limit out of bounds, or no catalog yet.
     pub async fn list_groups(&self, after: &str, limit: u32) -> Result<Listed, Error> {
-        self.caller.may(Verb::ListGroups, "")?;
+        let call = self.caller.may(Verb::ListGroups, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Group]);
         let done = self.rooms.groups.list(after, limit, &seen).await;
-        self.caller.done(Verb::ListGroups, done)
+        call.done(done)
     }
 
     /// Deletes a group with its offsets, if it has no members.
@@ -209,8 +228,8 @@ impl Session {
     /// # Errors
     /// It has members, doesn't exist, or its leader can't be asked.
     pub async fn delete_group(&self, group: &str, routing: Routing) -> Result<(), Error> {
-        self.caller.may(Verb::DeleteGroup, group)?;
+        let call = self.caller.may(Verb::DeleteGroup, group)?;
         let done = self.rooms.groups.delete(group, routing).await;
-        self.caller.done(Verb::DeleteGroup, done)
+        call.done(done)
     }
 }

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use kontiki_access::{Kind, Permission, Right};
+use kontiki_access::{Kind, Permission, Right, Scope};
 use kontiki_domain::catalog::{Command, Component, FeatureLevel, Parameter, ParameterKey, host};
 use kontiki_shards::{Error, Repeat};
 use kontiki_storage::id::TopicId;
 
 use crate::counts::Verb;
 use crate::session::Session;
-use crate::session::access::ACCESS;
-use crate::session::cluster::CLUSTER;
+use crate::session::audit::Call;
 
 /// Users with this role set the policies of the virtual hosts that they may enter.
 const POLICYMAKER: &str = "policymaker";
@@ -55,14 +54,20 @@ impl Session {
     /// # Errors
     /// No such virtual host, a value that can't be, a limit, or the catalog can't be asked.
     pub async fn set_parameter(&self, parameter: Parameter) -> Result<(), Error> {
+        let (verb, component) = (Verb::SetParameter, parameter.key.component);
+        // Tools keep anything in global parameters, credentials included.
+        let value = if component == Component::Global { "" } else { parameter.value.as_str() };
+        let mut call = self.begin_change(verb, &parameter.key, value)?;
+        if matches!(component, Component::Policy | Component::OperatorPolicy) {
+            call = call.admit(self.may_route_by_policy(verb, &parameter))?;
+        }
         let done = async {
-            self.may_change(Verb::SetParameter, &parameter.key)?;
             if parameter.key.component == Component::Permission {
                 Permission::parse(&parameter.value)?;
             }
             self.change_parameters(Command::SetParameter(parameter)).await
         };
-        self.caller.done(Verb::SetParameter, done.await)
+        call.done(done.await)
     }
 
     /// Deletes a parameter, if it is there. A virtual host is deleted with everything in it.
@@ -70,11 +75,8 @@ impl Session {
     /// # Errors
     /// The virtual host `/`, or the catalog can't be asked.
     pub async fn clear_parameter(&self, key: ParameterKey) -> Result<(), Error> {
-        let done = async {
-            self.may_change(Verb::ClearParameter, &key)?;
-            self.change_parameters(Command::ClearParameter(key)).await
-        };
-        self.caller.done(Verb::ClearParameter, done.await)
+        let call = self.begin_change(Verb::ClearParameter, &key, "")?;
+        call.done(self.change_parameters(Command::ClearParameter(key)).await)
     }
 
     /// The id of a topic that is no queue, if it is there and the client may see it.
@@ -97,9 +99,9 @@ impl Session {
             .look(|catalog| catalog.topic(id).map(|it| (it.name.clone(), it.queue.is_some())));
         let Some((name, is_queue)) = found else { return Ok(()) };
         let verb = if is_queue { Verb::DeleteQueue } else { Verb::DeleteTopic };
-        self.caller.may(verb, &name)?;
+        let call = self.caller.may(verb, &name)?;
         let done = self.rooms.topics.delete_of(id, &name, node.default_deadline()).await;
-        self.caller.done(verb, done)
+        call.done(done)
     }
 
     /// How often this node's copy of the catalog has changed.
@@ -141,8 +143,8 @@ impl Session {
     fn may_see(&self, key: &ParameterKey) -> bool {
         let client = self.client();
         match key.component {
-            Component::Permission => client.allowed(Right::Describe, Kind::Access, ACCESS),
-            Component::Global => client.allowed(Right::Alter, Kind::Cluster, CLUSTER),
+            Component::Permission => client.allowed_on(Right::Describe, Scope::Access),
+            Component::Global => client.allowed_on(Right::Alter, Scope::Cluster),
             Component::Stream => {
                 client.allowed(Right::Describe, Kind::Topic, &host::native(&key.host, &key.name))
             }
@@ -152,26 +154,38 @@ impl Session {
         }
     }
 
+    fn begin_change(&self, verb: Verb, key: &ParameterKey, value: &str) -> Result<Call<'_>, Error> {
+        let (component, name) = match key.component {
+            Component::Host => ("vhost", &key.host),
+            Component::Permission => ("permission", &key.name),
+            Component::Policy => ("policy", &key.name),
+            Component::OperatorPolicy => ("operator_policy", &key.name),
+            Component::Limit => ("limit", &key.name),
+            Component::Stream => ("stream", &key.name),
+            Component::Global => ("global", &key.name),
+        };
+        let detail = || format!("component={component} vhost={:?} value={value}", key.host);
+        Call::new(&self.caller, verb, name, detail).admit(self.may_change(verb, key))
+    }
+
     fn may_change(&self, verb: Verb, key: &ParameterKey) -> Result<(), Error> {
         self.caller.begin()?;
         let client = self.client();
         let is_policymaker = client.roles().iter().any(|role| role == POLICYMAKER);
         match key.component {
-            Component::Permission => {
-                self.caller.permit_to(verb, Right::Alter, Kind::Access, ACCESS)
-            }
+            Component::Permission => self.caller.permit_to(verb, Right::Alter, Kind::Access, ""),
             Component::Stream => {
                 let topic = host::native(&key.host, &key.name);
                 self.caller.permit_to(verb, Right::Create, Kind::Topic, &topic)
             }
-            Component::Policy if is_policymaker && client.may_enter(&key.host) => Ok(()),
+            Component::Policy if is_policymaker && client.may_enter(&key.host) => {
+                client.require_current_rights()
+            }
             Component::Host
             | Component::Policy
             | Component::OperatorPolicy
             | Component::Limit
-            | Component::Global => {
-                self.caller.permit_to(verb, Right::Alter, Kind::Cluster, CLUSTER)
-            }
+            | Component::Global => self.caller.permit_to(verb, Right::Alter, Kind::Cluster, ""),
         }
     }
 }

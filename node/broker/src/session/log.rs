@@ -13,6 +13,7 @@ use kontiki_shards::{Error, Routing};
 
 use crate::counts::Verb;
 use crate::session::Session;
+use crate::session::audit::Call;
 
 impl Session {
     /// Appends records. They have their places behind those of earlier calls when this returns; its
@@ -103,14 +104,19 @@ impl Session {
         &self,
         mut targets: Vec<Target>,
     ) -> Result<Vec<Result<u64, Error>>, Error> {
+        let objects = targets.iter().map(|one| {
+            let before = one.before.map_or_else(|| "end".to_owned(), |offset| offset.to_string());
+            (one.topic.as_str(), format!("partition={} before={before}", one.partition))
+        });
+        let call = Call::of_each(&self.caller, Verb::DeleteRecords, objects);
+        let call = call.admit(self.caller.begin())?;
         let sifted = self.caller.sift(Verb::DeleteRecords, &mut targets, |one| &one.topic);
-        let done = match self.caller.begin() {
-            Ok(()) if sifted.is_all() => Ok(Vec::new()),
-            Ok(()) => self.rooms.log.delete_records(targets).await,
-            Err(error) => Err(error),
+        let done = match sifted.is_all() {
+            true => Ok(Vec::new()),
+            false => self.rooms.log.delete_records(targets).await,
         };
         let done = done.map(|done| sifted.merge(done, |_, error| Err(error)));
-        self.caller.all_done(Verb::DeleteRecords, done)
+        call.all_done(done)
     }
 
     /// Gives a producer its id and epoch.
@@ -118,9 +124,9 @@ impl Session {
     /// # Errors
     /// A producer that a newer one has taken over from, or the catalog can't be asked.
     pub async fn init_producer(&self, current: Option<(u64, u32)>) -> Result<(u64, u32), Error> {
-        self.caller.may(Verb::InitProducer, "")?;
+        let call = self.caller.may(Verb::InitProducer, "")?;
         let done = self.rooms.log.init_producer(current).await;
-        self.caller.done(Verb::InitProducer, done)
+        call.done(done)
     }
 
     /// The idempotent producers that a partition remembers: this node has to lead it.
@@ -132,9 +138,9 @@ impl Session {
         topic: &str,
         partition: u32,
     ) -> Result<Vec<RememberedProducer>, Error> {
-        self.caller.may(Verb::DescribeProducers, topic)?;
+        let call = self.caller.may(Verb::DescribeProducers, topic)?;
         let done = self.rooms.log.remembered_producers(topic, partition).await;
-        self.caller.done(Verb::DescribeProducers, done)
+        call.done(done)
     }
 
     /// Subscribes to topics, as far as the client may read them.
@@ -142,16 +148,20 @@ impl Session {
     /// # Errors
     /// A pattern or filter that can't be, a limit, or the catalog can't be asked.
     pub async fn subscribe(&self, subscribe: Subscribe) -> Result<Subscribed, Error> {
-        if subscribe.name.is_empty() {
-            self.caller
-                .begin()
-                .inspect_err(|error| self.caller.count(Verb::Subscribe, Some(error)))?;
-        } else {
-            self.caller.may(Verb::Subscribe, &subscribe.name)?;
+        let Subscribe { name, reset, takeover, .. } = &subscribe;
+        let mut call = match name.is_empty() {
+            true => Call::new(&self.caller, Verb::Subscribe, name, String::new)
+                .admit(self.caller.begin())?,
+            false => self.caller.may(Verb::Subscribe, name)?,
+        };
+        if *reset || *takeover {
+            call.add(Kind::Subscription.name(), name, || {
+                format!("reset={reset} takeover={takeover}")
+            });
         }
         let readable = self.caller.seen(Right::Read, &[Kind::Topic]);
         let done = self.rooms.log.subscribe(subscribe, readable).await;
-        self.caller.done(Verb::Subscribe, done)
+        call.done(done)
     }
 
     /// Creates a durable subscription.
@@ -159,9 +169,10 @@ impl Session {
     /// # Errors
     /// What can't be, one that exists, a limit, or the catalog can't be asked.
     pub async fn create_subscription(&self, create: Create) -> Result<(), Error> {
-        self.caller.may(Verb::CreateSubscription, &create.name)?;
+        let detail = || format!("pattern={:?}", create.pattern);
+        let call = self.caller.may_with(Verb::CreateSubscription, &create.name, detail)?;
         let done = self.rooms.log.create_subscription(create).await;
-        self.caller.done(Verb::CreateSubscription, done)
+        call.done(done)
     }
 
     /// Deletes a durable subscription with its positions.
@@ -169,9 +180,9 @@ impl Session {
     /// # Errors
     /// No such subscription, or the catalog can't be asked.
     pub async fn delete_subscription(&self, name: &str) -> Result<(), Error> {
-        self.caller.may(Verb::DeleteSubscription, name)?;
+        let call = self.caller.may(Verb::DeleteSubscription, name)?;
         let done = self.rooms.log.delete_subscription(name).await;
-        self.caller.done(Verb::DeleteSubscription, done)
+        call.done(done)
     }
 
     /// Durable subscriptions by name, a page, and those that are open.
@@ -185,10 +196,10 @@ impl Session {
         limit: u32,
         with_lag: bool,
     ) -> Result<Listed, Error> {
-        self.caller.may(Verb::ListSubscriptions, "")?;
+        let call = self.caller.may(Verb::ListSubscriptions, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Subscription]);
         let listed = self.rooms.log.list_subscriptions(prefix, after, limit, with_lag, &seen);
         let done = listed.await;
-        self.caller.done(Verb::ListSubscriptions, done)
+        call.done(done)
     }
 }

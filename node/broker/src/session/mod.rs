@@ -16,9 +16,12 @@
 //!
 //! `caller` counts what a request was and how it ended, and refuses what the client may not do,
 //! once for all protocols. `revocation` ends waiting calls whose client has lost access.
+//! `audit` writes changes and refusals to the audit log. `routes` checks the rights to every
+//! destination that a setting names.
 
 mod access;
 mod activity;
+mod audit;
 mod backup;
 mod caller;
 mod cluster;
@@ -29,6 +32,7 @@ mod log;
 mod queues;
 mod replies;
 mod revocation;
+mod routes;
 mod suspended;
 mod topics;
 
@@ -48,6 +52,7 @@ use crate::rooms::Rooms;
 
 use self::caller::Caller;
 pub use self::exchanges::Publisher;
+pub use self::routes::Destination;
 
 /// What a client speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

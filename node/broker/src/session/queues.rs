@@ -6,28 +6,59 @@ use std::time::Duration;
 use kontiki_access::{Kind, Right};
 use kontiki_queues::requests::{Answer, Reply, Request};
 use kontiki_queues::{
-    Create, Description, List, Listed, Message, Peeked, QueueInfo, Receive, Redrive, Redriving,
-    Send, Sent, Settle, Settled, Status, Task,
+    Create, Description, List, Listed, Message, Peeked, QueueInfo, QueueSettings, Receive, Redrive,
+    Redriving, Send, Sent, Settle, Settled, Status, Task,
 };
 use kontiki_shards::Error;
 
 use crate::counts::Verb;
 use crate::headers;
-use crate::session::{Protocol, Session};
+use crate::session::audit::{self, Call};
+use crate::session::{Destination, Protocol, Session};
 
 /// Settings, as texts.
 type Texts = BTreeMap<String, String>;
 
 impl Session {
-    /// Creates a queue: its id, and the name of its dead-letter queue.
+    /// Creates a queue: its id, and its name, which is generated where none is given.
     ///
     /// # Errors
     /// A name or setting that can't be, a queue that exists, or the catalog can't be asked.
     pub async fn create_queue(&self, create: Create) -> Result<(u64, String), Error> {
-        self.caller.may(Verb::CreateQueue, &create.queue)?;
-        self.may_dead_letter(Verb::CreateQueue, &create.settings)?;
-        let done = self.rooms.queues.create_queue(create).await;
-        self.caller.done(Verb::CreateQueue, done)
+        self.create_queue_if(create, |queue, settings| {
+            self.may_route(Verb::CreateQueue, queue, Destination::of_dead_letters(settings))
+        })
+        .await
+    }
+
+    /// The same for settings that include a policy, whose routes were checked when it was set.
+    /// `requested` is the destination of dead letters that the client itself has named.
+    ///
+    /// # Errors
+    /// As [`Session::create_queue`].
+    pub async fn declare_queue(
+        &self,
+        create: Create,
+        requested: Option<Destination<'_>>,
+    ) -> Result<(u64, String), Error> {
+        self.create_queue_if(create, |queue, _| self.may_route(Verb::CreateQueue, queue, requested))
+            .await
+    }
+
+    async fn create_queue_if(
+        &self,
+        mut create: Create,
+        permit: impl FnOnce((Kind, &str), &QueueSettings) -> Result<(), Error>,
+    ) -> Result<(u64, String), Error> {
+        // Rules apply to the name that it gets, and not to the empty one.
+        if create.queue.is_empty() {
+            create.queue = format!("kontiki.gen-{}", self.unique_name());
+        }
+        let name = create.queue.clone();
+        let detail = || audit::settings(&create.settings, &[], create.validate_only);
+        let call = self.caller.may_with(Verb::CreateQueue, &name, detail)?;
+        let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
+        call.done(Box::pin(self.rooms.queues.create_queue(create, permit)).await)
     }
 
     /// Changes settings of a queue: all that it has then.
@@ -41,10 +72,14 @@ impl Session {
         reset: Vec<String>,
         validate_only: bool,
     ) -> Result<Texts, Error> {
-        self.caller.may(Verb::AlterQueue, name)?;
-        self.may_dead_letter(Verb::AlterQueue, &set)?;
-        let done = self.rooms.queues.alter_queue(name, set, reset, validate_only).await;
-        self.caller.done(Verb::AlterQueue, done)
+        let detail = || audit::settings(&set, &reset, validate_only);
+        let call = self.caller.may_with(Verb::AlterQueue, name, detail)?;
+        let permit = |old: &QueueSettings, new: &QueueSettings| {
+            let [old, new] = [old, new].map(Destination::of_dead_letters);
+            self.may_route(Verb::AlterQueue, (Kind::Queue, name), new.filter(|_| new != old))
+        };
+        let altered = self.rooms.queues.alter_queue(name, set, reset, validate_only, permit);
+        call.done(Box::pin(altered).await)
     }
 
     /// Settings and counts.
@@ -52,9 +87,9 @@ impl Session {
     /// # Errors
     /// No such queue, or its leader doesn't answer in time.
     pub async fn describe_queue(&self, name: &str) -> Result<Description, Error> {
-        self.caller.may(Verb::DescribeQueue, name)?;
+        let call = self.caller.may(Verb::DescribeQueue, name)?;
         let done = self.rooms.queues.describe_queue(name).await;
-        self.caller.done(Verb::DescribeQueue, done)
+        call.done(done)
     }
 
     /// A queue as this node's catalog has it, for a client that may do anything with it. Not
@@ -96,9 +131,9 @@ impl Session {
     /// # Errors
     /// No such queue, or the catalog can't be asked.
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
-        self.caller.may(Verb::DeleteQueue, name)?;
+        let call = self.caller.may(Verb::DeleteQueue, name)?;
         let done = self.rooms.queues.delete_queue(name).await;
-        self.caller.done(Verb::DeleteQueue, done)
+        call.done(done)
     }
 
     /// Removes the messages that wait in a queue: how many.
@@ -106,9 +141,9 @@ impl Session {
     /// # Errors
     /// No such queue, or its leader doesn't answer in time.
     pub async fn purge_queue(&self, name: &str) -> Result<u64, Error> {
-        self.caller.may_purge(name)?;
+        let call = self.caller.may_purge(name)?;
         let done = self.rooms.queues.purge_queue(name).await;
-        self.caller.done(Verb::PurgeQueue, done)
+        call.done(done)
     }
 
     /// Queues by name, a page; and whether more follow.
@@ -116,10 +151,10 @@ impl Session {
     /// # Errors
     /// A limit out of bounds, or no catalog yet.
     pub async fn list_queues(&self, list: List) -> Result<(Vec<Listed>, bool), Error> {
-        self.caller.may(Verb::ListQueues, "")?;
+        let call = self.caller.may(Verb::ListQueues, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Queue]);
         let done = self.rooms.queues.list_queues(list, &seen).await;
-        self.caller.done(Verb::ListQueues, done)
+        call.done(done)
     }
 
     /// Sends messages. They have their places in the queue when this returns; its future ends when
@@ -150,13 +185,13 @@ impl Session {
     /// # Errors
     /// No such queue, what can't be, or its leader doesn't answer in time.
     pub async fn receive(&self, mut receive: Receive) -> Result<Vec<Message>, Error> {
-        self.caller.may(Verb::Receive, &receive.queue)?;
+        let call = self.caller.may(Verb::Receive, &receive.queue)?;
         if self.caller.protocol == Protocol::Amqp {
             // Its consumers have ids and take turns; `basic.get` is none.
             (receive.passing, receive.evenly) = (receive.consumer.is_empty(), true);
         }
         let done = self.receive_while_permitted(receive).await;
-        self.caller.done(Verb::Receive, done)
+        call.done(done)
     }
 
     /// Settles leases: one answer for each.
@@ -168,9 +203,9 @@ impl Session {
         queue: &str,
         settlements: Vec<Settle>,
     ) -> Result<Vec<Result<Settled, Error>>, Error> {
-        self.caller.may(Verb::Settle, queue)?;
+        let call = self.caller.may(Verb::Settle, queue)?;
         let done = self.rooms.queues.settle(queue, settlements).await;
-        self.caller.all_done(Verb::Settle, done)
+        call.all_done(done)
     }
 
     /// Shows messages and leaves them as they are.
@@ -178,9 +213,9 @@ impl Session {
     /// # Errors
     /// No such queue, or its leader doesn't answer in time.
     pub async fn peek(&self, queue: &str, from: u64, max: u32) -> Result<Peeked, Error> {
-        self.caller.may(Verb::Peek, queue)?;
+        let call = self.caller.may(Verb::Peek, queue)?;
         let done = self.rooms.queues.peek(queue, from, max).await;
-        self.caller.done(Verb::Peek, done)
+        call.done(done)
     }
 
     /// A name for a consumer that has none.
@@ -226,9 +261,9 @@ impl Session {
     /// # Errors
     /// No such queue, what can't be, or its leader doesn't answer in time.
     pub async fn start_redrive(&self, redrive: Redrive) -> Result<u64, Error> {
-        self.may_redrive(&redrive)?;
+        let call = self.begin_redrive(&redrive).await?;
         let done = self.rooms.queues.start_redrive(redrive).await;
-        self.caller.done(Verb::Redrive, done)
+        call.done(done)
     }
 
     /// The same, to be followed.
@@ -236,9 +271,9 @@ impl Session {
     /// # Errors
     /// No such queue, what can't be, or its leader doesn't answer in time.
     pub async fn redrive(&self, redrive: Redrive) -> Result<Redriving, Error> {
-        self.may_redrive(&redrive)?;
+        let call = self.begin_redrive(&redrive).await?;
         let done = self.rooms.queues.redrive(redrive).await;
-        self.caller.done(Verb::Redrive, done)
+        call.done(done)
     }
 
     /// Redrives of a queue: those that run, and the last ones that ended.
@@ -246,9 +281,9 @@ impl Session {
     /// # Errors
     /// No such queue, or its leader doesn't answer in time.
     pub async fn redrives(&self, queue: &str) -> Result<Vec<Task>, Error> {
-        self.caller.may(Verb::ListRedrives, queue)?;
+        let call = self.caller.may(Verb::ListRedrives, queue)?;
         let done = self.rooms.queues.redrives(queue).await;
-        self.caller.done(Verb::ListRedrives, done)
+        call.done(done)
     }
 
     /// One redrive, as it stands.
@@ -256,9 +291,9 @@ impl Session {
     /// # Errors
     /// No such queue or redrive, or its leader doesn't answer in time.
     pub async fn describe_redrive(&self, queue: &str, number: u64) -> Result<Task, Error> {
-        self.caller.may(Verb::ListRedrives, queue)?;
+        let call = self.caller.may(Verb::ListRedrives, queue)?;
         let done = self.rooms.queues.describe_redrive(queue, number).await;
-        self.caller.done(Verb::ListRedrives, done)
+        call.done(done)
     }
 
     /// Ends a redrive; what has been moved stays moved.
@@ -266,9 +301,10 @@ impl Session {
     /// # Errors
     /// No such queue or redrive, or its leader doesn't answer in time.
     pub async fn cancel_redrive(&self, queue: &str, number: u64) -> Result<Status, Error> {
-        self.caller.may(Verb::CancelRedrive, queue)?;
+        let detail = || format!("redrive={number}");
+        let call = self.caller.may_with(Verb::CancelRedrive, queue, detail)?;
         let done = self.rooms.queues.cancel_redrive(queue, number).await;
-        self.caller.done(Verb::CancelRedrive, done)
+        call.done(done)
     }
 
     /// Sends a request to a queue, and waits for its reply.
@@ -300,29 +336,10 @@ impl Session {
         self.caller.done(Verb::Reply, taken)
     }
 
-    /// Whoever lets a queue have dead letters brings them to another one.
-    fn may_dead_letter(&self, verb: Verb, settings: &Texts) -> Result<(), Error> {
-        let named = settings.get("dead_letter").filter(|name| !name.is_empty());
-        // Nobody reaches into a virtual host this way.
-        let exchange =
-            settings.get("dead_letter_exchange").filter(|name| name.starts_with("vhost:"));
-        let targets = [(Kind::Queue, named), (Kind::Exchange, exchange)];
-        targets.into_iter().try_for_each(|(kind, name)| {
-            let Some(name) = name else { return Ok(()) };
-            let permitted = self.caller.permit_to(verb, Right::Write, kind, name);
-            permitted.inspect_err(|error| self.caller.count(verb, Some(error)))
-        })
-    }
-
-    /// Without a target, messages go back to where they came from.
-    fn may_redrive(&self, redrive: &Redrive) -> Result<(), Error> {
-        self.caller.may(Verb::Redrive, &redrive.queue)?;
-        if redrive.target.is_empty() {
-            return Ok(());
-        }
-        let target = (Right::Write, Kind::Queue, redrive.target.as_str());
-        let permitted = self.caller.permit_to(Verb::Redrive, target.0, target.1, target.2);
-        permitted.inspect_err(|error| self.caller.count(Verb::Redrive, Some(error)))
+    async fn begin_redrive(&self, redrive: &Redrive) -> Result<Call<'_>, Error> {
+        let detail = || format!("target={:?} dry_run={}", redrive.target, redrive.dry_run);
+        let call = self.caller.may_with(Verb::Redrive, &redrive.queue, detail)?;
+        call.admit(self.may_redrive(redrive).await)
     }
 
     /// An address that a node has given can't be guessed: whoever has it may reply to it.

@@ -22,7 +22,7 @@ impl Session {
     /// # Errors
     /// The client may not bind the two, or the catalog can't be asked.
     pub async fn resume_binding(&self, listed: &Listed, queue: u64) -> Result<(), Error> {
-        self.may_bind(Verb::Bind, &listed.bound)?;
-        self.rooms.queues.resume_binding(listed, queue).await
+        let call = self.may_bind(Verb::Bind, &listed.bound)?;
+        call.done(self.rooms.queues.resume_binding(listed, queue).await)
     }
 }

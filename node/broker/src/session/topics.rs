@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 
 use kontiki_access::{Kind, Right};
-use kontiki_shards::{Error, Routing};
+use kontiki_shards::{Error, Kind as ErrorKind, Routing};
 use kontiki_topics::metadata::{Metadata, Which};
 use kontiki_topics::settings::Setting;
-use kontiki_topics::{Create, Description, Listed};
+use kontiki_topics::{Create, Description, Listed, Visible};
 
 use crate::counts::Verb;
-use crate::session::Session;
-
-/// Topics and queues have names in common, and are listed together here.
-const NAMES: &[Kind] = &[Kind::Topic, Kind::Queue];
+use crate::session::{Session, audit};
 
 /// Settings, as texts.
 type Texts = BTreeMap<String, String>;
@@ -23,9 +20,10 @@ impl Session {
     /// # Errors
     /// A name, number or setting that can't be, a topic that exists, or the catalog can't be asked.
     pub async fn create_topic(&self, create: Create) -> Result<(u64, u32), Error> {
-        self.caller.may(Verb::CreateTopic, &create.topic)?;
+        let detail = || audit::settings(&create.settings, &[], create.validate_only);
+        let call = self.caller.may_with(Verb::CreateTopic, &create.topic, detail)?;
         let done = self.rooms.topics.create_topic(create).await;
-        self.caller.done(Verb::CreateTopic, done)
+        call.done(done)
     }
 
     /// Gives a topic more partitions, or only checks whether that could be done: how many it has
@@ -39,9 +37,10 @@ impl Session {
         total: u32,
         validate_only: bool,
     ) -> Result<u32, Error> {
-        self.caller.may(Verb::AddPartitions, topic)?;
+        let detail = || format!("partitions={total} validate_only={validate_only}");
+        let call = self.caller.may_with(Verb::AddPartitions, topic, detail)?;
         let done = self.rooms.topics.add_partitions(topic, total, validate_only).await;
-        self.caller.done(Verb::AddPartitions, done)
+        call.done(done)
     }
 
     /// Changes settings of a topic: all that it has then.
@@ -55,9 +54,10 @@ impl Session {
         reset: Vec<String>,
         validate_only: bool,
     ) -> Result<Texts, Error> {
-        self.caller.may(Verb::AlterTopic, topic)?;
+        let detail = || audit::settings(&set, &reset, validate_only);
+        let call = self.caller.may_with(Verb::AlterTopic, topic, detail)?;
         let done = self.rooms.topics.alter_topic(topic, set, reset, validate_only).await;
-        self.caller.done(Verb::AlterTopic, done)
+        call.done(done)
     }
 
     /// Deletes a topic with its records; when it returns, its name is free.
@@ -65,9 +65,9 @@ impl Session {
     /// # Errors
     /// No such topic, or the catalog can't be asked.
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
-        self.caller.may(Verb::DeleteTopic, topic)?;
+        let call = self.caller.may(Verb::DeleteTopic, topic)?;
         let done = self.rooms.topics.delete_topic(topic).await;
-        self.caller.done(Verb::DeleteTopic, done)
+        call.done(done)
     }
 
     /// Settings, and where each partition is and how much is in it.
@@ -75,9 +75,9 @@ impl Session {
     /// # Errors
     /// No such topic, or the catalog can't be asked.
     pub async fn describe_topic(&self, topic: &str) -> Result<Description, Error> {
-        self.caller.may(Verb::DescribeTopic, topic)?;
+        let call = self.caller.may(Verb::DescribeTopic, topic)?;
         let done = self.rooms.topics.describe_topic(topic).await;
-        self.caller.done(Verb::DescribeTopic, done)
+        call.done(done)
     }
 
     /// The settings of a topic, with those that somebody has chosen.
@@ -85,9 +85,9 @@ impl Session {
     /// # Errors
     /// No such topic, or a queue.
     pub async fn topic_settings(&self, topic: &str) -> Result<Vec<Setting>, Error> {
-        self.caller.may(Verb::DescribeTopic, topic)?;
+        let call = self.caller.may(Verb::DescribeTopic, topic)?;
         let done = self.rooms.topics.topic_settings(topic).await;
-        self.caller.done(Verb::DescribeTopic, done)
+        call.done(done)
     }
 
     /// Topics by name, a page; and whether more follow.
@@ -100,10 +100,15 @@ impl Session {
         after: &str,
         limit: u32,
     ) -> Result<(Vec<Listed>, bool), Error> {
-        self.caller.may(Verb::ListTopics, "")?;
-        let seen = self.caller.seen(Right::Describe, NAMES);
+        let call = self.caller.may(Verb::ListTopics, "")?;
+        let seen = self.visible();
         let done = self.rooms.topics.list_topics(prefix, after, limit, &seen);
-        self.caller.done(Verb::ListTopics, done)
+        call.done(done)
+    }
+
+    fn visible(&self) -> Visible {
+        let seen = |kinds| self.caller.seen(Right::Describe, kinds);
+        Visible { topics: seen(&[Kind::Topic]), queues: seen(&[Kind::Queue]) }
     }
 
     /// The cluster's id, once there is a cluster.
@@ -139,9 +144,17 @@ impl Session {
     /// # Errors
     /// No catalog yet.
     pub fn metadata(&self, which: Which) -> Result<Metadata, Error> {
-        self.caller.may(Verb::Metadata, "")?;
-        let seen = self.caller.seen(Right::Describe, NAMES);
+        let call = self.caller.may(Verb::Metadata, "")?;
+        let seen = self.visible();
         let done = self.rooms.topics.metadata(which, |node| self.listener.address(node), &seen);
-        self.caller.done(Verb::Metadata, done)
+        if let Ok(metadata) = &done {
+            let is_denied = |error: &Error| error.kind == ErrorKind::Denied;
+            for topic in
+                metadata.topics.iter().filter(|it| it.outcome.as_ref().is_err_and(is_denied))
+            {
+                self.caller.audit_refusal(Verb::Metadata.name(), Kind::Topic.name(), &topic.topic);
+            }
+        }
+        call.done(done)
     }
 }

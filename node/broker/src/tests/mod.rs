@@ -5,6 +5,7 @@
 //! speed. That clock advances only while all tasks are idle: a polling loop has to sleep.
 
 mod activity;
+mod audit;
 mod background;
 mod backups;
 mod between_exchanges;
@@ -33,6 +34,7 @@ mod reading;
 mod receiving;
 mod redrives;
 mod requests;
+mod routes;
 mod silence;
 mod stale_catalog;
 mod subscribing;

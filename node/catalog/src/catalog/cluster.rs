@@ -67,6 +67,8 @@ impl FeatureLevel {
     pub const SNS_TOPICS: Self = Self(8);
     /// From this level on, a data directory records its level, and older releases refuse it.
     pub const DIRECTORY_FORMAT: Self = Self(8);
+    /// The pattern of a group member matches only the topics that its user may read.
+    pub const PATTERN_READER: Self = Self(8);
     /// The newest level that this release speaks.
     pub const NEWEST: Self = Self(8);
 }

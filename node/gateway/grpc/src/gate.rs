@@ -69,7 +69,8 @@ impl Entrance {
     /// The same for one who does.
     async fn check(&self, line: &Line, said: &Authorization) -> Result<Arc<Service>, Error> {
         let from = line.from().map(|from| from.ip());
-        let entry = self.broker.door().enter(said.credentials(line), from).await?;
+        let door = self.broker.door().via(self.listener.protocol.name());
+        let entry = door.enter(said.credentials(line), from).await?;
         self.admit(line, entry)
     }
 }

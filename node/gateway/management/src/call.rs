@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use http::StatusCode;
+use http::{Method, StatusCode, Uri};
 use kontiki_amqp::topology::VirtualHost;
 use kontiki_broker::{Broker, Client, Component, Listener, Protocol, Session, host};
+use percent_encoding::percent_decode_str;
 
 use crate::Port;
 use crate::answer::{Failure, Result};
@@ -22,11 +23,26 @@ pub(crate) enum Tag {
     Administrator,
 }
 
+impl Tag {
+    /// Its name in refusals, and the roles that include it.
+    fn roles(self) -> (&'static str, &'static [&'static str]) {
+        match self {
+            Self::Management => ("management", &["management", "policymaker", "monitoring"]),
+            Self::Policymaker => ("policymaker", &["policymaker"]),
+            Self::Monitoring => ("monitor", &["monitoring"]),
+            Self::Administrator => ("administrator", &[]),
+        }
+    }
+}
+
 pub(crate) struct Call {
     pub(crate) broker: Broker,
     pub(crate) session: Session,
     pub(crate) ports: Arc<[Port]>,
     pub(crate) query: Query,
+    /// For the audit log.
+    pub(crate) method: Method,
+    pub(crate) uri: Uri,
     /// The header `X-Reason`.
     pub(crate) reason: Option<String>,
 }
@@ -36,18 +52,22 @@ impl Call {
         self.session.client().principal().name()
     }
 
+    pub(crate) fn has(&self, tag: Tag) -> bool {
+        let (client, (_, roles)) = (self.session.client(), tag.roles());
+        client.may_do_everything() || client.roles().iter().any(|it| roles.contains(&&**it))
+    }
+
+    /// Refuses a user without the tag.
     pub(crate) fn needs(&self, tag: Tag) -> Result<()> {
-        let (name, roles): (&str, &[&str]) = match tag {
-            Tag::Management => ("management", &["management", "policymaker", "monitoring"]),
-            Tag::Policymaker => ("policymaker", &["policymaker"]),
-            Tag::Monitoring => ("monitor", &["monitoring"]),
-            Tag::Administrator => ("administrator", &[]),
-        };
-        let client = self.session.client();
-        if client.may_do_everything() || client.roles().iter().any(|it| roles.contains(&&**it)) {
+        if self.has(tag) {
             return Ok(());
         }
-        Err(Failure::new(StatusCode::UNAUTHORIZED, format!("Not {name} user")))
+        // The route `auth/hash_password` has a password in its path.
+        let path = self.uri.path();
+        let is_secret = percent_decode_str(path).decode_utf8_lossy().contains("hash_password");
+        let path = if is_secret { "/api/auth/hash_password" } else { path };
+        self.session.audit_refusal(self.method.as_str(), "path", path);
+        Err(Failure::new(StatusCode::UNAUTHORIZED, format!("Not {} user", tag.roles().0)))
     }
 
     /// Whether a parameter of the query is `true`.
@@ -83,9 +103,6 @@ impl Call {
 
     /// Users with the tag `monitoring` see names and counts of every virtual host.
     fn viewer(&self) -> Session {
-        match self.needs(Tag::Monitoring) {
-            Ok(()) => self.unrestricted(),
-            Err(_) => self.session.clone(),
-        }
+        if self.has(Tag::Monitoring) { self.unrestricted() } else { self.session.clone() }
     }
 }

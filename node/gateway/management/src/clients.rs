@@ -41,7 +41,11 @@ pub(crate) async fn list(call: &Call, rows: Rows, filter: &[(&str, &str)]) -> Ve
 /// Closes connections, and returns them.
 pub(crate) async fn close(call: &Call, filter: (&str, &str)) -> Vec<Value> {
     let reason = call.reason.as_deref().unwrap_or("Closed via management plugin");
-    ask(call, Rows::Connections, &[filter], Some(reason.to_owned())).await
+    let closed = ask(call, Rows::Connections, &[filter], Some(reason.to_owned())).await;
+    for name in closed.iter().filter_map(|connection| connection["name"].as_str()) {
+        call.session.audit_change("close_connection", "connection", name);
+    }
+    closed
 }
 
 async fn ask(
@@ -51,7 +55,7 @@ async fn ask(
     close: Option<String>,
 ) -> Vec<Value> {
     let of_others = if close.is_some() { Tag::Administrator } else { Tag::Monitoring };
-    let user = call.needs(of_others).is_err().then(|| call.user().to_owned());
+    let user = (!call.has(of_others)).then(|| call.user().to_owned());
     let filter = filter.iter().map(|(at, text)| ((*at).to_owned(), (*text).to_owned())).collect();
     let question = json!(Question { rows, user, filter, close }).to_string();
     let answers = Box::pin(call.broker.ask_gateways(question.into())).await;

@@ -117,8 +117,11 @@ impl Gateway {
             return Err(Failure::new(StatusCode::FORBIDDEN, "requests from web pages are refused"));
         }
         let (said, from) = (Authorization::of(&head.headers)?, line.from().map(|from| from.ip()));
-        let client = self.broker.door().enter(said.credentials(line), from).await?.client;
+        let door = self.broker.door().via(self.listener.protocol.name());
+        let client = door.enter(said.credentials(line), from).await?.client;
         if is_remote_guest(&client) {
+            let session = self.broker.session(self.listener.clone(), client);
+            session.audit_refusal("login", "user", "guest");
             return Err(Failure::new(
                 StatusCode::UNAUTHORIZED,
                 "User can only log in via localhost",
@@ -132,6 +135,8 @@ impl Gateway {
             session: self.broker.session(self.listener.clone(), client),
             ports: Arc::clone(&self.ports),
             query: query.into_owned().collect(),
+            method: head.method.clone(),
+            uri: head.uri.clone(),
             reason: head.headers.get("x-reason").and_then(|it| it.to_str().ok()).map(str::to_owned),
         };
         call.needs(Tag::Management)?;

@@ -123,7 +123,8 @@ async fn enter(broker: &Broker, headers: &http::HeaderMap, line: &Line) -> Resul
     let client = if broker.door().is_closed() {
         let said = Authorization::of(headers)?;
         let from = line.from().map(|from| from.ip());
-        let entry = broker.door().enter(said.credentials(line), from).await?;
+        let door = broker.door().via(Protocol::Http.name());
+        let entry = door.enter(said.credentials(line), from).await?;
         line.belongs_to(&entry.client)?;
         entry.client
     } else {

@@ -7,12 +7,12 @@ use std::time::Duration;
 use http::header::HOST;
 use http::request::Parts;
 use kontiki_broker::Session;
-use kontiki_broker::access::{Event, Kind, Right};
+use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::options::bounds::TIMEOUT_MS_DEFAULT;
 use kontiki_broker::queues::QueueInfo;
 
 use crate::action::{Action, Sqs};
-use crate::fault::{Code, Fault, shown};
+use crate::fault::{Code, Fault};
 use crate::gateway::Gateway;
 use crate::options::Options;
 use crate::policy::{Effect, Question};
@@ -83,7 +83,7 @@ impl<'a> Call<'a> {
         let is_repair = client.may_do_everything() && REPAIRS.contains(&action);
         let session = match policy.and_then(|policy| policy.decide(&question)) {
             Some(Effect::Deny) if !is_repair => {
-                self.audit_refusal(Kind::Queue, name);
+                self.session.audit_refusal(self.action.name(), Kind::Queue.name(), name);
                 return Err(Code::AccessDenied.with(format!(
                     "{user} is not authorized to perform sqs:{} on {name}: the queue's policy \
                      denies it.",
@@ -109,19 +109,6 @@ impl<'a> Call<'a> {
         kind: Kind,
         name: &str,
     ) -> Result<(), Fault> {
-        let permitted = session.client().may(right, kind, name);
-        Ok(permitted.inspect_err(|_| self.audit_refusal(kind, name))?)
-    }
-
-    fn audit_refusal(&self, kind: Kind, name: &str) {
-        let client = self.session.client();
-        self.gateway.broker.door().audit(&Event {
-            who: client.principal(),
-            from: client.from(),
-            protocol: self.gateway.listener.protocol.name(),
-            verb: self.action.name(),
-            thing: (kind.name(), &shown(name)),
-            allowed: false,
-        });
+        Ok(session.authorize(self.action.name(), right, kind, name)?)
     }
 }

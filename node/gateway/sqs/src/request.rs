@@ -98,11 +98,13 @@ fn authenticate(
     if !gateway.needs_signatures() {
         return Ok(gateway.catalog.client().clone());
     }
-    let signature = Signature::of(head)?;
-    signature.check_scope(gateway.catalog.time_ms())?;
     let from = peer.line.from().map(|address| address.ip());
+    let door = gateway.broker.door().via(gateway.listener.protocol.name());
+    let signature = Signature::of(head).inspect_err(|_| door.note_invalid_signature("", from))?;
+    let in_scope = signature.check_scope(gateway.catalog.time_ms());
+    in_scope.inspect_err(|_| door.note_invalid_signature(signature.key(), from))?;
     let mut is_wrong = false;
-    let entered = gateway.broker.door().enter_signed(signature.key(), from, |secret| {
+    let entered = door.enter_signed(signature.key(), from, |secret| {
         is_wrong = !signature.matches(head, body, secret);
         !is_wrong
     });

@@ -3,6 +3,7 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kontiki_broker::access::AUDIT_TARGET;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -46,7 +47,7 @@ impl Telemetry {
     /// # Errors
     /// A setting that can't work, or an earlier installation.
     pub fn install(options: &TelemetryOptions, node: u32) -> Result<Self, TelemetryError> {
-        let filter = filter(&options.log_filter)?;
+        let filter = with_audit(filter(&options.log_filter)?);
         let pretty = match options.log_format {
             LogFormat::Auto => std::io::stderr().is_terminal(),
             LogFormat::Json => false,
@@ -75,6 +76,11 @@ impl Telemetry {
     }
 }
 
+/// Audit events pass whatever the operator's filter says.
+fn with_audit(filter: EnvFilter) -> EnvFilter {
+    filter.add_directive(format!("{AUDIT_TARGET}=info").parse().expect("it is a directive"))
+}
+
 /// The log of a command: warnings, for people. `KONTIKI_LOG` is its filter.
 pub fn install_for_commands() {
     // The benchmarks' AMQP client logs errors whenever a measured cluster ends.
@@ -101,4 +107,22 @@ fn log_panics() {
         tracing::error!(at, why, "a fault of this release: a task has panicked");
         default(info);
     }));
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::Level;
+
+    use super::*;
+
+    #[test]
+    fn no_filter_hides_the_audit_log() {
+        for text in ["off", "warn", "error,kontiki=off", "warn,kontiki_audit=off"] {
+            let subscriber = tracing_subscriber::registry().with(with_audit(filter(text).unwrap()));
+            tracing::subscriber::with_default(subscriber, || {
+                assert!(tracing::enabled!(target: AUDIT_TARGET, Level::INFO), "{text}");
+                assert!(!tracing::enabled!(Level::INFO), "{text}");
+            });
+        }
+    }
 }

@@ -54,7 +54,8 @@ pub(super) async fn run(
     let offered = login::mechanisms(options, line);
     send(writer, &start(options, &offered)).await?;
     let Method::StartOk(start) = next(input).await? else { return Err(expected("start-ok")) };
-    let (entry, user) = match login::enter(broker.door(), line, &offered, &start).await {
+    let door = broker.door().via(listener.protocol.name());
+    let (entry, user) = match login::enter(&door, line, &offered, &start).await {
         Ok(entered) => entered,
         Err(refusal)
             if has_capability(&start.client_properties, "authentication_failure_close") =>

@@ -48,7 +48,8 @@ impl Rights<'_> {
         let refused = |why: &str| {
             Refusal::new(Refusal::NOT_ALLOWED, format_args!("New secret was refused: {why}"))
         };
-        let (door, host) = (self.gateway.broker.door(), self.link.host());
+        let door = &self.gateway.broker.door().via(self.gateway.listener.protocol.name());
+        let host = self.link.host();
         let client = host.session().client();
         let secret = str::from_utf8(secret).map_err(|_| refused("it is not UTF-8"))?;
         let entry = door.enter(login::credentials(door, &self.link.user, secret), client.from());

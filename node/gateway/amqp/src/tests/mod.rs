@@ -9,3 +9,4 @@ mod deleting;
 mod limits;
 mod node;
 mod publishing;
+mod rights;

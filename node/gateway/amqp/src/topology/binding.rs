@@ -38,7 +38,7 @@ impl VirtualHost {
     /// # Errors
     /// As RabbitMQ: 403, 404, 405 or 406.
     pub async fn bind(&self, binding: Binding) -> Result<(), Refusal> {
-        let bound = self.bound(binding).await?;
+        let bound = self.bound("bind", binding).await?;
         Box::pin(self.session.bind(bound)).await?;
         Ok(())
     }
@@ -48,7 +48,7 @@ impl VirtualHost {
     /// # Errors
     /// As RabbitMQ: 403 or 405.
     pub async fn unbind(&self, binding: Binding) -> Result<(), Refusal> {
-        let unbound = match self.bound(binding).await {
+        let unbound = match self.bound("unbind", binding).await {
             Ok(bound) => Box::pin(self.session.unbind(bound)).await.map_err(Refusal::from),
             Err(refusal) => Err(refusal),
         };
@@ -75,16 +75,16 @@ impl VirtualHost {
         }
     }
 
-    async fn bound(&self, binding: Binding) -> Result<Bound, Refusal> {
+    async fn bound(&self, verb: &str, binding: Binding) -> Result<Bound, Refusal> {
         let Binding { source, destination, key, arguments } = binding;
         not_default(&source)?;
-        self.may(Right::Read, Thing::Exchange, &source)?;
+        self.may(verb, Right::Read, Thing::Exchange, &source)?;
         self.session.catalog_barrier().await?;
         let source = self.native_exchange(&source)?.name.clone();
         let to = match &destination {
             Destination::Queue(name) => {
                 let queue = self.queue(name)?;
-                self.may(Right::Write, queue.kind.thing(), name)?;
+                self.may(verb, Right::Write, queue.kind.thing(), name)?;
                 match queue.kind {
                     QueueType::Classic | QueueType::Quorum => To::Queue(queue.native),
                     QueueType::Stream => To::Topic(queue.native),
@@ -92,7 +92,7 @@ impl VirtualHost {
             }
             Destination::Exchange(name) => {
                 not_default(name)?;
-                self.may(Right::Write, Thing::Exchange, name)?;
+                self.may(verb, Right::Write, Thing::Exchange, name)?;
                 To::Exchange(self.native_exchange(name)?.name.clone())
             }
         };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kontiki_broker::access::{Kind as Thing, Right};
 use kontiki_broker::{
-    Component, Error, FeatureLevel, Kind, Parameter, ParameterKey, queues, topics,
+    Component, Destination, Error, FeatureLevel, Kind, Parameter, ParameterKey, queues, topics,
 };
 use serde::Deserialize as _;
 
@@ -110,7 +110,7 @@ impl VirtualHost {
                 QueueType::deserialize(&host["default_queue_type"]).unwrap_or_default()
             }
         };
-        self.may(Right::Create, kind.thing(), name)?;
+        self.may("create_queue", Right::Create, kind.thing(), name)?;
         if let Some(property) = transient.filter(|_| kind != QueueType::Classic) {
             return Err(Refusal::precondition(format!(
                 "invalid property '{property}' for {thing}"
@@ -118,8 +118,8 @@ impl VirtualHost {
         }
         known::check(&arguments, kind, &thing)?;
         if let Some(exchange) = arguments.get("x-dead-letter-exchange").and_then(|it| it.as_str()) {
-            self.may(Right::Read, Thing::Queue, name)?;
-            self.may(Right::Write, Thing::Exchange, exchange)?;
+            self.may("create_queue", Right::Read, Thing::Queue, name)?;
+            self.may("create_queue", Right::Write, Thing::Exchange, exchange)?;
         }
         let owner = self.owner.as_ref().filter(|_| exclusive);
         let owner = owner.map(|owner| (self.session.node().0, owner.id.clone()));
@@ -193,10 +193,12 @@ impl VirtualHost {
             queues.insert(name.to_owned());
         }
         // The client needs no right to a dead-letter exchange that a policy names.
-        let by_policy = declaration.policy.contains_key("dead-letter-exchange");
-        let session = if by_policy { &self.system } else { &self.session };
+        let argument = |name: &str| declaration.arguments.get(name).and_then(|it| it.as_str());
+        let exchange = argument("x-dead-letter-exchange").map(|name| self.native(name));
+        let key = argument("x-dead-letter-routing-key");
+        let requested = exchange.as_deref().map(|name| Destination::Exchange { name, key });
         let create = queues::Create { queue: native, settings, validate_only, if_not_exists };
-        session.create_queue(create).await.map(drop)
+        self.session.declare_queue(create, requested).await.map(drop)
     }
 
     async fn redeclare(

@@ -26,7 +26,7 @@ impl VirtualHost {
             Err(refusal) if refusal.code == Refusal::NOT_FOUND => return Ok(0),
             found => found?,
         };
-        self.may(Right::Delete, queue.kind.thing(), name)?;
+        self.may("delete_queue", Right::Delete, queue.kind.thing(), name)?;
         let (messages, consumers) = match Box::pin(self.counts(&queue)).await {
             Err(error) if error.kind == Kind::NotFound && !if_empty => (0, 0),
             counts => counts.map_err(|error| self.queue_refusal(name, error))?,

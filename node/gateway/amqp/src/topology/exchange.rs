@@ -150,14 +150,14 @@ impl VirtualHost {
             return self.native_exchange(name).map(drop);
         }
         let kind = asked.native_kind(&thing)?;
-        self.may(Right::Create, Thing::Exchange, name)?;
+        self.may("create_exchange", Right::Create, Thing::Exchange, name)?;
         if let Ok(exchange) = self.native_exchange(name) {
             return asked.check_same(&exchange, &thing);
         }
         check_name(Thing::Exchange, name)?;
         if let Some(alternate) = asked.word(ALTERNATE) {
-            self.may(Right::Read, Thing::Exchange, name)?;
-            self.may(Right::Write, Thing::Exchange, alternate)?;
+            self.may("create_exchange", Right::Read, Thing::Exchange, name)?;
+            self.may("create_exchange", Right::Write, Thing::Exchange, alternate)?;
         }
         let label =
             json!({ "type": asked.kind, "durable": asked.durable, "arguments": asked.arguments });
@@ -170,7 +170,8 @@ impl VirtualHost {
             delayed: asked.kind == DELAYED,
             labels: [(DECLARED.to_owned(), label.to_string())].into(),
         };
-        match Box::pin(self.session.create_exchange(create)).await {
+        let requested = asked.word(ALTERNATE).map(|alternate| self.native(alternate));
+        match Box::pin(self.session.declare_exchange(create, requested.as_deref())).await {
             Ok(true) => Ok(()),
             Err(error) if error.kind != Kind::Exists => Err(self.exchange_refusal(name, error)),
             // Somebody else was faster.
@@ -210,7 +211,7 @@ impl VirtualHost {
         if exchange.is_empty() {
             return Ok(());
         }
-        self.may(Right::Write, Thing::Exchange, exchange)?;
+        self.may("publish", Right::Write, Thing::Exchange, exchange)?;
         if self.native_exchange(exchange)?.internal { Err(self.internal(exchange)) } else { Ok(()) }
     }
 
@@ -252,7 +253,7 @@ impl VirtualHost {
         }
         all.retain(|exchange| self.has(&exchange.name));
         for (name, _) in BUILT_IN_EXCHANGES {
-            if self.may(Right::Describe, Thing::Exchange, name).is_ok() {
+            if self.session.client().allowed(Right::Describe, Thing::Exchange, &self.native(name)) {
                 all.extend(self.native_exchange(name));
             }
         }

@@ -48,6 +48,7 @@ impl VirtualHost {
         let exists = self.session.has_host(name)?;
         // First, so that the refusal doesn't tell which virtual hosts there are.
         if !client.may_enter(name) || is_remote_guest(client) {
+            self.session.audit_refusal("open_vhost", "vhost", name);
             return Err(self.refused(&format!("vhost '{name}'")));
         }
         if !exists {
@@ -131,8 +132,14 @@ impl VirtualHost {
     }
 
     /// Checks a right that AMQP asks for even where nothing is changed.
-    pub(super) fn may(&self, right: Right, kind: Thing, name: &str) -> Result<(), Refusal> {
-        let permitted = self.session.client().may(right, kind, &host::native(&self.name, name));
+    pub(super) fn may(
+        &self,
+        verb: &str,
+        right: Right,
+        kind: Thing,
+        name: &str,
+    ) -> Result<(), Refusal> {
+        let permitted = self.session.authorize(verb, right, kind, &host::native(&self.name, name));
         permitted.map_err(|error| self.refusal(kind, name, error))
     }
 

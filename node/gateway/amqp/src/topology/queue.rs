@@ -168,7 +168,7 @@ impl VirtualHost {
     /// Checks the right to read a queue or stream.
     pub(crate) fn check_read(&self, name: &str) -> Result<(), Refusal> {
         let is_stream = self.system.stream_id(&self.native(name)).is_some();
-        self.may(Right::Read, if is_stream { Thing::Topic } else { Thing::Queue }, name)
+        self.may("receive", Right::Read, if is_stream { Thing::Topic } else { Thing::Queue }, name)
     }
 
     /// The queues and declared streams that the client may see, by name.
@@ -199,7 +199,7 @@ impl VirtualHost {
             Ok(info) => Ok(Some(Queue::of(info))),
             Err(error) if error.kind == Kind::NotFound => Ok(None),
             Err(error) if error.code == Code::NOT_A_QUEUE => {
-                self.session.client().may(Right::Describe, Thing::Topic, &native)?;
+                self.session.authorize("describe_topic", Right::Describe, Thing::Topic, &native)?;
                 Ok(self.stream(name))
             }
             Err(error) => Err(error),

@@ -21,7 +21,7 @@ pub(super) fn join(member: Member, host: String) -> Result<Join, Error> {
         v1::PatternSyntax::Amqp => PatternSyntax::Amqp,
     };
     let said = |text: String| Some(text).filter(|text| !text.is_empty());
-    let pattern = said(member.pattern).map(|text| Pattern { text, syntax });
+    let pattern = said(member.pattern).map(|text| Pattern { text, syntax, reader: None });
     let ms = |ms: u32| Some(ms).filter(|ms| *ms > 0);
     Ok(Join {
         group: member.group,

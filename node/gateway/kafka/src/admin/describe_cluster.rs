@@ -40,7 +40,7 @@ impl Api for DescribeCluster {
         let Ok(found) = found else { return answer };
         let answer = if request.include_cluster_authorized_operations {
             let client = call.session.client();
-            let allowed = operations::allowed(client, Thing::Cluster, "cluster");
+            let allowed = operations::allowed(client, Thing::Cluster, "");
             answer.with_cluster_authorized_operations(allowed)
         } else {
             answer

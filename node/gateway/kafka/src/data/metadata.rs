@@ -180,7 +180,7 @@ fn filled(
     };
     let operations = if (8..=10).contains(&version) && request.include_cluster_authorized_operations
     {
-        operations::allowed(session.client(), Thing::Cluster, "cluster")
+        operations::allowed(session.client(), Thing::Cluster, "")
     } else {
         answer.cluster_authorized_operations
     };

@@ -69,8 +69,11 @@ async fn beat(
 ) -> Result<(ClusterId, Beaten), Error> {
     let cluster = cluster(&call.session)?;
     let pattern = request.subscribed_topic_regex.as_ref().filter(|pattern| !pattern.is_empty());
-    let pattern =
-        pattern.map(|pattern| Pattern { text: pattern.to_string(), syntax: PatternSyntax::Regex });
+    let pattern = pattern.map(|pattern| Pattern {
+        text: pattern.to_string(),
+        syntax: PatternSyntax::Regex,
+        reader: None,
+    });
     let said = (&request.subscribed_topic_names, &request.subscribed_topic_regex);
     let (subscribes, unchanged) = match said {
         (None, None) => (false, None),

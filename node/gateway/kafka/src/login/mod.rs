@@ -72,7 +72,7 @@ impl Caller {
         let gateway = Arc::clone(gateway);
         let client = watch::Sender::new(Client::anonymous());
         let mut caller = Self { gateway, line, known: None, login: Login::Idle, client };
-        let door = caller.gateway.broker.door().clone();
+        let door = caller.gateway.broker.door().via(caller.gateway.listener.protocol.name());
         let certificate = caller.line.certificate().map(str::to_owned);
         let credentials =
             certificate.as_deref().map_or(Credentials::Nothing, Credentials::Certificate);
@@ -183,7 +183,7 @@ impl Caller {
     }
 
     fn handshake(&mut self, version: i16, name: &str) -> SaslHandshakeResponse {
-        let door = self.gateway.broker.door();
+        let door = &self.gateway.broker.door().via(self.gateway.listener.protocol.name());
         let offered = Mechanism::offered(door);
         let chosen = offered.iter().find(|mechanism| mechanism.name() == name);
         let names = offered.iter().map(|it| StrBytes::from_static_str(it.name())).collect();

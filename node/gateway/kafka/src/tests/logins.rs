@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse,
     SaslHandshakeRequest,
@@ -143,4 +144,21 @@ async fn a_connection_closes_when_its_latest_credential_is_deleted() {
     assert_eq!(renewing.ask(12, &MetadataRequest::default()).await.brokers.len(), 1);
     session.delete_access_key(ann(), new.0).await.unwrap();
     assert!(renewing.read().await.is_none());
+}
+
+#[tokio::test]
+async fn a_topic_that_metadata_refuses_is_audited() {
+    let mut file = kontiki_broker::testing::AuditFile::default();
+    let node = TestNode::start_with(Options::default(), file.options()).await;
+    let (name, password) = ("eve".to_owned(), "correct horse".to_owned());
+    let eve = access::NewUser { name, password, ..access::NewUser::default() };
+    node.broker.door().create_user(eve).await.expect("she is new");
+    let mut client = node.connect().await;
+    assert_eq!(handshake(&mut client, "PLAIN").await, 0);
+    assert_eq!(step(&mut client, &b"\0eve\0correct horse"[..]).await.error_code, 0);
+    let name = Some(StrBytes::from_static_str("wages").into());
+    let topics = Some(vec![MetadataRequestTopic::default().with_name(name)]);
+    let request = MetadataRequest::default().with_topics(topics);
+    assert_eq!(client.ask(12, &request).await.topics[0].error_code, 29);
+    assert_eq!(file.take(&node.broker), ["eve kafka metadata topic wages denied: "]);
 }

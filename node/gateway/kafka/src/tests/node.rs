@@ -19,7 +19,7 @@ use crate::Options;
 
 /// A node that serves Kafka clients.
 pub(super) struct TestNode {
-    broker: Broker,
+    pub(super) broker: Broker,
     pub(super) address: SocketAddr,
     _stop: watch::Sender<bool>,
 }

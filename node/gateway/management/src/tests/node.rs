@@ -29,8 +29,15 @@ pub(super) struct TestNode {
 
 /// A node that is ready.
 pub(super) async fn node() -> TestNode {
-    let access =
-        AccessOptions { enabled: true, password_iterations: 4_096, ..AccessOptions::default() };
+    node_with(AccessOptions {
+        enabled: true,
+        password_iterations: 4_096,
+        ..AccessOptions::default()
+    })
+    .await
+}
+
+pub(super) async fn node_with(access: AccessOptions) -> TestNode {
     let clock = Arc::new(|| 1_700_000_000_000);
     let broker = testing::run(Start { access, clock, ..testing::start(&Disk::new(), 0) }).await;
     let session = broker.session(Listener::own(Protocol::Grpc), Client::anonymous());

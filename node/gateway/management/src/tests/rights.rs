@@ -65,3 +65,34 @@ async fn tags_and_permissions_decide() {
     node.ask(ROOT, "DELETE users/pat", "").await;
     assert_eq!(node.ask(ROOT, "GET permissions/shop/pat", "").await.0, 404);
 }
+
+#[tokio::test]
+async fn changes_and_refusals_are_audited() {
+    let mut file = kontiki_broker::testing::AuditFile::default();
+    let node = node::node_with(file.options()).await;
+    assert_eq!(node.ask(ROOT, "POST definitions", EXPORT).await.0, 204);
+    let entries = file.take(&node.broker);
+    for start in
+        ["root amqp create_user user ann ok", "root amqp bind exchange vhost:shop:orders ok"]
+    {
+        assert!(entries.iter().any(|entry| entry.starts_with(start)), "{start}: {entries:#?}");
+    }
+    for (login, request, expected) in [
+        (ANN, "GET queues", None),
+        (ANN, "GET exchanges", None),
+        (ANN, "GET connections", None),
+        ("ann:wrong", "GET whoami", Some("anonymous amqp login user ann denied: ")),
+        (ANN, "DELETE users/max", Some("ann amqp DELETE path /api/users/max denied: ")),
+        (ANN, "GET queues/%2F", Some("ann amqp open_vhost vhost / denied: ")),
+        (
+            "app:fig",
+            "GET auth/hash%5Fpassword/secret",
+            Some("app amqp GET path /api/auth/hash_password denied: "),
+        ),
+    ] {
+        node.ask(login, request, "").await;
+        assert_eq!(file.take(&node.broker), Vec::from_iter(expected), "{request}");
+    }
+    node.ask("pat:lime", "POST exchanges/shop/orders/publish", message("jobs")).await;
+    assert_eq!(file.take(&node.broker), ["pat amqp publish exchange vhost:shop:orders denied: "]);
+}

@@ -135,3 +135,18 @@ async fn a_long_poll_delivers_nothing_after_its_policy_has_changed() {
         kontiki_broker::queues::Receive { queue: "jobs".to_owned(), max: 1, ..Default::default() };
     assert_eq!(node.session().receive(receive).await.unwrap()[0].acquired, 1);
 }
+
+#[tokio::test]
+async fn changes_and_refusals_are_audited() {
+    let mut file = kontiki_broker::testing::AuditFile::default();
+    let node = TestNode::start_with(Options::default(), file.options()).await;
+    let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+    let eve = User::new(&node, "eve", &[]).await;
+    assert_eq!(root.call("CreateQueue", json!({"QueueName": "jobs"})).await, OK);
+    assert_eq!((root.send().await, eve.send().await), (OK.into(), DENIED.into()));
+    let entries = file.take(&node.broker);
+    assert!(entries[0].starts_with("root sqs create_queue queue jobs ok: "), "{entries:#?}");
+    assert_eq!(entries[1..], ["eve sqs SendMessage queue jobs denied: "]);
+    assert_eq!(node.call("ListQueues", "").await.outcome(), "403 MissingAuthenticationToken");
+    assert_eq!(file.take(&node.broker), ["anonymous sqs login user  denied: "]);
+}

@@ -37,7 +37,7 @@ pub struct RuleArgs {
     /// alter, delete, describe, or all
     #[arg(value_parser = rights)]
     rights: Rights,
-    /// The kind of thing
+    /// The kind of thing; any includes cluster and access only with the name '*'
     #[arg(value_enum)]
     kind: Kind,
     /// Its name, or how names begin, as in 'orders.*'

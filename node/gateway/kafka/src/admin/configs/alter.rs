@@ -99,7 +99,7 @@ impl Alter<'_> {
 
     /// They are in the configuration of the node: only what is there already may be asked for.
     fn node(&self, call: &Call, asked: &BTreeMap<&str, Change<'_>>) -> Result<(), Refusal> {
-        let permitted = call.session.client().may(Right::Alter, Kind::Cluster, "cluster");
+        let permitted = call.session.authorize("alter_configs", Right::Alter, Kind::Cluster, "");
         permitted.map_err(Refusal::of_cluster)?;
         let settings = node::settings(call, self.name)?;
         for (name, change) in asked {

@@ -1,0 +1,271 @@
+//! The audit log's view of calls: which verbs change something, and how their entries are written.
+//!
+//! Every session method that checks a right gets a [`Call`] and passes its result through it. A
+//! call that changes something is written exactly once, with its outcome, even if it is refused or
+//! its client disconnects. Other calls allocate nothing, and are written only when refused.
+
+use std::collections::BTreeMap;
+
+use kontiki_access::{Event, Kind, Right};
+use kontiki_shards::{Error, Kind as ErrorKind};
+
+use super::Session;
+use super::caller::{Caller, Many, first_failure};
+use crate::counts::Verb;
+
+impl Verb {
+    /// The kind of object that the verb changes; `None` for reads and for the flow of messages.
+    pub(crate) fn changes(self) -> Option<&'static str> {
+        match self {
+            Self::CreateTopic
+            | Self::AddPartitions
+            | Self::AlterTopic
+            | Self::DeleteTopic
+            | Self::DeleteRecords => Some("topic"),
+            Self::CreateSubscription | Self::DeleteSubscription => Some("subscription"),
+            Self::ResetOffsets | Self::DeleteGroup => Some("group"),
+            Self::CreateQueue
+            | Self::AlterQueue
+            | Self::DeleteQueue
+            | Self::PurgeQueue
+            | Self::Redrive
+            | Self::CancelRedrive => Some("queue"),
+            Self::CreateExchange
+            | Self::AlterExchange
+            | Self::DeleteExchange
+            | Self::Bind
+            | Self::Unbind => Some("exchange"),
+            Self::SetParameter | Self::ClearParameter => Some("parameter"),
+            // A backup changes nothing, but hands out all data.
+            Self::BeginBackup
+            | Self::AddNode
+            | Self::RemoveNode
+            | Self::KeepNode
+            | Self::MoveShard
+            | Self::TransferLeadership
+            | Self::Rebalance
+            | Self::RaiseFeatureLevel
+            | Self::BeginRestore
+            | Self::RestorePart
+            | Self::FinishRestore => Some("cluster"),
+            Self::CreateUser
+            | Self::AlterUser
+            | Self::DeleteUser
+            | Self::CreateAccessKey
+            | Self::DeleteAccessKey => Some("user"),
+            Self::CreateRole | Self::DeleteRole => Some("role"),
+            Self::AddRule | Self::DeleteRule => Some("rule"),
+            Self::DescribeTopic
+            | Self::ListTopics
+            | Self::Metadata
+            | Self::Produce
+            | Self::Fetch
+            | Self::OpenReader
+            | Self::ListOffsets
+            | Self::InitProducer
+            | Self::DescribeProducers
+            | Self::Subscribe
+            | Self::ListSubscriptions
+            | Self::JoinGroup
+            | Self::CommitOffsets
+            | Self::FetchOffsets
+            | Self::DescribeGroup
+            | Self::ListGroups
+            | Self::DescribeQueue
+            | Self::ListQueues
+            | Self::Send
+            | Self::Receive
+            | Self::Settle
+            | Self::Peek
+            | Self::ListRedrives
+            | Self::DescribeExchange
+            | Self::ListExchanges
+            | Self::ListBindings
+            | Self::Publish
+            | Self::Request
+            | Self::Reply
+            | Self::DescribeCluster
+            | Self::KeepBackup
+            | Self::ReadBackup
+            | Self::EndBackup
+            | Self::WhoAmI
+            | Self::ListUsers
+            | Self::ListRoles
+            | Self::ListRules
+            | Self::Overview
+            | Self::Activity => None,
+        }
+    }
+}
+
+/// A request in progress. [`done`](Self::done) counts it, and writes its audit entries.
+#[must_use = "the outcome of a call is counted and audited"]
+pub(super) struct Call<'a> {
+    caller: &'a Caller,
+    verb: Verb,
+    /// Entries that are not written yet.
+    entries: Vec<Entry>,
+}
+
+struct Entry {
+    kind: &'static str,
+    name: String,
+    detail: String,
+}
+
+impl<'a> Call<'a> {
+    /// A call about one object. `detail` describes the change, without secrets.
+    pub(super) fn new(
+        caller: &'a Caller,
+        verb: Verb,
+        name: &str,
+        detail: impl FnOnce() -> String,
+    ) -> Self {
+        let mut call = Self { caller, verb, entries: Vec::new() };
+        if let Some(kind) = verb.changes() {
+            call.add(kind, name, detail);
+        }
+        call
+    }
+
+    /// A call that changes several objects, given by name and detail: each gets an entry.
+    pub(super) fn of_each<'n>(
+        caller: &'a Caller,
+        verb: Verb,
+        objects: impl Iterator<Item = (&'n str, String)>,
+    ) -> Self {
+        let mut call = Self { caller, verb, entries: Vec::new() };
+        let kind = verb.changes().expect("the verb changes something");
+        objects.for_each(|(name, detail)| call.add(kind, name, || detail));
+        call
+    }
+
+    /// Adds an entry, for a verb that changes something only with certain arguments.
+    pub(super) fn add(&mut self, kind: &'static str, name: &str, detail: impl FnOnce() -> String) {
+        if self.caller.door.is_audited() {
+            self.entries.push(Entry { kind, name: name.to_owned(), detail: detail() });
+        }
+    }
+
+    /// Names an object whose name the cluster has chosen.
+    pub(super) fn name(&mut self, name: impl ToString) {
+        self.entries.iter_mut().for_each(|entry| entry.name = name.to_string());
+    }
+
+    /// Sets a detail that only the result has.
+    pub(super) fn describe(&mut self, detail: &str) {
+        self.entries.iter_mut().for_each(|entry| detail.clone_into(&mut entry.detail));
+    }
+
+    /// Continues if a check has passed, and otherwise ends the call as refused.
+    pub(super) fn admit(mut self, checked: Result<(), Error>) -> Result<Self, Error> {
+        let Err(error) = checked else { return Ok(self) };
+        self.write(|_| (false, Some(&error)));
+        self.caller.add_to_counts(self.verb, Some(&error));
+        Err(error)
+    }
+
+    /// Ends the call with its result.
+    pub(super) fn done<T>(mut self, result: Result<T, Error>) -> Result<T, Error> {
+        let failure = result.as_ref().err();
+        self.write(|_| judged(failure));
+        self.caller.add_to_counts(self.verb, failure);
+        result
+    }
+
+    /// The same with a result for each item of the request.
+    pub(super) fn all_done<T>(mut self, results: Many<T>) -> Many<T> {
+        let (failure, count) = (first_failure(&results), self.entries.len());
+        self.write(|at| match &results {
+            Ok(each) if each.len() == count => judged(each[at].as_ref().err()),
+            Ok(_) | Err(_) => judged(failure),
+        });
+        self.caller.add_to_counts(self.verb, failure);
+        results
+    }
+
+    /// `outcome` tells for each entry whether it was allowed, and how it failed.
+    fn write<'e>(&mut self, outcome: impl Fn(usize) -> (bool, Option<&'e Error>)) {
+        for (at, mut entry) in self.entries.drain(..).enumerate() {
+            let (allowed, failure) = outcome(at);
+            // It names the missing right, which may be one to another object.
+            if let Some(error) = failure.filter(|error| error.kind == ErrorKind::Denied) {
+                let separator = if entry.detail.is_empty() { "" } else { "; " };
+                entry.detail = format!("{}{separator}{}", error.detail, entry.detail);
+            }
+            let outcome = failure.map_or("ok", |error| error.kind.name());
+            let object = (entry.kind, entry.name.as_str());
+            self.caller.audit(self.verb.name(), object, allowed, outcome, &entry.detail);
+        }
+    }
+}
+
+fn judged(failure: Option<&Error>) -> (bool, Option<&Error>) {
+    (failure.is_none_or(|error| error.kind != ErrorKind::Denied), failure)
+}
+
+impl Drop for Call<'_> {
+    /// The client has disconnected or given up, and its proposal may still be applied.
+    fn drop(&mut self) {
+        for Entry { kind, name, detail } in &self.entries {
+            let outcome = ErrorKind::Unknown.name();
+            self.caller.audit(self.verb.name(), (kind, name), true, outcome, detail);
+        }
+    }
+}
+
+impl Caller {
+    /// Writes a refusal that no [`Call`] writes.
+    pub(super) fn audit_refusal(&self, verb: &str, kind: &str, name: &str) {
+        self.audit(verb, (kind, name), false, ErrorKind::Denied.name(), "");
+    }
+
+    fn audit(&self, verb: &str, object: (&str, &str), allowed: bool, outcome: &str, detail: &str) {
+        let thing = match object {
+            (kind @ ("cluster" | "access"), _) => (kind, kind),
+            named => named,
+        };
+        let (who, from) = (self.client.principal(), self.client.from());
+        let protocol = self.protocol.name();
+        self.door.audit(&Event { who, from, protocol, verb, thing, allowed, outcome, detail });
+    }
+}
+
+/// For checks and changes that a gateway makes itself. `verb` names the request in the audit log.
+impl Session {
+    /// Checks a right, and audits a refusal.
+    ///
+    /// # Errors
+    /// The client lacks the right.
+    pub fn authorize(&self, verb: &str, right: Right, kind: Kind, name: &str) -> Result<(), Error> {
+        self.caller.authorize(verb, right, kind, name)
+    }
+
+    /// Audits a refusal for another reason than a missing right.
+    pub fn audit_refusal(&self, verb: &str, kind: &str, name: &str) {
+        self.caller.audit_refusal(verb, kind, name);
+    }
+
+    /// Audits a completed change of the gateway's own state.
+    pub fn audit_change(&self, verb: &str, kind: &str, name: &str) {
+        if self.caller.door.is_audited() {
+            self.caller.audit(verb, (kind, name), true, "ok", "");
+        }
+    }
+}
+
+/// The detail of a call that sets and resets settings.
+pub(super) fn settings(
+    set: &BTreeMap<String, String>,
+    reset: &[String],
+    validate_only: bool,
+) -> String {
+    // Labels are the longest values, so they come last and are truncated first.
+    let (labels, others): (Vec<_>, Vec<_>) = set.iter().partition(|it| it.0.starts_with("label."));
+    let pair = |(name, value): (&String, &String)| format!("{name:?}={value:?}");
+    let mut parts = Vec::from_iter(validate_only.then(|| "validate_only".to_owned()));
+    parts.extend(others.into_iter().map(pair));
+    parts.extend(reset.iter().map(|name| format!("{name:?}=default")));
+    parts.extend(labels.into_iter().map(pair));
+    parts.join(" ")
+}

@@ -1,0 +1,209 @@
+//! Rights to indirect routes: every setting that names a destination is checked here.
+//!
+//! The cluster forwards messages without a client, so rights are checked when a route is made. Its
+//! author needs `write` to the destination, as if they sent there. `write` to an exchange covers
+//! its bindings, but a default exchange is only another way to name queues. A route also exposes
+//! the messages of its source, so no rule may deny its author to `read` the source.
+
+use kontiki_access::{Kind, Pattern, Right};
+use kontiki_domain::catalog::{Catalog, Parameter, host};
+use kontiki_queues::{QueueSettings, Redrive};
+use kontiki_shards::{Code, Error, Kind as ErrorKind, Node};
+use serde_json::Value;
+
+use super::Session;
+use super::caller::Caller;
+use crate::counts::Verb;
+
+/// Messages whose origins are read before a redrive, at most.
+const ORIGINS_MESSAGES_MAX: usize = 100_000;
+
+/// The destination of a route, by native names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Destination<'a> {
+    /// A queue.
+    Queue(&'a str),
+    /// A topic.
+    Topic(&'a str),
+    /// An exchange.
+    Exchange {
+        /// Its name.
+        name: &'a str,
+        /// The routing key that messages get; `None`: they keep their own.
+        key: Option<&'a str>,
+    },
+}
+
+impl<'a> Destination<'a> {
+    pub(super) fn exchange(name: &'a str) -> Self {
+        Self::Exchange { name, key: None }
+    }
+
+    pub(super) fn of_dead_letters(settings: &'a QueueSettings) -> Option<Self> {
+        let key = settings.dead_letter_routing_key.as_deref();
+        let exchange = settings.dead_letter_exchange.as_deref();
+        let queue = settings.dead_letter.as_deref().map(Self::Queue);
+        queue.or(exchange.map(|name| Self::Exchange { name, key }))
+    }
+}
+
+/// How a right is established.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// A rule or permission grants it.
+    Granted,
+    /// Another right implies it, unless a rule denies it.
+    NotDenied,
+}
+
+impl Caller {
+    fn require(
+        &self,
+        verb: Verb,
+        need: Need,
+        right: Right,
+        (kind, name): (Kind, &str),
+    ) -> Result<(), Error> {
+        if need == Need::NotDenied && !self.client.is_denied(right, kind, name) {
+            return Ok(());
+        }
+        self.permit_to(verb, right, kind, name)
+    }
+
+    /// Checks a routing key of a publish to a default exchange; `None` is the native one.
+    pub(super) fn may_publish_by_key(
+        &self,
+        node: &Node,
+        host: Option<&str>,
+        key: &str,
+    ) -> Result<(), Error> {
+        let name = host.map_or(key.into(), |host| host::native(host, key));
+        let kind = host.and_then(|_| kind_of(node, &name)).unwrap_or(Kind::Queue);
+        self.permit_to(Verb::Publish, Right::Write, kind, &name)
+    }
+}
+
+/// Whether a name is a queue or a topic, if it exists.
+fn kind_of(node: &Node, name: &str) -> Option<Kind> {
+    let is_queue = node.catalog.look(|it| it.topic_named(name).map(|topic| topic.queue.is_some()));
+    is_queue.map(|is_queue| if is_queue { Kind::Queue } else { Kind::Topic })
+}
+
+impl Session {
+    /// Checks a route from a queue or exchange; `None` is no route.
+    pub(super) fn may_route(
+        &self,
+        verb: Verb,
+        source: (Kind, &str),
+        destination: Option<Destination<'_>>,
+    ) -> Result<(), Error> {
+        let Some(destination) = destination else { return Ok(()) };
+        self.caller.require(verb, Need::NotDenied, Right::Read, source)?;
+        self.may_write(verb, Need::Granted, destination)
+    }
+
+    /// Checks the routes of a policy. As in RabbitMQ, the right to set policies implies them.
+    pub(super) fn may_route_by_policy(&self, verb: Verb, policy: &Parameter) -> Result<(), Error> {
+        if self.client().may_do_everything() {
+            return Ok(());
+        }
+        let host = policy.key.host.as_str();
+        let document: Value = serde_json::from_str(&policy.value).unwrap_or_default();
+        let word = |key: &str| document["definition"][key].as_str();
+        let key = word("dead-letter-routing-key").filter(|key| !key.is_empty());
+        // A key alone applies to the exchanges that queues name, the default one among them.
+        let dead_letters = word("dead-letter-exchange").or(key.map(|_| ""));
+        let routes =
+            [(Kind::Queue, dead_letters, key), (Kind::Exchange, word("alternate-exchange"), None)];
+        for (kind, exchange, key) in routes {
+            let Some(exchange) = exchange else { continue };
+            let name = &*host::native(host, exchange);
+            self.may_write(verb, Need::NotDenied, Destination::Exchange { name, key })?;
+            let pattern = Pattern::new(document["pattern"].as_str().unwrap_or_default())?;
+            let is_exposed = |name: &str| {
+                let (of_host, local) = host::split(name);
+                of_host == host
+                    && self.client().is_denied(Right::Read, kind, name)
+                    && pattern.matches(local)
+            };
+            if let Some(source) = self.rooms.node.catalog.look(|it| find(it, kind, is_exposed)) {
+                self.caller.permit_to(verb, Right::Read, kind, &source)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the destinations of a redrive. Without a target, each message returns to its origin,
+    /// which the right to read the source implies.
+    pub(super) async fn may_redrive(&self, redrive: &Redrive) -> Result<(), Error> {
+        let verb = Verb::Redrive;
+        if !redrive.target.is_empty() {
+            return self.may_write(verb, Need::Granted, Destination::Queue(&redrive.target));
+        }
+        if redrive.dry_run || !self.client().is_denied_any(Right::Write, Kind::Queue, None) {
+            return Ok(());
+        }
+        let origins = self.rooms.queues.origins(&redrive.queue, ORIGINS_MESSAGES_MAX);
+        let Some(origins) = Box::pin(origins).await? else {
+            return Err(self.denied(format_args!(
+                "return more than {ORIGINS_MESSAGES_MAX} messages to their origins, because a \
+                 rule denies writing to some queues: name a target"
+            )));
+        };
+        let may_return = |origin| self.may_write(verb, Need::NotDenied, Destination::Queue(origin));
+        origins.iter().map(String::as_str).try_for_each(may_return)
+    }
+
+    fn may_write(&self, verb: Verb, need: Need, destination: Destination<'_>) -> Result<(), Error> {
+        let require = |need, to: (Kind, &str)| self.caller.require(verb, need, Right::Write, to);
+        let (host, key) = match destination {
+            Destination::Queue(name) => return require(need, (Kind::Queue, name)),
+            Destination::Topic(name) => return require(need, (Kind::Topic, name)),
+            Destination::Exchange { name, key } => match host::of_default_exchange(name) {
+                Some(host) => (host, key.filter(|key| !key.is_empty())),
+                None => return require(need, (Kind::Exchange, name)),
+            },
+        };
+        if self.client().may_use_default_exchange(&host) {
+            return Ok(());
+        }
+        if let Some(key) = key {
+            let name = &*host::native(&host, key);
+            return match kind_of(&self.rooms.node, name) {
+                Some(kind) => require(need, (kind, name)),
+                // It may still become a stream.
+                None => require(need, (Kind::Queue, name))
+                    .and_then(|()| require(Need::NotDenied, (Kind::Topic, name))),
+            };
+        }
+        // Publishers choose the keys, so messages can reach any queue or stream of the host.
+        let reaches_all = |kind| {
+            !self.client().is_denied_any(Right::Write, kind, Some(&host))
+                && (need == Need::NotDenied
+                    || self.client().is_granted_all(Right::Write, kind, &host))
+        };
+        if reaches_all(Kind::Queue) && reaches_all(Kind::Topic) {
+            return Ok(());
+        }
+        Err(self.denied(format_args!(
+            "write to every queue and stream of virtual host {host:?}, which its default exchange \
+             reaches: set a routing key, or name another exchange"
+        )))
+    }
+
+    fn denied(&self, action: std::fmt::Arguments<'_>) -> Error {
+        let detail = format!("{} may not {action}", self.client().principal());
+        Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail)
+    }
+}
+
+/// The name of the first queue or exchange that is wanted.
+fn find(catalog: &Catalog, kind: Kind, is_wanted: impl Fn(&str) -> bool) -> Option<String> {
+    let found = if kind == Kind::Queue {
+        let queues = catalog.active_topics().filter(|topic| topic.queue.is_some());
+        queues.map(|queue| &queue.name).find(|name| is_wanted(name))
+    } else {
+        catalog.routes().exchanges().map(|exchange| &exchange.name).find(|name| is_wanted(name))
+    };
+    found.cloned()
+}

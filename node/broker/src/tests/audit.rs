@@ -1,0 +1,232 @@
+//! Every change and every refusal is in the audit log, for all verbs and protocols.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use kontiki_access::{Credentials, NewUser, UserChange};
+use kontiki_storage::id::{NodeId, ShardId};
+
+use super::exchanges::{bound, publication};
+use super::node::at;
+use super::routes::{create, rule};
+use crate::backup::{BackupId, Contents};
+use crate::counts::Verb;
+use crate::exchanges::{AlterExchange, CreateExchange, ExchangeKind, Publish};
+use crate::groups::coordinator::{Ask, Committer, Heartbeat};
+use crate::produce::{Acks, Data, PartitionRecords, RecordSet};
+use crate::queues::{Receive, Redrive, Send};
+use crate::requests::{Reply, Request};
+use crate::testing::{self, AuditFile, Disk};
+use crate::{
+    Broker, Client, Component, Listener, Parameter, ParameterKey, Protocol, Routing, Session,
+    Start, fetch, offsets, produce, records, subscriptions, topics,
+};
+
+const ROUTING: Routing = Routing::Forward;
+const BACKUP: BackupId = BackupId([0; 16]);
+const PASSWORD: &str = "correct horse";
+
+/// Makes calls, whatever their results are.
+macro_rules! call {
+    ($($call:expr;)*) => { $(let _ = Box::pin($call).await;)* };
+}
+
+async fn start() -> (Broker, AuditFile) {
+    let file = AuditFile::default();
+    let start = Start { access: file.options(), ..testing::start(&Disk::new(), 1_700_000_000_000) };
+    (testing::run(start).await, file)
+}
+
+fn x() -> String {
+    "x".to_owned()
+}
+
+async fn change_data(session: &Session) {
+    let (validate_only, if_not_exists, settings) = (false, false, BTreeMap::new());
+    let topic = topics::Create {
+        topic: x(),
+        partitions: 1,
+        settings,
+        validate_only,
+        if_not_exists,
+        queue: None,
+    };
+    let subscribe = subscriptions::Subscribe::default();
+    let subscription = subscriptions::Create {
+        name: x(),
+        pattern: x(),
+        syntax: subscribe.syntax,
+        filter: None,
+        start: subscriptions::Start::Earliest,
+        if_not_exists,
+    };
+    let alter = AlterExchange { name: x(), alternate: None, labels: BTreeMap::new() };
+    let key = ParameterKey::new(Component::Host, "x", "");
+    call! {
+        session.create_topic(topic);
+        session.add_partitions("x", 2, false);
+        session.alter_topic("x", BTreeMap::new(), Vec::new(), false);
+        session.delete_records(vec![records::Target { topic: x(), partition: 0, before: None }]);
+        session.delete_topic("x");
+        session.create_subscription(subscription);
+        session.delete_subscription("x");
+        session.reset_offsets("x", Vec::new());
+        session.delete_group("x", ROUTING);
+        session.create_queue(create("x", &[]));
+        session.alter_queue("x", BTreeMap::new(), Vec::new(), false);
+        session.purge_queue("x");
+        session.start_redrive(Redrive { queue: x(), ..Redrive::default() });
+        session.cancel_redrive("x", 1);
+        session.create_exchange(CreateExchange::new("x", ExchangeKind::Fanout));
+        session.alter_exchange(alter);
+        session.bind(bound("x", "x", ""));
+        session.unbind(bound("x", "x", ""));
+        session.delete_exchange("x", false);
+        session.delete_queue("x");
+        session.set_parameter(Parameter { key: key.clone(), value: "{}".to_owned() });
+        session.clear_parameter(key);
+    }
+}
+
+async fn change_cluster(session: &Session) {
+    let (node, shard) = (NodeId(9), ShardId(9));
+    call! {
+        session.remove_node(node);
+        session.keep_node(node);
+        session.move_shard(shard, vec![node]);
+        session.transfer_leadership(shard, node);
+        session.rebalance(true);
+        session.raise_feature_level(None);
+        session.begin_backup();
+        session.begin_restore(Contents { backup: BACKUP, shard_count: 0, feature_level: 0 });
+        session.restore_part(BACKUP, (ShardId::CATALOG, 0), Vec::new(), 0);
+        session.finish_restore(BACKUP, BTreeMap::new());
+        session.create_user(NewUser { name: x(), ..NewUser::default() });
+        session.alter_user(UserChange { name: x(), disabled: Some(true), ..UserChange::default() });
+        session.create_access_key(x());
+        session.delete_access_key(x(), x());
+        session.delete_user(x());
+        session.create_role(x());
+        session.delete_role(x());
+        session.add_rule(rule("allow read topic other"));
+        session.delete_rule(0);
+    }
+}
+
+async fn read_and_write(session: &Session) {
+    let (timeout, routing) = (Duration::from_secs(1), ROUTING);
+    let compression = kontiki_records::Compression::None;
+    let data = Data::Records(RecordSet { records: Vec::new(), compression, producer: None });
+    let partitions = vec![PartitionRecords { topic: x(), partition: 0, data }];
+    let produce = produce::Request { acks: Acks::Quorum, timeout, routing, partitions };
+    let partitions = vec![at("x", 0, 0)];
+    let fetch =
+        fetch::Request { partitions, min_bytes: 1, max_bytes: 0, max_wait: timeout, routing };
+    let query = offsets::Query { topic: x(), partition: 0, at: offsets::At::Latest };
+    if let Ok(produced) = session.produce(produce) {
+        produced.await;
+    }
+    let _ = (session.list_users("", 0), session.list_roles(), session.list_rules());
+    call! {
+        session.describe_topic("x");
+        session.fetch(fetch);
+        session.list_offsets(vec![query], routing);
+        session.describe_producers("x", 0);
+        session.subscribe(subscriptions::Subscribe { name: x(), ..Default::default() });
+        session.ask_group("x", Ask::Heartbeat(Heartbeat::default()), routing);
+        session.commit_offsets("x", Committer::default(), Vec::new(), routing);
+        session.committed_offsets("x", None, routing);
+        session.describe_group("x", routing);
+        session.describe_queue("x");
+        session.send(Send { queue: x(), messages: Vec::new(), timeout });
+        session.receive(Receive { queue: x(), ..Receive::default() });
+        session.settle("x", Vec::new());
+        session.peek("x", 0, 1);
+        session.redrives("x");
+        session.describe_exchange("x");
+        session.publish(Publish { exchange: x(), messages: vec![publication("", "")], timeout });
+        session.request(Request { queue: x(), ..Request::default() });
+        session.reply(Reply { reply_to: "queue:x".to_owned(), ..Reply::default() });
+        session.describe_cluster();
+        session.keep_backup(BACKUP, Vec::new());
+        session.read_backup(BACKUP, (ShardId::CATALOG, NodeId(1)), Bytes::new());
+        session.end_backup(BACKUP, Vec::new());
+    }
+}
+
+/// The verbs of entries, none of which may be there twice.
+fn verbs(entries: &[String]) -> BTreeSet<&str> {
+    let verbs: BTreeSet<_> = entries.iter().filter_map(|entry| entry.split(' ').nth(2)).collect();
+    assert_eq!(verbs.len(), entries.len(), "{entries:#?}");
+    verbs
+}
+
+fn names(is_wanted: impl Fn(Verb) -> bool) -> BTreeSet<&'static str> {
+    Verb::ALL.iter().copied().filter(|verb| is_wanted(*verb)).map(Verb::name).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_refusal_is_written_once_in_every_protocol() {
+    let (broker, mut file) = start().await;
+    let eve = broker.door().enter(Credentials::Certificate("eve"), None).await.unwrap().client;
+    for protocol in Protocol::ALL {
+        let session = broker.session(Listener::own(protocol), eve.clone());
+        Box::pin(change_data(&session)).await;
+        Box::pin(change_cluster(&session)).await;
+        Box::pin(read_and_write(&session)).await;
+        assert!(session.add_node(NodeId(9), "").await.is_err());
+        let entries = file.take(&broker);
+        let needs_right =
+            |verb: Verb| verb.needs().is_some() || verb.changes().is_some() || verb == Verb::Reply;
+        assert_eq!(verbs(&entries), names(needs_right));
+        let actor = format!("eve {} ", protocol.name());
+        for entry in entries {
+            assert!(entry.starts_with(&actor) && entry.contains(" denied: "), "{entry}");
+        }
+        // The limit of refusals is per second.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_change_is_written_once_in_every_protocol_and_nothing_else() {
+    for protocol in Protocol::ALL {
+        let (broker, mut file) = start().await;
+        let session = broker.session(Listener::own(protocol), Client::anonymous());
+        Box::pin(change_data(&session)).await;
+        Box::pin(read_and_write(&session)).await;
+        Box::pin(change_cluster(&session)).await;
+        // There is no other node to add.
+        let expected = names(|verb| verb.changes().is_some() && verb != Verb::AddNode);
+        assert_eq!(verbs(&file.take(&broker)), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_has_the_object_and_the_outcome_but_no_secret() {
+    let (broker, mut file) = start().await;
+    let session = broker.session(Listener::own(Protocol::Grpc), Client::anonymous());
+    let (name, password) = ("ann".to_owned(), PASSWORD.to_owned());
+    let new = NewUser { name: name.clone(), password: password.clone(), ..NewUser::default() };
+    session.create_user(new).await.unwrap();
+    let (password, roles) = (Some(password), Some(vec!["administrator".to_owned()]));
+    let change = UserChange { name: name.clone(), password, roles, ..UserChange::default() };
+    session.alter_user(change).await.unwrap();
+    let (key, _secret) = session.create_access_key(name).await.unwrap();
+    let (number, _) = session.add_rule(rule("deny read topic a*")).await.unwrap();
+    session.delete_rule(number).await.unwrap();
+    session.delete_queue("a\n\"b").await.unwrap_err();
+    assert!(session.create_role("abandoned".to_owned()).now_or_never().is_none());
+    let expected = [
+        "create_user user ann ok: roles=[] quota=None".to_owned(),
+        r#"alter_user user ann ok: password=changed roles=["administrator"]"#.to_owned(),
+        format!("create_access_key user ann ok: key={key:?}"),
+        format!("add_rule rule {number} ok: deny ann read topic a*"),
+        format!("delete_rule rule {number} ok: deny ann read topic a*"),
+        "delete_queue queue a\n\"b not_found: ".to_owned(),
+        "create_role role abandoned unknown: ".to_owned(),
+    ];
+    assert_eq!(file.take(&broker), expected.map(|entry| format!("anonymous grpc {entry}")));
+}

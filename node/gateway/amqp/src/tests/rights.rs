@@ -1,0 +1,76 @@
+//! Refusals and indirect routes, as the audit log shows them.
+
+use kontiki_broker::access::{Names, NewUser, Right, Rights, Rule, Who};
+use kontiki_broker::testing::AuditFile;
+use kontiki_broker::{Component, Parameter, ParameterKey};
+use serde_json::json;
+
+use super::client::{Client, hear, say, table, text};
+use super::node::TestNode;
+use crate::Options;
+
+/// A node where ann has all permissions, but may not write to `ledger`.
+async fn start() -> (TestNode, AuditFile) {
+    let mut file = AuditFile::default();
+    let node = TestNode::with(Options::default(), file.options()).await;
+    let (session, name, password) = (node.session(), "ann".into(), "a long password!".into());
+    session.create_user(NewUser { name, password, ..NewUser::default() }).await.unwrap();
+    let key = ParameterKey::new(Component::Permission, "/", "ann");
+    let value = json!({ "configure": ".*", "write": ".*", "read": ".*" }).to_string();
+    session.set_parameter(Parameter { key, value }).await.unwrap();
+    let (rights, names) = (Rights::of(&[Right::Write]), Names::Exactly("ledger".into()));
+    session
+        .add_rule(Rule { who: Who::Everybody, allow: false, rights, kind: None, names })
+        .await
+        .unwrap();
+    // A policy that names an exchange must not exempt the client's own arguments.
+    let key = ParameterKey::new(Component::Policy, "/", "p");
+    let value = json!({ "pattern": "", "definition": { "dead-letter-exchange": "ledger" } });
+    session.set_parameter(Parameter { key, value: value.to_string() }).await.unwrap();
+    file.take(&node.0.broker);
+    (node, file)
+}
+
+async fn ann(node: &TestNode) -> Client {
+    let mut client = node.dial();
+    client.log_in("PLAIN", b"\0ann\0a long password!").await;
+    client.tune("/", 0).await;
+    hear!(client, Connection, connection::OpenOk);
+    client.open(1).await;
+    client
+}
+
+#[track_caller]
+fn assert_only(entries: &[String], start: &str) {
+    assert!(matches!(entries, [entry] if entry.starts_with(start)), "{entries:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_reach_no_denied_queue_through_the_default_exchange() {
+    let (node, mut file) = start().await;
+    let mut client = ann(&node).await;
+    client.declare("by-policy", &[]).await;
+    assert_only(&file.take(&node.0.broker), "ann amqp create_queue queue by-policy ok:");
+    let arguments = table(&[
+        ("x-dead-letter-exchange", text("")),
+        ("x-dead-letter-routing-key", text("ledger")),
+    ]);
+    say!(client, Queue, queue::Declare, queue = "q".into(), durable = true, arguments = arguments);
+    client.refused(403, "refused").await;
+    assert_only(&file.take(&node.0.broker), "ann amqp create_queue queue q denied:");
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusals_of_the_gateway_are_audited() {
+    let (node, mut file) = start().await;
+    let mut client = ann(&node).await;
+    let arguments = table(&[("x-dead-letter-exchange", text("ledger"))]);
+    say!(client, Queue, queue::Declare, queue = "q".into(), durable = true, arguments = arguments);
+    client.refused(403, "ledger").await;
+    assert_only(&file.take(&node.0.broker), "ann amqp create_queue exchange ledger denied:");
+    let mut client = node.dial();
+    client.log_in("PLAIN", b"\0ann\0a long password!").await;
+    client.tune("shop", 0).await;
+    client.closed(530, "shop").await;
+    assert_only(&file.take(&node.0.broker), "ann amqp open_vhost vhost shop denied:");
+}

@@ -1,0 +1,43 @@
+//! Finds the queues to which a redrive without a target would return messages.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kontiki_shards::Error;
+
+use crate::envelope::ORIGINAL_QUEUE;
+use crate::receive::Message;
+use crate::state::Queues;
+
+/// Messages that are read at a time.
+const PAGE: u32 = 200;
+
+/// The queue that a message was in before its first move.
+pub(crate) fn origin(message: &Message) -> Option<String> {
+    let header = message.headers.iter().rev().find(|one| one.name == ORIGINAL_QUEUE)?;
+    Some(String::from_utf8_lossy(header.value.as_deref()?).into_owned())
+}
+
+impl Queues {
+    /// The origins of all unsettled messages of a queue; `None` if it has more than `messages_max`.
+    ///
+    /// # Errors
+    /// No such queue, or its leader doesn't answer in time.
+    pub async fn origins(
+        self: &Arc<Self>,
+        queue: &str,
+        messages_max: usize,
+    ) -> Result<Option<BTreeSet<String>>, Error> {
+        let (mut origins, mut count, mut next) = (BTreeSet::new(), 0, Some(0));
+        while let Some(from) = next {
+            let page = self.peek(queue, from, PAGE).await?;
+            count += page.messages.len();
+            if count > messages_max {
+                return Ok(None);
+            }
+            origins.extend(page.messages.iter().filter_map(|(message, _)| origin(message)));
+            next = page.next;
+        }
+        Ok(Some(origins))
+    }
+}
