@@ -375,6 +375,11 @@ impl QueueSettings {
         self.is_limited() && !always_has_room
     }
 
+    /// Whether a limit can refuse some messages of a batch and not others.
+    pub fn admits_singly(&self) -> bool {
+        self.may_refuse() || self.send_rate_max > 0
+    }
+
     /// The breaker, if it can open.
     pub fn breaker(&self) -> Option<Breaker> {
         self.breaker.filter(|breaker| breaker.failure_milli > 0)

@@ -202,12 +202,12 @@ fn delay(message: &mut Outgoing) {
     }
 }
 
-/// Whether a queue may refuse a message, for lack of room or for its times. A batch is stored
+/// Whether a queue may refuse a message, for a limit or for its times. A batch is stored
 /// whole or not at all, so such a message is a call of its own. Calls still share commands.
 fn may_be_refused(message: &Outgoing, settings: &QueueSettings) -> bool {
     let is_delayed = message.delay_ms.is_some() || message.deliver_at_ms.is_some();
     let may_be_invalid = |lives_ms| lives_ms > HORIZON_MS_MAX || settings.delay_ms > 0;
-    settings.may_refuse() || is_delayed || message.time_to_live_ms.is_some_and(may_be_invalid)
+    settings.admits_singly() || is_delayed || message.time_to_live_ms.is_some_and(may_be_invalid)
 }
 
 /// The catalog has this queue, and its shard has not opened it.

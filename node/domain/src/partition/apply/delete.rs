@@ -10,11 +10,12 @@ use crate::partition::{Partitions, Phase, Reply, retention};
 /// Deletes a partition, unless it is a queue with messages in transit: that is only closed.
 pub(super) fn drain(
     machine: &mut Partitions,
-    context: Context<'_>,
+    mut context: Context<'_>,
     partition: PartitionId,
     limit: u32,
 ) -> Result<Reply, Stop> {
     at_least_one(limit)?;
+    machine.overflow_deferred(context.again(), partition)?;
     let Some((state, queue)) = machine.rows.get_mut(&partition).zip(machine.queues.get(partition))
     else {
         return apply(machine, context, partition, limit);

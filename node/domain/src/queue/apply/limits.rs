@@ -16,7 +16,8 @@ use super::enqueue::{Arrival, due_ms};
 use super::room::{Head, over};
 use crate::mutant::{self, Mutant};
 use crate::partition::{Context, Partitions, Stop};
-use crate::queue::{Action, Demand, LengthCounted, LimitScope, QueueState, Reply};
+use crate::queue::ready::Next;
+use crate::queue::{Demand, LengthCounted, LimitScope, QueueState, Reply};
 use crate::rejection::{QueueBytes, QueueFull, Rejection};
 
 /// Messages that one command drops, beyond as many as it brings. Ticks drop the rest.
@@ -245,15 +246,20 @@ pub(super) fn trim_ready(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Er
     Ok(())
 }
 
-/// A leased message is ready again, and may make the queue overflow as it does in RabbitMQ.
-pub(super) fn requeued(parts: &mut Parts<'_>, action: Action, left: &mut u32) -> Result<(), Error> {
-    if action != Action::Return {
-        return trim_ready(parts, left);
+/// A lease that didn't fit into its response has come back. Its consumer still has the credit,
+/// and is about to ask again.
+pub(super) fn restore_demand(parts: &mut Parts<'_>, next: &Next) -> Result<(), Error> {
+    if !parts.work.has_sizes() || !parts.settings.exempts_demand() {
+        return Ok(());
     }
-    // It didn't fit into a response, and its consumer is about to ask again.
-    if parts.work.has_sizes() && is_ready_scope(parts) {
-        recheck_later(parts);
-    }
+    let (size, stamp) = (parts.size(next)?, parts.work.stamp);
+    // Short-lived, for there may be no dispatcher left to withdraw it.
+    let until_ms = stamp.time_ms.saturating_add(RECHECK_MS);
+    let known = parts.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms));
+    let mut demand = known.unwrap_or(Demand { messages: 0, bytes: 0, term: stamp.term, until_ms });
+    demand.messages += 1;
+    demand.bytes += size;
+    parts.queue.state.demand = Some(demand);
     Ok(())
 }
 
@@ -283,4 +289,21 @@ pub(super) fn set_demand(
         parts.finish();
     }
     Ok(Reply::DemandSet)
+}
+
+impl Partitions {
+    /// A queue is being deleted: the excess that waited for consumers overflows after all.
+    pub(crate) fn overflow_deferred(
+        &mut self,
+        context: Context<'_>,
+        id: PartitionId,
+    ) -> Result<(), Error> {
+        let Ok(mut parts) = Parts::of(self, context, id) else { return Ok(()) };
+        if parts.work.has_sizes() && is_ready_scope(&parts) && has_excess(&parts) {
+            parts.queue.state.demand = None;
+            trim_ready(&mut parts, &mut { DROPPED_MAX })?;
+            parts.finish();
+        }
+        Ok(())
+    }
 }

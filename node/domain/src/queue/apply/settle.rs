@@ -48,7 +48,8 @@ pub(super) fn apply(
         let said = reasons.peek().copied().filter(|said| said.first <= number);
         settled.push(settle(&mut parts, settlement, said)?);
         if matches!(settlement.action, Action::Release { .. } | Action::Return) {
-            limits::requeued(&mut parts, settlement.action, &mut dropped_left)?;
+            // As in RabbitMQ, a message that is ready again can make the queue overflow.
+            limits::trim_ready(&mut parts, &mut dropped_left)?;
         }
     }
     parts.count_gathered()?;
@@ -145,6 +146,7 @@ fn settle(
             if !mutant::is(Mutant::ReturnCounts) {
                 next.message.acquired = next.message.acquired.saturating_sub(1);
             }
+            limits::restore_demand(parts, &next)?;
             parts.return_or_dispose(next, Ended::Undelivered, None)?;
             // It was no delivery, so none has ended.
             let totals = &mut parts.queue.state.totals;

@@ -147,6 +147,27 @@ fn demand_ends_with_its_consumers_its_leader_or_its_time() {
 }
 
 #[test]
+fn a_lease_that_was_not_delivered_gives_its_credit_back() {
+    let mut bench = ready(1, -1, Overflow::DeadLetterHead);
+    bench.set_demand(2);
+    assert!(bench.sized(&[1; 3]));
+    let grants = bench.receive(2);
+    bench.settle(&grants[1], Action::Return);
+    assert!(bench.sized(&[1]));
+    assert_eq!((bench.offsets(1), bench.dead_letters()), (vec![1], vec![2]));
+}
+
+#[test]
+fn a_deleted_queue_dead_letters_the_excess_that_waited_for_consumers() {
+    let mut bench = ready(1, -1, Overflow::DeadLetterHead);
+    bench.set_demand(1);
+    assert!(bench.sized(&[1; 3]));
+    let drain = crate::partition::Command::DrainPartition { partition: QUEUE, limit: 100 };
+    bench.shard.apply(drain, &[]).unwrap();
+    assert_eq!(bench.dead_letters(), [0, 1]);
+}
+
+#[test]
 fn an_upgrade_drops_nothing_and_counts_earlier_messages_by_their_average() {
     let mut bench = Bench::by_batches(limited(-1, 200, Overflow::DropHead));
     bench.reload = true;

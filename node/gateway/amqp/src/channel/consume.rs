@@ -126,7 +126,12 @@ impl Channel {
         }
         let priority = number(consume, "x-priority")?.unwrap_or(0);
         match Attached::new(session, &queue.native, priority, consume.exclusive).await {
-            Ok(attached) => Ok((origin, Source::Queue(attached))),
+            Ok(mut attached) => {
+                let credit = self.consumers.limits.credit_of(&origin, 0);
+                let lease_ms = self.link.options.lease_ms;
+                Box::pin(attached.announce(session, &queue.native, credit, lease_ms)).await;
+                Ok((origin, Source::Queue(attached)))
+            }
             Err(error) if error.code == Code::QUEUE_EXCLUSIVE => {
                 let text = format!("queue '{name}' in vhost '{}' in exclusive use", host.name());
                 Err(Refusal::new(Refusal::ACCESS_REFUSED, text))

@@ -41,12 +41,17 @@ pub(super) struct Limits {
 
 impl Limits {
     fn credit(&self, consumer: &Consumer) -> usize {
+        self.credit_of(&consumer.origin, consumer.held)
+    }
+
+    /// How many more messages a consumer may get that holds `held`.
+    pub(super) fn credit_of(&self, origin: &Origin, held: usize) -> usize {
         let or = |limit: u16, none| if limit == 0 { none } else { usize::from(limit) };
-        match consumer.origin.timeout {
+        match origin.timeout {
             _ if self.paused => 0,
             None => usize::MAX,
             Some(_) => {
-                let own = or(self.each, PREFETCH_MAX).saturating_sub(consumer.held);
+                let own = or(self.each, PREFETCH_MAX).saturating_sub(held);
                 own.min(or(self.shared, usize::MAX).saturating_sub(self.held))
             }
         }

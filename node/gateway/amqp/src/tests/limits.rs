@@ -90,6 +90,17 @@ async fn messages_that_a_waiting_consumer_can_take_do_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_consumer_counts_from_its_consume_ok_on() {
+    let node = TestNode::start().await;
+    let (mut publisher, mut consumer) = (confirming(&node).await, node.connect().await);
+    publisher.declare_limited(("x-max-length", 1), "drop-head").await;
+    consumer.qos(100, false).await;
+    consumer.consume("limited", &[]).await;
+    assert_eq!(publisher.burst(100).await, 100);
+    consumer.expect_numbers(0..100).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_consumer_makes_no_room() {
     let node = TestNode::start().await;
     let mut client = confirming(&node).await;

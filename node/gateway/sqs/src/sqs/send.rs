@@ -68,7 +68,7 @@ pub(super) async fn many(
     Ok(())
 }
 
-/// Stores the entries of a batch. A queue that is nearly full takes those that it has room for.
+/// Stores the entries of a batch. A queue near a limit takes as many as that allows.
 async fn store_entries(
     queue: &Queue<'_>,
     messages: Vec<Outgoing>,
@@ -76,7 +76,7 @@ async fn store_entries(
     if messages.is_empty() {
         return Ok(Vec::new());
     }
-    if !queue.info.settings.may_refuse() {
+    if !queue.info.settings.admits_singly() {
         return Ok(store(queue, messages).await?.into_iter().map(Ok).collect());
     }
     // Each call takes its place in the queue when it is made.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kontiki_broker::queues::{Message, Receive, WAIT_MS_MAX};
+use kontiki_broker::queues::{MESSAGES_MAX, Message, Receive, WAIT_MS_MAX};
 use kontiki_broker::{Code, Error, Kind, Session};
 use tokio::time::{sleep, timeout};
 
@@ -52,6 +52,23 @@ impl Attached {
         Ok(Self { queue_id, consumer, priority, exclusive, receiving: None })
     }
 
+    /// Makes the consumer's credit known to a queue whose limits depend on it, so that it counts
+    /// for a burst right after `consume-ok`. A short first receive does that; its result is the
+    /// feed's first.
+    pub(in crate::channel) async fn announce(
+        &mut self,
+        session: &Session,
+        queue: &str,
+        credit: usize,
+        lease_ms: u32,
+    ) {
+        if credit > 0 && session.queue_info(queue).is_ok_and(|it| it.settings.exempts_demand()) {
+            let receive = self.request(queue, credit.min(MESSAGES_MAX), lease_ms, 1);
+            let received = session.receive(receive).await;
+            self.receiving = Some(std::future::ready(received).boxed());
+        }
+    }
+
     pub(super) async fn run(mut self, mut outlet: Outlet) {
         if let Some(error) = self.serve(&mut outlet).await {
             outlet.send(Err(error)).await;
@@ -74,7 +91,7 @@ impl Attached {
                 return Some(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, "it is deleted"));
             }
             if let Some(max) = wanted {
-                let receiving = self.receive(outlet, max);
+                let receiving = self.receiving.take().unwrap_or_else(|| self.receive(outlet, max));
                 let received = outlet.unless_ended(self.receiving.insert(receiving)).await?;
                 self.receiving = None;
                 match received {
@@ -98,18 +115,24 @@ impl Attached {
         }
     }
 
-    fn receive(&self, outlet: &Outlet, max: usize) -> Receiving {
-        let (host, demand) = (outlet.link.host(), outlet.demand.clone());
-        let receive = Receive {
-            queue: outlet.origin.native.to_string(),
+    fn request(&self, queue: &str, max: usize, lease_ms: u32, wait_ms: u32) -> Receive {
+        Receive {
+            queue: queue.to_owned(),
             max: u32::try_from(max).unwrap_or(u32::MAX),
-            lease_ms: Some(outlet.link.options.lease_ms.into()),
-            wait_ms: wait_ms(self.queue_id, host.session().time_ms()),
+            lease_ms: Some(lease_ms.into()),
+            wait_ms,
             consumer: self.consumer.clone(),
             priority: self.priority,
             sole: self.exclusive,
             ..Receive::default()
-        };
+        }
+    }
+
+    fn receive(&self, outlet: &Outlet, max: usize) -> Receiving {
+        let (host, demand) = (outlet.link.host(), outlet.demand.clone());
+        let wait_ms = wait_ms(self.queue_id, host.session().time_ms());
+        let receive =
+            self.request(&outlet.origin.native, max, outlet.link.options.lease_ms, wait_ms);
         async move {
             // It must not begin after the consumer has left.
             match demand.has_changed() {
