@@ -11,6 +11,9 @@
 //! * `sizes`: what is in partitions
 //! * `reconcile`: partitions become what the catalog says; `retention`: records leave
 
+// The futures of use cases are nested deeply.
+#![recursion_limit = "256"]
+
 mod alter;
 mod create;
 mod delete;
