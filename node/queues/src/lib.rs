@@ -21,6 +21,8 @@
 //! | `serve`, `background` | what leaders answer, and what they do by themselves |
 //! | `gauges`, `metrics`, `traffic` | figures |
 
+#![recursion_limit = "256"]
+
 mod admin;
 mod attend;
 mod background;
