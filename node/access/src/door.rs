@@ -334,6 +334,10 @@ impl Door {
         name: &str,
         from: Option<IpAddr>,
     ) -> Result<T, Error> {
+        // The user or the password may be newer than this node's catalog.
+        if checked.is_err() && !name.is_empty() && !self.is_sure() {
+            return Err(Error::not_caught_up());
+        }
         let outcome = if checked.is_ok() { "ok" } else { "refused" };
         self.0.counts.get_or_create(&[("outcome", outcome)]).inc();
         checked.inspect_err(|error| {

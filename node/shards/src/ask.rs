@@ -8,7 +8,7 @@ use kontiki_domain::{group, partition, queue};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
-use crate::error::Error;
+use crate::error::{Error, Kind};
 use crate::node::Node;
 use crate::route::{ProposeOptions, Retries, Routing};
 
@@ -78,7 +78,13 @@ impl Node {
         command: catalog::Command,
         deadline: Instant,
     ) -> Result<catalog::Reply, Error> {
-        self.ask_catalog_so(command, ProposeOptions::applied_by(deadline).impatient()).await
+        let options = ProposeOptions::applied_by(deadline).impatient();
+        let reply = self.ask_catalog_so(command, options).await;
+        // Clients take "already exists" for success, and go on to use the object on any node.
+        if reply.as_ref().is_err_and(|error| error.kind == Kind::Exists) {
+            Box::pin(self.catalog_everywhere()).await;
+        }
+        reply
     }
 
     /// The same, in a way of its own.

@@ -66,26 +66,9 @@ impl Node {
     /// # Errors
     /// No leader has answered in time.
     pub async fn catalog_barrier(&self, deadline: Instant) -> Result<(), Error> {
-        self.barrier_or_no_quorum(false, deadline).await
-    }
-
-    /// [`catalog_barrier`](Self::catalog_barrier) for a declaration that may succeed without a
-    /// change: the object that it finds must be known everywhere, like one that it creates.
-    ///
-    /// # Errors
-    /// No leader has answered in time.
-    pub async fn catalog_barrier_everywhere(&self, deadline: Instant) -> Result<(), Error> {
-        self.barrier_or_no_quorum(true, deadline).await
-    }
-
-    async fn barrier_or_no_quorum(
-        &self,
-        wait_for_leases: bool,
-        deadline: Instant,
-    ) -> Result<(), Error> {
         tokio::select! {
             biased;
-            done = self.catalog_reached(wait_for_leases, deadline) => done,
+            done = self.catalog_reached(false, deadline) => done,
             missing = self.router.given_up(ShardId::CATALOG, Instant::now()) => {
                 Err(Error::no_quorum(&missing))
             }

@@ -181,7 +181,8 @@ fn topics(
                 Some(topic) if seen.has(topic) => topic_info(topic, shards),
                 None if seen.has_name(&name) => failed(unknown(&name), name),
                 // It is said of topics that don't exist as well.
-                Some(_) | None => failed(hidden(&name), name),
+                Some(_) | None if is_current => failed(hidden(&name), name),
+                Some(_) | None => failed(Error::not_caught_up(), name),
             };
             names.into_iter().map(one).collect()
         }
@@ -220,6 +221,9 @@ impl Topics {
             return Err(Error::invalid("the number of topics", named, &expected));
         }
         let shards = self.shard_infos();
+        if matches!(which, Which::All | Which::After { .. }) {
+            self.node.catalog.require_current()?;
+        }
         let is_current = self.node.catalog.is_current();
         self.node.catalog.look(|catalog| {
             let cluster = catalog.cluster().ok_or_else(Error::not_ready)?;

@@ -110,12 +110,18 @@ impl Session {
         self.rooms.node.catalog.look(|catalog| catalog.version().0)
     }
 
-    /// Waits until every serving node has each catalog change that was committed before the call.
+    /// Waits until this node knows every change of the catalog that was answered before the call.
     ///
     /// # Errors
     /// The catalog's leader doesn't answer in time.
     pub async fn catalog_barrier(&self) -> Result<(), Error> {
-        self.rooms.node.catalog_barrier_everywhere(self.rooms.node.default_deadline()).await
+        self.rooms.node.catalog_barrier(self.rooms.node.default_deadline()).await
+    }
+
+    /// Waits until every serving node knows what this one does. A declaration that finds its object
+    /// calls it before it succeeds: the request that created the object may still be waiting.
+    pub async fn catalog_everywhere(&self) {
+        Box::pin(self.rooms.node.catalog_everywhere()).await;
     }
 
     /// Whether the cluster has reached a feature level.

@@ -173,6 +173,13 @@ impl Session {
     pub async fn ended(&self) -> Error {
         tokio::select! {
             () = self.rooms.node.stopped() => Error::stopping(),
+            error = self.rights_ended() => error,
+        }
+    }
+
+    /// Resolves when the client's rights have changed, or this node may have missed such a change.
+    pub async fn rights_ended(&self) -> Error {
+        tokio::select! {
             () = self.caller.client.changed() => Error::rights_changed(),
             () = self.caller.client.rights_unknown() => Error::not_caught_up(),
         }

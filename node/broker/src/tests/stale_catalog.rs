@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_access::{Credentials, Kind as Thing, NewUser, Right};
+use kontiki_access::{Credentials, Kind as Thing, Names, NewUser, Right, Rights, Rule, Who};
 use kontiki_domain::settings::Overrides;
 use kontiki_storage::id::ShardId;
 
@@ -10,7 +10,7 @@ use super::cluster::{TestCluster, three};
 use super::exchanges::{bind, exchange, publication, publish, queue};
 use super::logins::door;
 use super::node::{TestNode, eventually};
-use crate::exchanges::{Ends, ExchangeKind, Publish};
+use crate::exchanges::{CreateExchange, Ends, ExchangeKind, Publish};
 use crate::{Kind, Options, Routing};
 
 /// The catalog's leader, and another node with its number.
@@ -87,4 +87,37 @@ async fn an_isolated_node_permits_only_a_look_at_the_cluster() {
     let refused = ann.may(Right::Write, Thing::Queue, "q").expect_err("she may be deleted");
     assert_eq!(refused.kind, Kind::Unavailable);
     ann.may(Right::Describe, Thing::Cluster, "").expect("operators need it in an outage");
+}
+
+#[tokio::test]
+async fn a_new_rule_is_in_force_on_an_isolated_node_when_it_is_acknowledged() {
+    let cluster = three(Options::default()).await;
+    let (leader, number, isolated) = roles(&cluster);
+    let (rights, names) = (Rights::of(&[Right::Write]), Names::Exactly("q".to_owned()));
+    let allow = Rule { who: Who::Everybody, allow: true, rights, kind: Some(Thing::Queue), names };
+    leader.broker.add_rule(allow.clone()).await.unwrap();
+    let ann = door(isolated).enter(Credentials::Certificate("ann"), None).await.unwrap().client;
+    ann.may(Right::Write, Thing::Queue, "q").expect("the rule permits it");
+
+    cluster.cut(number);
+    leader.broker.add_rule(Rule { allow: false, ..allow }).await.unwrap();
+    assert!(ann.may(Right::Write, Thing::Queue, "q").is_err());
+    let login = Credentials::Password { name: "bob", password: "unknown here" };
+    assert_eq!(door(isolated).enter(login, None).await.unwrap_err().kind, Kind::Unavailable);
+}
+
+#[tokio::test]
+async fn already_exists_is_answered_only_when_every_serving_node_knows_it() {
+    let cluster = three(Options::default()).await;
+    let (leader, number, isolated) = roles(&cluster);
+    cluster.cut(number);
+    let create = |kind| leader.broker.create_exchange(CreateExchange::new("x", kind));
+    let created = || leader.broker.exchange_info("x").is_ok();
+    let second = async {
+        eventually("the first request is committed", created).await;
+        let refused = create(ExchangeKind::Direct).await.unwrap_err();
+        (refused.kind, isolated.server.node().catalog.is_current())
+    };
+    let (first, second) = tokio::join!(create(ExchangeKind::Fanout), second);
+    assert_eq!((first, second), (Ok(true), (Kind::Exists, false)));
 }

@@ -123,7 +123,9 @@ impl Log {
                 let is_same = |row: &Subscription| {
                     (&row.pattern, row.syntax, &row.filter) == (&pattern, syntax, &filter)
                 };
-                return if known.is_some_and(|row| is_same(&row)) { Ok(()) } else { Err(error) };
+                if !known.is_some_and(|row| is_same(&row)) {
+                    return Err(error);
+                }
             }
         }
         let begun = async {

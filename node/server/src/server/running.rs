@@ -27,7 +27,7 @@ const HANG_UP: Duration = Duration::from_secs(1);
 
 /// The interval between checks whether the node has been removed from its cluster.
 const REMOVAL_CHECK: Duration = Duration::from_millis(250);
-/// A removed node keeps its client ports for this long, so that `remove-node` can finish through it.
+/// A removed node keeps its client ports for this long, so that `remove-node` gets its response.
 const REMOVAL_GRACE: Duration = Duration::from_secs(2);
 
 /// The broker, once there is one; and whether the node is about to stop.
@@ -112,17 +112,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     let peers = listeners::for_peers(&server.peer);
     let peers = kontiki_grpc::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
-    let registry = Registry::default();
-    let ports: Arc<[Port]> = listeners.clients.iter().map(port).collect();
-    let (closed, is_closed) = watch::channel(false);
-    background.spawn(close_while_removed(broker.clone(), closed));
-    for mut listener in listeners.clients {
-        listener.acceptor = listener.acceptor.closed_while(is_closed.clone());
-        let (config, registry, ports) = (Arc::clone(&config), registry.clone(), Arc::clone(&ports));
-        let clients =
-            for_clients(config, broker.clone(), registry, ports, listener, stopped.clone());
-        tasks.spawn(async move { ("a listener for clients", clients.await) });
-    }
+    background.spawn(spawn_clients(&mut tasks, &config, &broker, listeners.clients, &stopped));
     tasks.spawn(run_membership(broker.clone()));
     assert!(state.broker.set(broker.clone()).is_ok(), "a node has one broker");
 
@@ -137,6 +127,26 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     drop((tasks, broker, state, storage));
     drop(folder);
     failed.map_or(ended, Err)
+}
+
+/// Serves all listeners for clients. Returns the task that closes them if the node is removed.
+fn spawn_clients(
+    tasks: &mut JoinSet<(&'static str, Result<(), String>)>,
+    config: &Arc<Config>,
+    broker: &Broker,
+    listeners: Vec<ForClients>,
+    stop: &watch::Receiver<bool>,
+) -> impl Future<Output = ()> + use<> {
+    let registry = Registry::default();
+    let ports: Arc<[Port]> = listeners.iter().map(port).collect();
+    let (closed, is_closed) = watch::channel(false);
+    for mut listener in listeners {
+        listener.acceptor = listener.acceptor.closed_while(is_closed.clone());
+        let (config, registry, ports) = (Arc::clone(config), registry.clone(), Arc::clone(&ports));
+        let clients = for_clients(config, broker.clone(), registry, ports, listener, stop.clone());
+        tasks.spawn(async move { ("a listener for clients", clients.await) });
+    }
+    close_while_removed(broker.clone(), closed)
 }
 
 /// Closes the client ports of a removed node, so that its clients move to other nodes.

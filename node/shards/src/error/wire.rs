@@ -47,7 +47,7 @@ impl Error {
     #[must_use]
     pub fn not_caught_up() -> Self {
         let detail = "this node's copy of the catalog may be out of date, because the node has \
-                      just started or cannot reach the catalog's leader: retry, or use another node";
+                      just started or cannot reach the leader: retry, or use another node";
         let error = Self::new(Kind::Unavailable, Code::NOT_READY, detail);
         Self { retry_after_ms: 100, ..error }
     }

@@ -1,8 +1,8 @@
 //! The mechanisms by which clients log in.
 
 use amq_protocol::protocol::connection::StartOk;
-use kontiki_broker::Principal;
 use kontiki_broker::access::{Credentials, Door, Entry};
+use kontiki_broker::{Kind, Principal};
 use kontiki_gateway::line::Line;
 
 use crate::options::Options;
@@ -40,7 +40,10 @@ pub(super) async fn enter(
     };
     let (name, credentials) = said.ok_or_else(|| refused("expected a name and a password"))?;
     let entry = door.enter(credentials, line.from().map(|from| from.ip())).await;
-    let entry = entry.map_err(|error| refused(&error.detail))?;
+    let entry = entry.map_err(|error| {
+        // Clients reconnect after an outage, but not after a refused login.
+        if error.kind == Kind::Unavailable { error.into() } else { refused(&error.detail) }
+    })?;
     let user = match entry.client.principal() {
         Principal::Anonymous => name.to_owned(),
         Principal::User(user) => user.to_string(),

@@ -66,6 +66,7 @@ impl VirtualHost {
             let done = match (self.queue(&name), &wanted) {
                 (Ok(queue), _) => {
                     wanted.iter().try_for_each(|wanted| self.check_same(&queue, wanted))?;
+                    self.session.catalog_everywhere().await;
                     Box::pin(self.redeclare(&queue, wanted.as_ref())).await
                 }
                 (Err(refusal), Some(wanted)) if refusal.code == Refusal::NOT_FOUND => {

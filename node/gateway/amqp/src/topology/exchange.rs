@@ -147,11 +147,14 @@ impl VirtualHost {
         not_default(name)?;
         self.session.catalog_barrier().await?;
         if asked.passive {
-            return self.native_exchange(name).map(drop);
+            self.native_exchange(name)?;
+            self.session.catalog_everywhere().await;
+            return Ok(());
         }
         let kind = asked.native_kind(&thing)?;
         self.may("create_exchange", Right::Create, Thing::Exchange, name)?;
         if let Ok(exchange) = self.native_exchange(name) {
+            self.session.catalog_everywhere().await;
             return asked.check_same(&exchange, &thing);
         }
         check_name(Thing::Exchange, name)?;

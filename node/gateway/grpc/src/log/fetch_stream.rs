@@ -74,9 +74,9 @@ impl Service {
             let told = answers.clone();
             tokio::select! {
                 biased;
-                () = service.session.client().changed() => {
+                error = service.session.rights_ended() => {
                     // Whoever asked may have gone.
-                    let _ = told.send(Err(service.status(Error::rights_changed()))).await;
+                    let _ = told.send(Err(service.status(error))).await;
                 }
                 () = serve(requests, (control, output), stopped, wire, (answers, bytes_max)) => {}
             }

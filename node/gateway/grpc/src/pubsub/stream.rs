@@ -79,7 +79,7 @@ async fn run(
     let bytes_max = service.options.answer_bytes_max;
     let done = tokio::select! {
         biased;
-        () = service.session.client().changed() => Err(Error::rights_changed()),
+        error = service.session.rights_ended() => Err(error),
         done = follow(&mut subscribed, first, requests, answers, bytes_max) => done,
     };
     // Whoever has closed its side waits for what was acknowledged to be committed.

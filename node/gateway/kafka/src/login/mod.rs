@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use kontiki_broker::access::{Credentials, Door, Entry};
-use kontiki_broker::{Client, Error, Session};
+use kontiki_broker::{Client, Error, Kind, Session};
 use kontiki_gateway::line::Line;
 use tokio::sync::watch;
 
@@ -175,6 +175,8 @@ impl Caller {
                     .with_auth_bytes(reply)
                     .with_session_lifetime_ms(lifetime_ms)
             }
+            // Clients retry after a closed connection, but not after a failed authentication.
+            Err(error) if error.kind == Kind::Unavailable => return Err(Ended(error.detail)),
             Err(error) => SaslAuthenticateResponse::default()
                 .with_error_code(ResponseError::SaslAuthenticationFailed.code())
                 .with_error_message(Some(StrBytes::from_string(error.detail))),

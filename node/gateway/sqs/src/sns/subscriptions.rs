@@ -22,6 +22,7 @@ struct Found {
 }
 
 pub(super) async fn subscribe(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+    call.session.catalog_barrier().await?;
     let topic = Topic::of(call)?;
     let protocol = call.input.required("Protocol")?;
     if protocol != "sqs" {
@@ -45,7 +46,7 @@ pub(super) async fn subscribe(call: &Call<'_>, out: &mut Writer) -> Result<(), F
         Some(known) if known != wanted => {
             return Err(Fault::invalid("Subscription already exists with different attributes."));
         }
-        Some(_) if !is_suspended(call, &wanted)? => {}
+        Some(_) if !is_suspended(call, &wanted)? => call.session.catalog_everywhere().await,
         Some(_) | None => drop(queue.session.bind(binding(&wanted, Some(&queue))).await?),
     }
     out.text("SubscriptionArn", &format!("{}:{}", topic.arn, wanted.id()));

@@ -73,12 +73,14 @@ pub(super) async fn create(call: &Call<'_>, out: &mut Writer) -> Result<(), Faul
     }
     let labels = labels(call, &given, fifo)?;
     let arn = call.options().arn("sns", name);
+    call.session.catalog_barrier().await?;
     match Topic::named(call, &arn) {
         Ok(Topic { exchange, .. }) => {
             let known = |label: &str| exchange.labels.get(label).map_or("", String::as_str);
             if labels.iter().any(|(label, value)| known(label) != value) {
                 return Err(Fault::invalid("Topic already exists with different attributes."));
             }
+            call.session.catalog_everywhere().await;
         }
         Err(fault) if fault.code == Code::ResourceNotFoundException => {
             let plain = CreateExchange::new(format!("{PREFIX}{name}"), ExchangeKind::Direct);

@@ -25,8 +25,10 @@ pub(super) async fn create(call: &Call<'_>, out: &mut Writer) -> Result<(), Faul
     change.read(call, name, fifo)?;
     tags::of_new_queue(call, &mut change)?;
     let known = || call.gateway.catalog.queue_info(name);
+    call.session.catalog_barrier().await?;
     if let Ok(queue) = known() {
         compare(call, &queue, &change)?;
+        call.session.catalog_everywhere().await;
     } else {
         let (queue, settings) = (name.to_owned(), change.set.clone());
         let create = Create { queue, settings, validate_only: false, if_not_exists: true };
