@@ -34,6 +34,8 @@ struct Slot {
     sender: mpsc::Sender<Vec<Command>>,
     /// It has rejected a message since its last [`Request::Flush`].
     has_rejected: bool,
+    /// Open while that flush may be pending: a later delete must wait for it too.
+    flush: Option<watch::Sender<()>>,
 }
 
 /// See the module.
@@ -116,7 +118,8 @@ impl Channels {
         while self.tasks.try_join_next().is_some() {}
         self.tasks.spawn(Channel::open(&self.link, number, commands, share).run());
         let (assembly, batch) = (Assembly::default(), Vec::new());
-        self.slots.insert(number, Slot { assembly, batch, sender, has_rejected: false });
+        self.slots
+            .insert(number, Slot { assembly, batch, sender, has_rejected: false, flush: None });
         Ok(())
     }
 
@@ -138,11 +141,14 @@ impl Channels {
     /// Has a channel wait for the rejections that came before on the others: once their queue is
     /// deleted, they can't become dead letters.
     fn await_rejections(&mut self, channel: u16) {
-        let others = self.slots.iter_mut().filter_map(|(number, slot)| {
-            (*number != channel && std::mem::take(&mut slot.has_rejected)).then_some(*number)
+        let others = self.slots.iter().filter_map(|(number, slot)| {
+            let is_flushing = slot.flush.as_ref().is_some_and(|flush| !flush.is_closed());
+            (*number != channel && (slot.has_rejected || is_flushing)).then_some(*number)
         });
         let flushes = watch::Sender::new(());
         for other in others.collect::<Vec<_>>() {
+            let slot = self.slot(other);
+            (slot.has_rejected, slot.flush) = (false, Some(flushes.clone()));
             let flush = Request::Flush { _done: flushes.subscribe() };
             self.push(other, flush, self.link.memory.hold(COMMAND_BYTES));
         }

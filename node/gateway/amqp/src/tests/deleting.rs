@@ -64,3 +64,23 @@ async fn a_delete_waits_for_earlier_rejections_on_another_channel() {
     say!(client, Queue, queue::Delete, queue = "work".into());
     all_arrive(&node).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_of_two_concurrent_deletes_waits_for_earlier_rejections() {
+    let node = TestNode::start().await;
+    let mut client = holding(&node, false, false).await;
+    say!(client, Queue, queue::Declare, queue = "other".into(), durable = true);
+    hear!(client, Queue, queue::DeclareOk);
+    client.open(2).await;
+    client.open(3).await;
+    client.channel = 1;
+    for name in ["a", "b", "c"] {
+        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
+    }
+    say!(client, Basic, basic::Nack, multiple = true);
+    for (channel, name) in [(2, "other"), (3, "work")] {
+        client.channel = channel;
+        say!(client, Queue, queue::Delete, queue = name.into());
+    }
+    all_arrive(&node).await;
+}
