@@ -229,6 +229,10 @@ pub struct TimerOptions {
     /// The same where all of them wait for a queue or exchange that doesn't exist. At least 1,000;
     /// default 600,000 (10 minutes).
     pub drain_missing_ms: u64,
+    /// How many deleted queues may wait with messages in transit. Each shard has an equal share, at
+    /// least one; beyond it, those that have gone longest without progress are discarded.
+    /// 1 ..= 100,000; default 100,000.
+    pub drain_queues_max: u32,
 }
 
 impl Default for TimerOptions {
@@ -245,6 +249,7 @@ impl Default for TimerOptions {
             refused_again_ms_max: 8_000,
             drain_stalled_ms: 86_400_000,
             drain_missing_ms: 600_000,
+            drain_queues_max: 100_000,
         }
     }
 }
@@ -313,6 +318,7 @@ impl Options {
         const MIB: u64 = 1 << 20;
         let Self { produce, fetch, route, timers, topics, subscribe, groups, .. } = self;
         let Self { requests, queues, memory, .. } = self;
+        let message_min = 64 * MIB + 65_536;
         let rows: &[(&'static str, u64, u64, u64)] = &[
             ("produce.in_flight_bytes_max", produce.in_flight_bytes_max as u64, MIB, ANY),
             ("produce.retry_after_ms", produce.retry_after_ms.into(), 1, 60_000),
@@ -338,12 +344,7 @@ impl Options {
             ("route.retry_ms", route.retry_ms, 1, 60_000),
             ("route.forward_requests_max", route.forward_requests_max as u64, 1, 1 << 20),
             ("route.forward_bytes_max", route.forward_bytes_max as u64, MIB, ANY),
-            (
-                "route.message_bytes_max",
-                route.message_bytes_max as u64,
-                64 * MIB + 65_536,
-                (1 << 31) - 1,
-            ),
+            ("route.message_bytes_max", route.message_bytes_max as u64, message_min, (1 << 31) - 1),
             ("route.timeout_ms", route.timeout_ms, 100, 300_000),
             ("route.open_timeout_ms", route.open_timeout_ms, 50, 60_000),
             ("route.quorum_wait_ms", route.quorum_wait_ms, 0, 300_000),
@@ -358,6 +359,7 @@ impl Options {
             ("timers.refused_again_ms_max", timers.refused_again_ms_max, 10, 600_000),
             ("timers.drain_stalled_ms", timers.drain_stalled_ms, 1_000, ANY),
             ("timers.drain_missing_ms", timers.drain_missing_ms, 1_000, ANY),
+            ("timers.drain_queues_max", timers.drain_queues_max.into(), 1, 100_000),
             ("topics.partitions_at_once", topics.partitions_at_once as u64, 1, 4_096),
             ("topics.visible_ms", topics.visible_ms, 0, 60_000),
             ("topics.producer_ids", topics.producer_ids.into(), 1, 1_000_000),

@@ -33,7 +33,7 @@ pub(crate) enum Next {
     Delete,
     /// Messages are in transit.
     Wait,
-    /// This many messages have waited too long.
+    /// This many messages have waited too long, or too many queues wait.
     Discard(u64),
 }
 
@@ -45,6 +45,8 @@ struct Progress {
     /// All of its messages wait for a queue or exchange that doesn't exist.
     is_target_missing: bool,
     at: Instant,
+    /// Its shard has more waiting queues than its share of `drain_queues_max`.
+    is_excess: bool,
 }
 
 /// The draining queues of the shards that this node leads.
@@ -59,6 +61,25 @@ impl Drains {
     /// Forgets the queues of all other shards.
     pub(crate) fn retain(&self, keep: impl Fn(&ShardId) -> bool) {
         self.lock().retain(|_, progress| keep(&progress.shard));
+    }
+
+    /// Whether a queue was last seen with messages in transit.
+    pub(crate) fn is_waiting(&self, queue: PartitionId) -> bool {
+        self.lock().contains_key(&queue)
+    }
+
+    /// The waiting queues of a shard. Those beyond its share are marked to be discarded.
+    pub(crate) fn poll(&self, node: &Node, shard: ShardId) -> Vec<PartitionId> {
+        let shards = node.catalog.look(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
+        let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
+        let mut all = self.lock();
+        let mut waiting: Vec<_> = all.iter_mut().filter(|(_, it)| it.shard == shard).collect();
+        waiting.sort_unstable_by_key(|(queue, progress)| (progress.at, **queue));
+        let excess = waiting.len().saturating_sub(share as usize);
+        for (rank, (_, progress)) in waiting.iter_mut().enumerate() {
+            progress.is_excess = rank < excess;
+        }
+        waiting.into_iter().map(|(queue, _)| *queue).collect()
     }
 
     /// Decides from the rows, so that a queue that waits costs no commands.
@@ -79,7 +100,8 @@ impl Drains {
         let is_target_missing = state.in_outbox() == 0
             && rows::parked_targets(view.as_ref(), space, queue, None, 2)? == [rows::NOWHERE];
         let moving = state.moving();
-        let now = Progress { shard: shard.id(), moving, is_target_missing, at: Instant::now() };
+        let at = Instant::now();
+        let now = Progress { shard: shard.id(), moving, is_target_missing, at, is_excess: false };
         let mut all = self.lock();
         let last = all.entry(queue).or_insert(now);
         if (last.moving, last.is_target_missing) != (moving, is_target_missing) {
@@ -88,7 +110,7 @@ impl Drains {
         let timers = &node.options.timers;
         let limit_ms =
             if is_target_missing { timers.drain_missing_ms } else { timers.drain_stalled_ms };
-        if last.at.elapsed() < Duration::from_millis(limit_ms) {
+        if !last.is_excess && last.at.elapsed() < Duration::from_millis(limit_ms) {
             return Ok(Next::Wait);
         }
         Ok(Next::Discard(moving))
@@ -113,7 +135,8 @@ impl Drains {
             queue = name.unwrap_or_default(),
             messages,
             "discarded messages of a deleted queue: their target accepted none within \
-             broker.timers.drain_stalled_ms, or was missing for broker.timers.drain_missing_ms"
+             broker.timers.drain_stalled_ms or was missing for broker.timers.drain_missing_ms, \
+             or more deleted queues waited than broker.timers.drain_queues_max allows"
         );
         Ok(())
     }

@@ -38,7 +38,7 @@ pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
 #[derive(Debug, Default)]
 struct Reconciler {
     /// The catalog, and the terms in which shards are led, of the last comparison that found
-    /// nothing left to do.
+    /// nothing left to do but to poll draining queues.
     settled: Option<(CatalogVersion, BTreeMap<ShardId, u64>)>,
     terms: BTreeMap<ShardId, u64>,
     /// Settings version by partition.
@@ -75,9 +75,7 @@ impl Reconciler {
             self.settled = None;
         }
         let state = (version, terms);
-        if self.settled.as_ref() == Some(&state) {
-            return;
-        }
+        let is_unchanged = self.settled.as_ref() == Some(&state);
         // What another leader may have changed is looked at anew.
         let is_same = |id: &ShardId| state.1.get(id).is_some_and(|t| self.terms.get(id) == Some(t));
         self.known.retain(|id, _| is_same(id));
@@ -85,16 +83,28 @@ impl Reconciler {
         self.terms.clone_from(&state.1);
         let mut settled = true;
         for shard in &shards {
-            settled &= follow(node, shard).await;
-            settled &= self.bring(node, shard, drains).await;
+            let waiting = drains.poll(node, shard.id());
+            let items = if is_unchanged {
+                node.catalog.look(|catalog| draining(catalog, &waiting))
+            } else {
+                settled &= follow(node, shard).await;
+                let known = self.known.entry(shard.id()).or_default();
+                node.catalog.look(|catalog| unsettled(catalog, shard.id(), known))
+            };
+            settled &= self.bring(node, shard, drains, &items).await;
         }
         self.settled = settled.then_some(state);
     }
 
-    /// Brings one shard's partitions to what they should be; returns whether they all are.
-    async fn bring(&mut self, node: &Arc<Node>, shard: &Shard, drains: &Drains) -> bool {
+    /// Brings partitions of a shard to what they should be; returns whether each is, or drains.
+    async fn bring(
+        &mut self,
+        node: &Arc<Node>,
+        shard: &Shard,
+        drains: &Drains,
+        items: &[Item],
+    ) -> bool {
         let known = self.known.entry(shard.id()).or_default();
-        let items = node.catalog.look(|catalog| unsettled(catalog, shard.id(), known));
         let mut settled = true;
         let mut purged: BTreeMap<TopicId, Vec<PartitionId>> = BTreeMap::new();
         for some in items.chunks(node.options.timers.partitions_at_once) {
@@ -110,7 +120,7 @@ impl Reconciler {
                         known.remove(&item.partition);
                         purged.entry(item.topic).or_default().push(item.partition);
                     }
-                    (false, _) => settled = false,
+                    (false, _) => settled &= drains.is_waiting(item.partition),
                 }
             }
         }
@@ -166,6 +176,14 @@ fn unsettled(catalog: &Catalog, shard: ShardId, known: &HashMap<PartitionId, u64
         }
     }
     items
+}
+
+/// The items of deleted queues, found without a scan of all topics.
+fn draining(catalog: &Catalog, queues: &[PartitionId]) -> Vec<Item> {
+    let item = |&partition: &PartitionId| {
+        Some(Item { topic: catalog.partition(partition)?.topic, partition, wanted: Wanted::Gone })
+    };
+    queues.iter().filter_map(item).collect()
 }
 
 /// Returns whether the partition is now what it should be.

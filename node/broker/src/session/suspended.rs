@@ -8,6 +8,15 @@ use crate::counts::Verb;
 use crate::session::Session;
 
 impl Session {
+    /// The keys of up to `limit` bindings of an exchange that are not suspended.
+    ///
+    /// # Errors
+    /// The client has no right to the exchange, or the catalog is not current.
+    pub fn active_keys(&self, exchange: &str, limit: usize) -> Result<Vec<String>, Error> {
+        self.caller.permit(Verb::DescribeExchange, exchange)?;
+        self.rooms.queues.active_keys(exchange, limit)
+    }
+
     /// The suspended subscriptions of an exchange whose queues exist again.
     ///
     /// # Errors

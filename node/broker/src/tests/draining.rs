@@ -145,6 +145,29 @@ async fn missing_and_full_targets_are_waited_for_within_their_limits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn too_many_waiting_queues_are_discarded_and_the_newest_is_kept() {
+    let mut options = Options::default();
+    options.timers.drain_queues_max = 1;
+    let node = node_with(options).await;
+    let shards = node.server.node().catalog.look(|it| it.cluster().map(|it| it.shard_count));
+    let shards = shards.expect("it is founded") as usize;
+    node.full_queue("full").await;
+    for _ in 0..2 * shards {
+        node.rejecting_queue("worker", &[("dead_letter", "full")]).await;
+        node.broker.delete_queue("worker").await.expect("it is deleted");
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    node.delete_with_dead_letters().await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    eventually("each shard keeps one", || node.deleted_queues() <= shards).await;
+    assert!(node.figure(DISCARDED) >= 3);
+    let receipt = node.receive_one("dead").await.receipt;
+    let done = Settle { receipt, action: Action::Acknowledge, said: None };
+    node.broker.settle("dead", vec![done]).await.expect("it is acknowledged");
+    assert_eq!(node.receive_one("dead").await.body, BODIES[0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn draining_continues_after_a_long_outage_and_in_a_restored_cluster() {
     let before = node().await;
     before.delete_with_dead_letters().await;

@@ -142,7 +142,8 @@ impl Cluster {
 /// How much a cluster may hold: the catalog lives in memory on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Limits {
-    /// Topics, including deleted ones whose partitions are not purged yet.
+    /// Topics, including deleted ones whose partitions are not purged yet. From the feature level
+    /// [`DRAINING`](FeatureLevel::DRAINING) on, deleted queues count in no limit here.
     #[n(0)]
     pub topics_max: u32,
     /// Partitions of one topic.

@@ -65,6 +65,9 @@ pub struct Routes {
     bindings: BTreeMap<BindingId, Arc<Binding>>,
     by_route: BTreeSet<ByRoute>,
     incoming: BTreeMap<Destination, BTreeSet<BindingId>>,
+    /// The suspended bindings whose queue's name is in use again, by source.
+    resumable: BTreeSet<(String, BindingId)>,
+    suspended_count: usize,
 }
 
 impl Routes {
@@ -98,6 +101,11 @@ impl Routes {
         self.bindings.len()
     }
 
+    /// How many of them are [suspended](Destination::Suspended).
+    pub fn suspended_count(&self) -> usize {
+        self.suspended_count
+    }
+
     /// A binding by its number.
     pub fn binding(&self, id: BindingId) -> Option<&Arc<Binding>> {
         self.bindings.get(&id)
@@ -118,11 +126,16 @@ impl Routes {
         self.from(Route::first_of(source))
     }
 
-    /// The bindings of an exchange that are [suspended](Destination::Suspended).
-    pub fn suspended_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
-        // They come last in the order of routes.
-        let destination = Destination::Suspended(String::new());
-        self.from(Route { destination, ..Route::first_of(source) })
+    /// The same without those that are [suspended](Destination::Suspended).
+    pub fn active_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
+        // Those come last in the order of routes.
+        self.bindings_from(source).take_while(|binding| !is_suspended(binding))
+    }
+
+    /// The suspended bindings of an exchange whose queue's name is in use again.
+    pub fn resumable_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
+        let key = |id| (source.to_owned(), BindingId(id));
+        self.resumable.range(key(0)..=key(u64::MAX)).filter_map(|(_, id)| self.bindings.get(id))
     }
 
     /// The bindings that lead to a queue or an exchange, after a number, by number.
@@ -181,7 +194,26 @@ impl Routes {
         self.exchanges.remove(name).expect("an exchange was removed that isn't there")
     }
 
-    pub(super) fn insert_binding(&mut self, binding: Arc<Binding>) {
+    /// Notes that the name of a queue has been taken or freed.
+    pub(super) fn set_resumable(&mut self, queue: &str, is_resumable: bool) {
+        let Some(ids) = self.incoming.get(&Destination::Suspended(queue.to_owned())) else {
+            return;
+        };
+        for id in ids {
+            let key = (self.bindings[id].route.source.clone(), *id);
+            if is_resumable {
+                self.resumable.insert(key);
+            } else {
+                self.resumable.remove(&key);
+            }
+        }
+    }
+
+    pub(super) fn insert_binding(&mut self, binding: Arc<Binding>, is_resumable: bool) {
+        self.suspended_count += usize::from(is_suspended(&binding));
+        if is_resumable {
+            self.resumable.insert((binding.route.source.clone(), binding.id));
+        }
         let to = self.incoming.entry(binding.route.destination.clone()).or_default();
         to.insert(binding.id);
         let is_new = self.by_route.insert(ByRoute(Arc::clone(&binding)));
@@ -192,6 +224,10 @@ impl Routes {
     pub(super) fn take_binding(&mut self, id: BindingId) -> Arc<Binding> {
         let binding = self.bindings.remove(&id).expect("a binding was removed that isn't there");
         assert!(self.by_route.remove(&binding.route), "every binding is found by its route");
+        if is_suspended(&binding) {
+            self.suspended_count -= 1;
+            self.resumable.remove(&(binding.route.source.clone(), id));
+        }
         let destination = &binding.route.destination;
         let to = self.incoming.get_mut(destination).expect("noted when it was inserted");
         to.remove(&id);
@@ -200,4 +236,8 @@ impl Routes {
         }
         binding
     }
+}
+
+fn is_suspended(binding: &Binding) -> bool {
+    matches!(binding.route.destination, Destination::Suspended(_))
 }

@@ -57,7 +57,7 @@ impl Catalog {
             Ok(())
         })?;
         each(view, key::bindings(space), |row| {
-            catalog.routes.insert_binding(Arc::new(decode(space, "binding", row)?));
+            catalog.insert_binding(Arc::new(decode(space, "binding", row)?));
             Ok(())
         })?;
         each(view, key::subscriptions(space), |row| {
@@ -217,7 +217,7 @@ impl Catalog {
         let row_key = key::binding(self.space, binding.id.0);
         batch.put(Family::State, row_key, codec::encode(VERSION, &binding));
         let binding = Arc::new(binding);
-        self.routes.insert_binding(Arc::clone(&binding));
+        self.insert_binding(Arc::clone(&binding));
         self.rerouted.push(RoutingChange::Bound(binding));
         self.changed = true;
     }

@@ -13,7 +13,7 @@ use minicbor::{Decode, Encode};
 
 use super::access::Access;
 use super::cluster::{CatalogVersion, Cluster};
-use super::exchange::{BindingId, Exchange};
+use super::exchange::{Binding, BindingId, Destination, Exchange};
 use super::host;
 use super::node::Node;
 use super::parameter::Parameters;
@@ -81,6 +81,8 @@ pub struct Catalog {
     collisions: BTreeSet<(String, TopicId)>,
     /// Of the labels of all queues.
     pub(super) label_bytes: usize,
+    /// Queues that are deleted but not purged yet.
+    pub(super) deleted_queues: u32,
     partitions: BTreeMap<PartitionId, PartitionRef>,
     /// How many partitions each shard hosts. A shard without any has no entry.
     hosted: BTreeMap<ShardId, u32>,
@@ -111,6 +113,7 @@ impl Catalog {
             names: BTreeMap::new(),
             collisions: BTreeSet::new(),
             label_bytes: 0,
+            deleted_queues: 0,
             partitions: BTreeMap::new(),
             hosted: BTreeMap::new(),
             routes: Box::default(),
@@ -286,12 +289,22 @@ impl Catalog {
         same.filter_map(|(_, topic)| self.topics.get(topic))
     }
 
+    /// Takes a binding into the maps and indexes.
+    pub(super) fn insert_binding(&mut self, binding: Arc<Binding>) {
+        let is_resumable = matches!(&binding.route.destination, Destination::Suspended(name)
+            if self.names.contains_key(name));
+        self.routes.insert_binding(binding, is_resumable);
+    }
+
     /// Takes a topic into the maps and indexes.
     pub(super) fn insert_topic(&mut self, topic: Topic) {
         if topic.is_active() {
             self.names.insert(topic.name.clone(), topic.topic);
             self.collisions.insert((collision_key(&topic.name), topic.topic));
             self.label_bytes += topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
+            self.routes.set_resumable(&topic.name, true);
+        } else if topic.queue.is_some() {
+            self.deleted_queues += 1;
         }
         for (index, PartitionPlacement { partition, shard }) in topic.partitions.iter().enumerate()
         {
@@ -312,6 +325,9 @@ impl Catalog {
             self.names.remove(&topic.name);
             self.collisions.remove(&(collision_key(&topic.name), topic.topic));
             self.label_bytes -= topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
+            self.routes.set_resumable(&topic.name, false);
+        } else if topic.queue.is_some() {
+            self.deleted_queues -= 1;
         }
         for PartitionPlacement { partition, shard } in &topic.partitions {
             let former = self.partitions.remove(partition);

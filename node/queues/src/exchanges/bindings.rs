@@ -108,14 +108,23 @@ impl Queues {
         Ok(changed.here)
     }
 
+    /// The keys of up to `limit` bindings of an exchange that are not suspended.
+    ///
+    /// # Errors
+    /// The catalog is not current.
+    pub fn active_keys(&self, source: &str, limit: usize) -> Result<Vec<String>, Error> {
+        self.node.catalog.require_current()?;
+        Ok(self.node.catalog.look(|catalog| {
+            let active = catalog.routes().active_from(source).take(limit);
+            active.map(|binding| binding.route.key.clone()).collect()
+        }))
+    }
+
     /// The suspended SNS subscriptions of an exchange whose queues exist again.
     #[must_use]
     pub fn resumable_bindings(&self, source: &str) -> Vec<Listed> {
         self.node.catalog.look(|catalog| {
-            let all = catalog.routes().suspended_from(source).filter(|binding| {
-                matches!(&binding.route.destination, Destination::Suspended(name)
-                    if catalog.topic_named(name).is_some())
-            });
+            let all = catalog.routes().resumable_from(source);
             all.filter_map(|binding| listed(catalog, binding)).collect()
         })
     }

@@ -57,7 +57,7 @@ pub(super) fn bind(
         catalog.routes.check_loop(&route.source, name)?;
     }
     let max = limits.bindings_max.unwrap_or(BINDINGS_MAX);
-    check_limit("bindings", "bindings_max", catalog.routes.bindings_count(), max)?;
+    check_limit(&counted(catalog), "bindings_max", catalog.routes.bindings_count(), max)?;
     if let Some(replaced) = suspend::counterpart(catalog, &route) {
         catalog.remove_binding(replaced, batch);
     }
@@ -72,6 +72,17 @@ pub(super) fn bind(
     let binding = Binding { id, route, filter, labels, created_ms: stamp.time_ms };
     catalog.put_binding(binding, batch);
     Ok(Reply::Rerouted { changed: true, unbound: 0 })
+}
+
+/// Names the bindings for the error at their limit. Suspended ones are easy to overlook.
+fn counted(catalog: &Catalog) -> String {
+    match catalog.routes.suspended_count() {
+        0 => "bindings".to_owned(),
+        count => format!(
+            "bindings ({count} of them SNS subscriptions of deleted queues: find them with \
+             ListSubscriptions, end them with Unsubscribe)"
+        ),
+    }
 }
 
 fn put_built_in(catalog: &mut Catalog, name: &str, batch: &mut WriteBatch) {

@@ -16,6 +16,9 @@ use crate::era::EraStarts;
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
+/// Bounds the catalog's memory while shards can't purge their deleted queues.
+const EXEMPT_MAX: u32 = 200_000;
+
 pub(super) fn create(
     catalog: &mut Catalog,
     stamp: Stamp,
@@ -132,9 +135,16 @@ pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejecti
     Err(Rejection::invalid("the size of the labels of all queues", bytes, &expected))
 }
 
+/// How many deleted queues are exempt from the limits: they may drain for a day, and leaders keep
+/// at most half of [`EXEMPT_MAX`] waiting.
+fn exempt(catalog: &Catalog) -> u32 {
+    let is_on = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::DRAINING);
+    if is_on { catalog.deleted_queues.min(EXEMPT_MAX) } else { 0 }
+}
+
 fn check_topics(catalog: &Catalog) -> Result<(), Rejection> {
     let topics_max = catalog.founded()?.limits.topics_max;
-    let topics = u32::try_from(catalog.topics.len()).unwrap_or(u32::MAX);
+    let topics = u32::try_from(catalog.topics.len()).unwrap_or(u32::MAX) - exempt(catalog);
     if topics < topics_max { Ok(()) } else { Err(Rejection::TopicsLimit { topics, topics_max }) }
 }
 
@@ -145,7 +155,8 @@ fn check_partitions(catalog: &Catalog, total: u32, more: u32) -> Result<(), Reje
     if total > partitions_max {
         return Err(Rejection::TopicPartitionsLimit { asked: total, partitions_max });
     }
-    let (partitions, partitions_max) = (catalog.partitions_count(), limits.partitions_max);
+    let partitions = catalog.partitions_count().saturating_sub(exempt(catalog));
+    let partitions_max = limits.partitions_max;
     if more > partitions_max.saturating_sub(partitions) {
         return Err(Rejection::PartitionsLimit { asked: more, partitions, partitions_max });
     }

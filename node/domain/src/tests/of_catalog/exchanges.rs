@@ -296,6 +296,45 @@ fn limits_are_those_that_were_set() {
 }
 
 #[test]
+fn deleted_queues_do_not_block_creation_once_they_can_drain() {
+    let limits = Limits { topics_max: 3, partitions_max: 3, ..Limits::default() };
+    let create = || topic("worker", Some(QueueSettings::default()));
+    let mut shard = catalog_at(FeatureLevel::SQS_AMQP, limits);
+    shard.apply(Command::DeleteTopic { topic: TopicId(3) }, &[]).unwrap();
+    assert_eq!(refused(&mut shard, create()).code(), 224);
+
+    let mut shard = catalog_with(limits);
+    for id in 3..8 {
+        shard.apply(Command::DeleteTopic { topic: TopicId(id) }, &[]).unwrap();
+        shard.apply(create(), &[]).unwrap();
+    }
+    assert_eq!(refused(&mut shard, topic("more", None)).code(), 224);
+    shard.reload();
+}
+
+#[test]
+fn suspended_subscriptions_are_set_apart_and_named_at_the_limit() {
+    let mut shard = catalog_with(Limits { bindings_max: Some(2), ..Limits::default() });
+    shard.apply(Command::CreateExchange(exchange("sns.a", ExchangeKind::Direct)), &[]).unwrap();
+    assert!(changed(&mut shard, to_queue("sns.a", 1, "raw")));
+    assert!(changed(&mut shard, to_queue("sns.a", 3, "raw")));
+    let counts_after = |shard: &mut Shard, command: Command| {
+        shard.apply(command, &[]).unwrap();
+        shard.reload();
+        let routes = known(shard).routes();
+        (routes.active_from("sns.a").count(), routes.resumable_from("sns.a").count())
+    };
+    assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(1) }), (1, 0));
+    let refusal = refused(&mut shard, to_queue("direct", 3, "a")).to_string();
+    assert!(refusal.contains("2 bindings (1 of them SNS subscriptions"), "{refusal}");
+    // A topic takes the name without resuming the subscription, as a queue with a policy does.
+    assert_eq!(counts_after(&mut shard, topic("jobs", None)), (1, 1));
+    assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(4) }), (1, 0));
+    assert_eq!(counts_after(&mut shard, topic("jobs", Some(QueueSettings::default()))), (2, 0));
+    assert_eq!(known(&shard).routes().suspended_count(), 0);
+}
+
+#[test]
 fn numbers_of_bindings_are_not_given_twice() {
     let mut shard = catalog();
     assert!(changed(&mut shard, to_queue("direct", 1, "a")));

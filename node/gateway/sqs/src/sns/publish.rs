@@ -1,7 +1,7 @@
 //! `Publish` and `PublishBatch`.
 
 use bytes::Bytes;
-use kontiki_broker::exchanges::{Ends, Publication, Publish};
+use kontiki_broker::exchanges::{Publication, Publish};
 use kontiki_broker::queues::{Header, Outgoing};
 use uuid::Uuid;
 
@@ -86,9 +86,8 @@ async fn publish(
 
 /// The forms that the topic's subscriptions want. Another one would be counted as unroutable.
 fn keys(call: &Call<'_>, topic: &Topic) -> Result<&'static [&'static str], Fault> {
-    let ends = Ends { source: Some(topic.exchange.name.clone()), limit: PAGE, ..Ends::default() };
-    let (bindings, more) = call.gateway.catalog.list_bindings(&ends)?;
-    let is_wanted = |key| more || bindings.iter().any(|binding| binding.bound.key == key);
+    let keys = call.gateway.catalog.active_keys(&topic.exchange.name, PAGE as usize + 1)?;
+    let is_wanted = |key: &str| keys.len() > PAGE as usize || keys.iter().any(|it| it == key);
     Ok(match (is_wanted(RAW), is_wanted(NOTIFICATION)) {
         (true, true) => &[RAW, NOTIFICATION],
         (false, true) => &[NOTIFICATION],
