@@ -197,11 +197,14 @@ impl Client {
         matches!(self.credential(), Some(Credential::Password { .. }))
     }
 
-    /// Checks that the client may create passwords and access keys, which never expire.
+    /// Checks that the client may give `user` a password or access key, which never expires.
     ///
     /// # Errors
-    /// Denied: it logged in with a credential that expires, whatever its rights.
-    pub fn may_create_credentials(&self) -> Result<(), Error> {
+    /// Denied: it is that user, and logged in with a credential that expires.
+    pub fn may_create_credentials(&self, user: &str) -> Result<(), Error> {
+        if user != self.known.principal.name() {
+            return Ok(());
+        }
         let used = match self.credential() {
             Some(Credential::Token { .. }) => "token",
             Some(Credential::Certificate) => "certificate",
@@ -213,8 +216,8 @@ impl Client {
             | None => return Ok(()),
         };
         let detail = format!(
-            "{} may not create a password or access key with a {used}, which expires: log in with \
-             a password or an access key",
+            "{} may not create their own password or access key with a {used}, which expires: ask \
+             another administrator",
             self.known.principal
         );
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))

@@ -68,7 +68,7 @@ impl Node {
     pub async fn catalog_barrier(&self, deadline: Instant) -> Result<(), Error> {
         tokio::select! {
             biased;
-            done = self.catalog_reached(false, deadline) => done,
+            done = Box::pin(self.catalog_reached(false, deadline)) => done,
             missing = self.router.given_up(ShardId::CATALOG, Instant::now()) => {
                 Err(Error::no_quorum(&missing))
             }
@@ -125,7 +125,7 @@ impl Node {
         let timeout_ms = u32::try_from(BARRIER_MAX.as_millis()).unwrap_or(u32::MAX);
         let request = BarrierRequest { shard: ShardId::CATALOG.0, timeout_ms, ..request };
         let answer = if leader == self.id {
-            tokio::time::timeout_at(limit, self.serve_barrier(request)).await.ok()?
+            tokio::time::timeout_at(limit, Box::pin(self.serve_barrier(request))).await.ok()?
         } else {
             let mut client = self.router.peer(leader)?;
             let asked = tokio::select! {

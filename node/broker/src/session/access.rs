@@ -28,7 +28,7 @@ impl Session {
         let detail = || format!("roles={:?} quota={:?}", new.roles, new.quota);
         let mut call = self.caller.may_with(Verb::CreateUser, &new.name, detail)?;
         if !new.password.is_empty() {
-            call = call.admit(self.caller.client.may_create_credentials())?;
+            call = call.admit(self.caller.client.may_create_credentials(&new.name))?;
         }
         let done = self.caller.door.create_user(new).await;
         call.done(done)
@@ -48,7 +48,8 @@ impl Session {
             call = call.admit(self.caller.check(Verb::AlterUser, name))?;
         }
         if change.password.is_some() {
-            call = call.admit(client.may_create_credentials())?;
+            call = call.admit(client.require_current_rights())?;
+            call = call.admit(client.may_create_credentials(name))?;
         }
         let done = self.caller.door.alter_user(change).await;
         call.done(done)
@@ -71,7 +72,7 @@ impl Session {
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         let detail = || "password=imported".to_owned();
         let call = self.caller.may_with(Verb::AlterUser, &name, detail)?;
-        let call = call.admit(self.caller.client.may_create_credentials())?;
+        let call = call.admit(self.caller.client.may_create_credentials(&name))?;
         let call = call.admit(self.rooms.queues.check_amqp_level("an imported password"))?;
         let done = self.caller.door.import_password(name, hash).await;
         call.done(done)
@@ -104,7 +105,7 @@ impl Session {
     /// No such user, one with as many keys as there may be, or the catalog can't be asked.
     pub async fn create_access_key(&self, user: String) -> Result<(String, String), Error> {
         let call = self.caller.may(Verb::CreateAccessKey, &user)?;
-        let mut call = call.admit(self.caller.client.may_create_credentials())?;
+        let mut call = call.admit(self.caller.client.may_create_credentials(&user))?;
         let done = self.caller.door.create_key(user).await;
         if let Ok((id, _)) = &done {
             call.describe(&format!("key={id:?}"));

@@ -135,7 +135,8 @@ impl Caller {
     /// could take all of the messages anyway.
     pub(super) fn may_purge(&self, queue: &str) -> Result<Call<'_>, Error> {
         if self.protocol == Protocol::Amqp && self.client.allowed(Right::Read, Kind::Queue, queue) {
-            return Call::new(self, Verb::PurgeQueue, queue, String::new).admit(self.begin());
+            let admitted = self.begin().and_then(|()| self.client.require_current_rights());
+            return Call::new(self, Verb::PurgeQueue, queue, String::new).admit(admitted);
         }
         self.may(Verb::PurgeQueue, queue)
     }
@@ -151,7 +152,8 @@ impl Caller {
             let needs = verb.needs();
             needs.is_some_and(|(right, kind)| !self.client.allowed(right, kind, name(one)))
         };
-        if self.client.may_do_everything() || !asked.iter().any(refused) {
+        let is_permitted = self.client.may_do_everything() || !asked.iter().any(refused);
+        if is_permitted && self.client.require_current_rights().is_ok() {
             return Sifted(Vec::new());
         }
         let all = std::mem::take(asked);

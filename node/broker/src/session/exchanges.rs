@@ -200,6 +200,7 @@ impl Publisher {
 /// The default exchange leads to each queue by its name: it is as if one sent to them.
 fn may_publish(node: &Node, caller: &Caller, publish: &Publish) -> Result<(), Error> {
     caller.begin()?;
+    caller.client.require_current_rights()?;
     let host = host::of_default_exchange(&publish.exchange);
     if host.is_none() && !publish.exchange.is_empty() {
         caller.permit(Verb::Publish, &publish.exchange)?;

@@ -102,7 +102,7 @@ async fn begin_receive(session: Session) -> JoinHandle<Result<Vec<Message>, Erro
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_expiring_credential_creates_no_permanent_one() {
+async fn an_expiring_credential_creates_no_permanent_one_for_its_user() {
     let node = Fixture::new("administrator").await;
     for credentials in [TOKEN, Credentials::Certificate("ann")] {
         let ann = node.log_in(credentials).await;
@@ -111,13 +111,12 @@ async fn an_expiring_credential_creates_no_permanent_one() {
             ann.alter_user(set_password("ann", OTHER_PASSWORD)).await,
             ann.import_password("ann".to_owned(), &hash).await,
             ann.create_access_key("ann".to_owned()).await.map(drop),
-            ann.create_user(user("bob", PASSWORD, "reader")).await,
         ] {
             assert_eq!(refused.unwrap_err().code, Code::NOT_PERMITTED);
         }
     }
-    node.log_in(TOKEN).await.create_user(user("bob", "", "reader")).await.unwrap();
-    node.log_in(ANN).await.create_access_key("bob".to_owned()).await.unwrap();
+    node.log_in(TOKEN).await.create_user(user("bob", PASSWORD, "reader")).await.unwrap();
+    node.log_in(ANN).await.create_access_key("ann".to_owned()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -37,7 +37,7 @@ pub(crate) async fn put(call: &Call, name: &str, body: &Value) -> Result {
     check_hash(hash)?;
     if !hash.is_empty() {
         // Otherwise the user would be stored before the hash is refused.
-        let permitted = call.session.client().may_create_credentials();
+        let permitted = call.session.client().may_create_credentials(name);
         permitted.inspect_err(|_| call.session.audit_refusal("alter_user", "user", name))?;
     }
     let removes = password.is_empty()
