@@ -126,6 +126,7 @@ impl AuditFile {
                 self.read += end + 1;
                 return lines[..end].iter().copied().map(summary).collect();
             }
+            #[allow(clippy::disallowed_methods, reason = "the writer is a thread, not a task")]
             std::thread::sleep(Duration::from_millis(1));
         }
     }

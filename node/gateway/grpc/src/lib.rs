@@ -20,6 +20,9 @@
 //! A request that can't be understood is refused as a whole, with the name of the field. What
 //! concerns one partition (it doesn't exist, it has no leader) is said in its place in the answer.
 
+// The futures of use cases are nested deeply.
+#![recursion_limit = "256"]
+
 mod access;
 mod backup;
 mod cluster;

@@ -19,6 +19,7 @@ mod output;
 mod produce;
 mod publish;
 mod queue;
+mod raw_json;
 mod requests;
 mod security;
 mod sim;

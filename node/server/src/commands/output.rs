@@ -1,17 +1,16 @@
 //! Answers on the standard output: tables for people, JSON for programs.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
 
 use super::CommandError;
+use crate::commands::raw_json::RawObject;
 
 /// One line.
 pub(super) fn line(text: &str) -> Result<(), CommandError> {
@@ -95,21 +94,18 @@ pub(super) fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: Opti
     };
 }
 
-/// A JSON object whose values are still the text that was written.
-pub(super) type RawObject<'a> = BTreeMap<String, &'a RawValue>;
-
 /// Takes bytes out of an object, as [`put_bytes`] puts them there.
 pub(super) fn take_bytes(
     object: &mut RawObject<'_>,
     name: &str,
 ) -> Result<Option<Vec<u8>>, CommandError> {
     if let Some(encoded) = object.remove(&format!("{name}_base64")) {
-        let encoded = serde_json::from_str::<String>(encoded.get()).ok();
+        let encoded = serde_json::from_str::<String>(encoded).ok();
         let bytes = encoded.and_then(|encoded| BASE64.decode(encoded).ok());
         let wrong = || CommandError::usage(format!("{name}_base64 is not base64"));
         return bytes.ok_or_else(wrong).map(Some);
     }
-    match object.remove(name).map(RawValue::get) {
+    match object.remove(name) {
         None | Some("null") => Ok(None),
         Some(string) if string.starts_with('"') => serde_json::from_str::<String>(string)
             .map(|text| Some(text.into_bytes()))
@@ -122,6 +118,7 @@ pub(super) fn take_bytes(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::raw_json;
 
     #[test]
     fn columns_are_aligned() {
@@ -148,12 +145,12 @@ mod tests {
             let mut object = Map::new();
             put_bytes(&mut object, "value", bytes);
             let text = Value::Object(object).to_string();
-            let mut object: RawObject<'_> = serde_json::from_str(&text).expect("it is JSON");
+            let mut object = raw_json::object(&text).expect("it is JSON");
             let back = take_bytes(&mut object, "value").expect("it was put there");
             assert_eq!(back.as_deref(), bytes);
             assert!(object.is_empty());
         }
-        let mut object = serde_json::from_str(r#"{"key_base64":"%"}"#).expect("it is JSON");
+        let mut object = raw_json::object(r#"{"key_base64":"%"}"#).expect("it is JSON");
         assert!(take_bytes(&mut object, "key").is_err());
     }
 }

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use kontiki_client::{Header, NewRecord};
 use serde::Deserialize;
-use serde_json::value::RawValue;
+use serde::de::IgnoredAny;
 
 use super::sender::Sender;
 use super::{InputArg, ProduceArgs};
 use crate::commands::CommandError;
 use crate::commands::lines::Lines;
-use crate::commands::output::{RawObject, take_bytes};
+use crate::commands::output::take_bytes;
+use crate::commands::raw_json::{self, RawObject};
 use crate::text::Line;
 
 /// The standard input. Where it is a file, every line of it can be a record: nothing is written of
@@ -92,15 +93,15 @@ fn split(mut line: Vec<u8>, separator: &str) -> Option<(Vec<u8>, Vec<u8>)> {
 fn from_json(topic: Arc<str>, line: &[u8]) -> Result<NewRecord, CommandError> {
     let wrong = |what: String| CommandError::usage(what);
     let hint = "each line is one JSON object, as `jq -c` writes it";
-    let mut object: RawObject<'_> = serde_json::from_slice(line).map_err(|error| {
-        if error.is_data() {
-            return wrong(format!("it is not a JSON object; {hint}"));
-        }
+    serde_json::from_slice::<IgnoredAny>(line).map_err(|error| {
         // Its own line is always the first one.
         let why = error.to_string();
         let why = why.split(" at line ").next().unwrap_or_default();
         wrong(format!("{why}, in column {}; {hint}", error.column()))
     })?;
+    let line = str::from_utf8(line).map_err(|error| wrong(format!("{error}; {hint}")))?;
+    let mut object =
+        raw_json::object(line).ok_or_else(|| wrong(format!("it is not a JSON object; {hint}")))?;
     let mut record = NewRecord::tombstone(topic);
     record.key = take_bytes(&mut object, "key")?.map(Into::into);
     record.value = take_bytes(&mut object, "value")?.map(Into::into);
@@ -125,24 +126,25 @@ fn from_json(topic: Arc<str>, line: &[u8]) -> Result<NewRecord, CommandError> {
 }
 
 /// `None` if the value has another type.
-fn parse<'a, T: Deserialize<'a>>(raw: &'a RawValue) -> Option<T> {
-    serde_json::from_str(raw.get()).ok()
+fn parse<'a, T: Deserialize<'a>>(raw: &'a str) -> Option<T> {
+    serde_json::from_str(raw).ok()
 }
 
 /// Headers as a list of names and values, or as an object.
-fn headers(raw: Option<&RawValue>) -> Result<Vec<Header>, CommandError> {
+fn headers(raw: Option<&str>) -> Result<Vec<Header>, CommandError> {
     let wrong =
         || CommandError::usage("headers are [{\"name\": .., \"value\": ..}, ..] or {name: value}");
     let named = |name: String, mut object: RawObject<'_>| {
         let value = take_bytes(&mut object, "value")?.map(Into::into);
         Ok(Header { name: name.into(), value })
     };
-    let Some(raw) = raw.filter(|raw| raw.get() != "null") else { return Ok(Vec::new()) };
-    if let Some(all) = parse::<RawObject<'_>>(raw) {
+    let Some(raw) = raw.filter(|raw| *raw != "null") else { return Ok(Vec::new()) };
+    if let Some(all) = raw_json::object(raw) {
         let header = |(name, value)| named(name, RawObject::from([("value".to_owned(), value)]));
         return all.into_iter().map(header).collect();
     }
-    let all: Vec<RawObject<'_>> = parse(raw).ok_or_else(wrong)?;
+    let all = raw_json::array(raw).and_then(|all| all.into_iter().map(raw_json::object).collect());
+    let all: Vec<RawObject<'_>> = all.ok_or_else(wrong)?;
     all.into_iter()
         .map(|mut header| named(header.remove("name").and_then(parse).ok_or_else(wrong)?, header))
         .collect()
