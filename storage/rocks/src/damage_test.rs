@@ -273,3 +273,39 @@ fn a_release_without_an_inventory_may_remove_the_journal() {
     drop(rocksdb::DB::open_cf(&options, &dir, Family::ALL.map(Family::name)).unwrap());
     assert_eq!(recovered(&dir), Some(COMMITS));
 }
+
+#[test]
+fn a_journal_removed_by_an_interrupted_rollback_is_refused_until_that_release_has_started() {
+    let scene = Scene::new(64);
+    let dir = scene.kill();
+    fs::remove_file(dir.join(journal::FILE)).unwrap();
+    assert_eq!(recovered(&dir), None);
+    let mut options = crate::tuning::database(&small());
+    options.set_track_and_verify_wals_in_manifest(false);
+    drop(rocksdb::DB::open_cf(&options, &dir, Family::ALL.map(Family::name)).unwrap());
+    assert_eq!(recovered(&dir), Some(COMMITS));
+}
+
+#[test]
+fn the_log_and_the_journal_are_kept_only_in_a_refused_store() {
+    let kept = |dir: &Path| {
+        let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+        let mut paths: Vec<_> =
+            paths.filter(|it| it.extension() == Some("kept".as_ref())).collect();
+        paths.sort();
+        paths.iter().map(|path| fs::read(path).unwrap()).collect::<Vec<_>>()
+    };
+    let scene = Scene::new(64);
+    let [intact, damaged] = [scene.kill(), scene.kill()];
+    let log = newest(&damaged, "log");
+    edit(&log, |bytes| bytes[100] ^= 1);
+    let before = [log, damaged.join(journal::FILE)].map(|path| fs::read(path).unwrap());
+    for _ in 0..2 {
+        assert_eq!(recovered(&damaged), None);
+        assert!(kept(&damaged) == before, "{} files are kept", kept(&damaged).len());
+    }
+    // As after a crash during recovery.
+    crate::kept::link(&intact);
+    assert_eq!(recovered(&intact), Some(COMMITS));
+    assert!(kept(&intact).is_empty());
+}

@@ -1,6 +1,6 @@
 //! The engine: writes, syncs, what it costs.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -16,7 +16,8 @@ use rocksdb::{Cache, ColumnFamily, DB, ReadOptions, properties};
 
 use crate::full::{SpaceWait, is_transient};
 use crate::inventory::Inventory;
-use crate::mark::{self, Mark};
+use crate::kept;
+use crate::mark::Mark;
 use crate::options::Options;
 use crate::recovery::{self, BackgroundSync};
 use crate::reserve::Reserve;
@@ -42,7 +43,7 @@ pub struct Store {
     pub db_options: rocksdb::Options,
     cache: Cache,
     reserve: Reserve,
-    poison: OnceLock<String>,
+    poison: Arc<OnceLock<String>>,
     wal: Mutex<Wal>,
     journal_allowed: AtomicBool,
     markers: SyncMarkers,
@@ -50,7 +51,7 @@ pub struct Store {
     synced: AtomicU64,
     /// Before the mark, whose lock has to outlast the thread.
     _background: BackgroundSync,
-    mark: Mutex<Mark>,
+    pub mark: Arc<Mutex<Mark>>,
     wal_bytes: AtomicU64,
     syncs: AtomicU64,
 }
@@ -90,12 +91,19 @@ impl RocksEngine {
         let markers = SyncMarkers::of(dir)?.ok_or_else(|| {
             Error::corrupt(dir.display().to_string(), "its file IDENTITY is truncated")
         })?;
+        kept::unlink(dir);
         inventory.refresh().map_err(|e| Error::io(op.clone(), e))?;
         let inventory = Arc::new(Mutex::new(inventory));
         let period = Duration::from_millis(options.mark_interval_ms);
-        let background = File::open(dir.join(mark::FILE))
-            .and_then(|file| BackgroundSync::start(file, Arc::clone(&inventory), period))
-            .map_err(|e| Error::io(op, e))?;
+        let synced = AtomicU64::new(mark.sequence());
+        let (mark, poison) = (Arc::new(Mutex::new(mark)), Arc::new(OnceLock::new()));
+        let background = BackgroundSync::start(
+            Arc::clone(&mark),
+            Arc::clone(&inventory),
+            Arc::clone(&poison),
+            period,
+        )
+        .map_err(|e| Error::io(op, e))?;
         let store = Store {
             db,
             dir: dir.to_owned(),
@@ -105,11 +113,11 @@ impl RocksEngine {
             options,
             db_options,
             cache,
-            poison: OnceLock::new(),
+            poison,
             markers,
-            synced: AtomicU64::new(mark.sequence()),
+            synced,
             _background: background,
-            mark: Mutex::new(mark),
+            mark,
             wal_bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
         };
@@ -245,7 +253,7 @@ impl Drop for Store {
             Ok(()) => {
                 self.record_synced(sequence);
                 // An older mark is true as well.
-                let _ = self.mark.get_mut().unwrap_or_else(PoisonError::into_inner).sync();
+                let _ = self.mark.lock().unwrap_or_else(PoisonError::into_inner).sync();
             }
             Err(error) => {
                 tracing::warn!(dir = %self.dir.display(), %error, "the last sync failed");

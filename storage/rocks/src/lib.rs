@@ -26,6 +26,7 @@ mod engine;
 mod full;
 mod inventory;
 mod journal;
+mod kept;
 mod options;
 mod recovery;
 mod reserve;

@@ -1,8 +1,8 @@
 //! The mark: up to which sequence all writes were durable once.
 //!
-//! A file of two slots that are written in turn, each with a checksum, so that a torn write
-//! leaves the other. It is raised after every sync of the log, and synced in the background: a mark
-//! that gets lost leaves an older one, which is true as well.
+//! A file of two slots, each with a checksum. One is written until it has been synced, so that a
+//! torn write leaves the other. The mark is raised after every sync of the log, and synced in the
+//! background: a mark that gets lost leaves an older one, which is true as well.
 //!
 //! The file is locked while it is open. RocksDB's own lock comes too late for the journal, which a
 //! second process would take away from the first.
@@ -11,6 +11,7 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use kontiki_storage::Error;
 
@@ -25,9 +26,11 @@ const SLOT: usize = 16;
 /// The open file.
 #[derive(Debug)]
 pub struct Mark {
-    file: File,
+    file: Arc<File>,
     sequence: u64,
+    /// The slot that is written; the other one is durable.
     slot: u64,
+    is_dirty: bool,
 }
 
 impl Mark {
@@ -48,7 +51,11 @@ impl Mark {
         let slots = slots(&file).map_err(io)?;
         let newest = (0u64..).zip(slots).filter_map(|(n, s)| Some((s?, n))).max();
         match newest {
-            Some((sequence, slot)) => Ok(Self { file, sequence, slot }),
+            Some((sequence, slot)) => {
+                // After a kill, the newest slot may be in memory only.
+                file.sync_data().map_err(io)?;
+                Ok(Self { file: Arc::new(file), sequence, slot: 1 - slot, is_dirty: false })
+            }
             None if !store_exists => Self::create(file, dir).map_err(io),
             None => Err(Error::corrupt(path.display().to_string(), "no slot can be read")),
         }
@@ -56,11 +63,10 @@ impl Mark {
 
     fn create(file: File, dir: &Path) -> io::Result<Self> {
         file.set_len(STRIDE + SLOT as u64)?;
-        let mut mark = Self { file, sequence: 0, slot: 1 };
-        mark.put(0)?;
-        mark.file.sync_all()?;
+        file.write_all_at(&encode(0), 0)?;
+        file.sync_all()?;
         File::open(dir)?.sync_all()?;
-        Ok(mark)
+        Ok(Self { file: Arc::new(file), sequence: 0, slot: 1, is_dirty: false })
     }
 
     /// The newest mark.
@@ -72,21 +78,51 @@ impl Mark {
     /// Raises the mark to a sequence that is durable. Lower ones change nothing.
     ///
     /// # Errors
-    /// I/O. The older mark is in place then.
+    /// I/O. The next sync repeats the write.
     pub fn raise(&mut self, sequence: u64) -> io::Result<()> {
-        if sequence <= self.sequence { Ok(()) } else { self.put(sequence) }
-    }
-
-    pub(crate) fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
-    }
-
-    fn put(&mut self, sequence: u64) -> io::Result<()> {
-        let slot = 1 - self.slot;
-        self.file.write_all_at(&encode(sequence), slot * STRIDE)?;
+        if sequence <= self.sequence {
+            return Ok(());
+        }
         self.sequence = sequence;
-        self.slot = slot;
+        self.is_dirty = true;
+        self.write()
+    }
+
+    pub(crate) fn sync(&mut self) -> io::Result<()> {
+        if self.is_dirty {
+            self.write()?;
+            self.file.sync_data()?;
+            self.synced(self.sequence);
+        }
         Ok(())
+    }
+
+    /// Syncs without holding the lock, so that no commit waits for it.
+    pub(crate) fn sync_shared(shared: &Mutex<Self>) -> io::Result<()> {
+        let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mark = lock();
+        if !mark.is_dirty {
+            return Ok(());
+        }
+        // After a failed sync, the system may take the page for clean.
+        mark.write()?;
+        let (file, sequence) = (Arc::clone(&mark.file), mark.sequence);
+        drop(mark);
+        file.sync_data()?;
+        lock().synced(sequence);
+        Ok(())
+    }
+
+    /// A slot that was written during its sync can still be torn, so the other one has to stay.
+    fn synced(&mut self, sequence: u64) {
+        if self.is_dirty && sequence == self.sequence {
+            self.slot = 1 - self.slot;
+            self.is_dirty = false;
+        }
+    }
+
+    fn write(&self) -> io::Result<()> {
+        self.file.write_all_at(&encode(self.sequence), self.slot * STRIDE)
     }
 }
 
@@ -114,7 +150,7 @@ fn encode(sequence: u64) -> [u8; SLOT] {
 }
 
 /// The sequences in both slots.
-pub(crate) fn slots(file: &File) -> io::Result<[Option<u64>; 2]> {
+fn slots(file: &File) -> io::Result<[Option<u64>; 2]> {
     Ok([read(file, 0)?, read(file, 1)?])
 }
 
@@ -128,3 +164,7 @@ fn read(file: &File, slot: u64) -> io::Result<Option<u64>> {
     let sequence = u64::from_le_bytes(bytes[4..12].try_into().expect("eight bytes"));
     Ok((bytes == encode(sequence)).then_some(sequence))
 }
+
+#[cfg(test)]
+#[path = "mark_test.rs"]
+mod tests;

@@ -1,10 +1,9 @@
 //! Checks of a store before RocksDB opens it, and the thread that keeps their evidence durable.
 
-use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -13,9 +12,12 @@ use kontiki_storage::Error;
 use crate::inventory::Inventory;
 use crate::mark::Mark;
 use crate::sync_marker::SyncMarkers;
-use crate::{journal, wal};
+use crate::{journal, kept, wal};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
+
+/// After so many failed syncs in a row, the mark is too old to reveal lost writes.
+const FAILURES_MAX: u32 = 3;
 
 /// Restores the log from the journal, and raises the mark to the highest sequence that is known to
 /// have been synced. RocksDB has to recover at least that.
@@ -31,6 +33,7 @@ pub fn prepare(dir: &Path, mark: &mut Mark, inventory: &mut Inventory) -> Result
         // RocksDB deletes the log with its markers, and a damaged store must stay refused.
         mark.raise(synced).and_then(|()| mark.sync()).map_err(failed)?;
     }
+    kept::link(dir);
     inventory.set_journal(false).and_then(|()| journal::remove(dir)).map_err(failed)
 }
 
@@ -43,16 +46,26 @@ pub struct BackgroundSync {
 
 impl BackgroundSync {
     pub fn start(
-        mark: File,
+        mark: Arc<Mutex<Mark>>,
         inventory: Arc<Mutex<Inventory>>,
+        poison: Arc<OnceLock<String>>,
         period: Duration,
     ) -> io::Result<Self> {
         let (stop, stopped) = mpsc::sync_channel(1);
         let run = move || {
-            let mut synced = [None; 2];
+            let mut failures = 0;
             while stopped.recv_timeout(period.max(INTERVAL_MIN)) == Err(RecvTimeoutError::Timeout) {
                 let refreshed = inventory.lock().unwrap_or_else(PoisonError::into_inner).refresh();
-                if let Err(error) = sync_if_changed(&mark, &mut synced).and(refreshed) {
+                let synced = Mark::sync_shared(&mark);
+                failures = if synced.is_ok() { 0 } else { failures + 1 };
+                if let Err(error) = &synced
+                    && failures >= FAILURES_MAX
+                {
+                    // Only the first reason is kept.
+                    let _ = poison.set(format!("syncing durable.mark keeps failing: {error}"));
+                    return;
+                }
+                if let Err(error) = synced.and(refreshed) {
                     tracing::warn!(%error, "updating durable.mark failed; retrying");
                 }
             }
@@ -62,19 +75,9 @@ impl BackgroundSync {
     }
 }
 
-/// An idle node leaves its disk alone.
-fn sync_if_changed(mark: &File, synced: &mut [Option<u64>; 2]) -> io::Result<()> {
-    let slots = crate::mark::slots(mark)?;
-    if slots != *synced {
-        mark.sync_data()?;
-        *synced = slots;
-    }
-    Ok(())
-}
-
 impl Drop for BackgroundSync {
     fn drop(&mut self) {
-        // Both fail only if the thread has panicked, which has been reported.
+        // These fail only if the thread has ended with an error, which has been reported.
         let _ = self.stop.send(());
         let _ = self.thread.take().map(JoinHandle::join);
     }

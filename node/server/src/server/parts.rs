@@ -89,7 +89,9 @@ impl Storage {
         let opened =
             tokio::task::spawn_blocking(move || -> Result<Self, kontiki_storage::Error> {
                 // The rows are created first. Without them, the node would pass for a new one.
-                if segments.exists() && !rows.join(mark::FILE).exists() {
+                let failed =
+                    |e| kontiki_storage::Error::io(format!("reading {}", segments.display()), e);
+                if !rows.join(mark::FILE).exists() && has_file(&segments).map_err(failed)? {
                     let rows = rows.display().to_string();
                     return Err(kontiki_storage::Error::corrupt(rows, "its files are missing"));
                 }
@@ -100,6 +102,19 @@ impl Storage {
         let opened = opened.await.context("opening the data directory failed")?;
         opened.map_err(|error| StartError::Storage(error).into())
     }
+}
+
+/// Whether there is a file in it. A new mount point has none, but may have `lost+found`.
+fn has_file(dir: &Path) -> io::Result<bool> {
+    if !dir.try_exists()? {
+        return Ok(false);
+    }
+    for entry in std::fs::read_dir(dir)? {
+        if !entry?.file_type()?.is_dir() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Prepares the broker.
@@ -271,8 +286,19 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let folder = Folder::take(scratch.path()).unwrap();
         std::fs::create_dir(folder.segments()).unwrap();
+        std::fs::write(folder.segments().join("segment"), "payload").unwrap();
         let failure = Storage::open(&folder, &Config::default()).await.err().expect("refused");
         assert_eq!(failure.status, Exit::Data.code(), "{failure}");
+    }
+
+    #[tokio::test]
+    async fn an_empty_directory_for_segments_is_not_damage() {
+        let scratch = tempfile::tempdir().unwrap();
+        let folder = Folder::take(scratch.path()).unwrap();
+        std::fs::create_dir(folder.segments()).unwrap();
+        let mut config = Config::default();
+        config.storage.free_bytes_min = 0;
+        assert!(Storage::open(&folder, &config).await.is_ok());
     }
 
     #[test]

@@ -1,0 +1,43 @@
+//! Torn writes and failures of the mark.
+
+use super::*;
+use crate::RocksEngine;
+use crate::engine_test::{put, small, sync};
+use kontiki_storage::{Engine, WriteBatch};
+
+#[test]
+fn the_synced_slot_is_kept_until_the_other_is_synced() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut mark = Mark::open(dir.path(), false).unwrap();
+    (1..=4).for_each(|n| mark.raise(n).unwrap());
+    assert_eq!(slots(&mark.file).unwrap(), [Some(0), Some(4)]);
+    mark.sync().unwrap();
+    mark.sync().unwrap();
+    (5..=6).for_each(|n| mark.raise(n).unwrap());
+    assert_eq!(slots(&mark.file).unwrap(), [Some(6), Some(4)]);
+    // A sync that began before the last write.
+    mark.synced(5);
+    mark.raise(7).unwrap();
+    assert_eq!(slots(&mark.file).unwrap(), [Some(7), Some(4)]);
+    drop(mark);
+    let mut mark = Mark::open(dir.path(), true).unwrap();
+    (8..=9).for_each(|n| mark.raise(n).unwrap());
+    assert_eq!(slots(&mark.file).unwrap(), [Some(7), Some(9)]);
+}
+
+#[test]
+fn a_mark_that_keeps_failing_stops_the_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    let read_only = File::open(dir.path().join(FILE)).unwrap();
+    engine.store.mark.lock().unwrap().file = Arc::new(read_only);
+    put(&engine, 0);
+    sync(&engine);
+    let error = loop {
+        match engine.write(WriteBatch::new()) {
+            Ok(_) => std::thread::park_timeout(std::time::Duration::from_millis(5)),
+            Err(error) => break error,
+        }
+    };
+    assert!(matches!(&error, Error::Poisoned(why) if why.contains(FILE)), "{error}");
+}
