@@ -28,10 +28,9 @@ pub mod cluster;
 pub mod entropy;
 pub mod faults;
 pub mod profile;
-pub mod report;
 pub mod run;
 pub mod runner;
-pub mod trace;
 pub mod workload;
 
 pub use kontiki_checks::{check, history};
+pub use kontiki_report::{self as report, trace};

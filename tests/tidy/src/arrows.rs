@@ -17,6 +17,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-catalog", &["kontiki-storage"]),
     ("kontiki-domain", &["kontiki-catalog", "kontiki-storage"]),
     ("kontiki-checks", &[]),
+    ("kontiki-report", &["kontiki-checks"]),
     ("kontiki-filter", &[]),
     ("kontiki-raft", &["kontiki-storage", "kontiki-proto"]),
     (
@@ -179,6 +180,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-grpc",
             "kontiki-proto",
             "kontiki-raft",
+            "kontiki-report",
             "kontiki-storage",
         ],
     ),

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::details::Details;
-use crate::check::{Deed, Violation};
-use crate::history::OpId;
 use crate::trace::{Event, Timed};
+use kontiki_checks::check::{Deed, Violation};
+use kontiki_checks::history::OpId;
 
 /// How many events are shown.
 pub const SHOWN_MAX: usize = 40;
@@ -70,7 +70,7 @@ fn is_of_interest(event: &Event, nodes: &[u32]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Outcome;
+    use kontiki_checks::history::Outcome;
 
     fn fault(at: u64) -> Timed {
         let (name, detail) = ("crash".to_owned(), "n1".to_owned());

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use crate::check::Probe;
-use crate::history::{Call, ClientId, Ms, OpId, Outcome};
+use kontiki_checks::check::Probe;
+use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
 
 /// One thing that happened.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -174,7 +174,7 @@ impl Trace {
 fn is_shown(event: &Event) -> bool {
     match event {
         Event::Fault { .. } | Event::Invoke { .. } | Event::Return { .. } => true,
-        Event::Probe(probe) => !matches!(probe.deed, crate::check::Deed::Applied { .. }),
+        Event::Probe(probe) => !matches!(probe.deed, kontiki_checks::check::Deed::Applied { .. }),
         Event::Message { .. } | Event::Log { .. } => false,
     }
 }

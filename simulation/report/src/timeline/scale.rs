@@ -1,7 +1,7 @@
 //! Which time is where.
 
 use super::svg::Svg;
-use crate::history::Ms;
+use kontiki_checks::history::Ms;
 
 /// Pixels that the names of lanes have.
 pub const LABELS_WIDTH: f64 = 124.0;

@@ -1,9 +1,9 @@
 use super::nodes::{Reign, Span, nodes_in, read};
 use super::*;
-use crate::check::{Deed, Probe, Violation};
-use crate::history::{Answer, Call, ClientId, OpId, Outcome, Part, Refusal};
-use crate::report::{Plan, PlannedFault};
 use crate::trace::Event;
+use crate::{Plan, PlannedFault};
+use kontiki_checks::check::{Deed, Probe, Violation};
+use kontiki_checks::history::{Answer, Call, ClientId, OpId, Outcome, Part, Refusal};
 
 fn fault(at: u64, number: Option<usize>, name: &str, detail: &str) -> Timed {
     let (name, detail) = (name.to_owned(), detail.to_owned());

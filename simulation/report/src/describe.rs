@@ -1,8 +1,10 @@
 //! Events in words.
 
-use crate::check::{Deed, Probe};
-use crate::history::{Answer, Assignment, Bound, Call, GroupAnswer, GroupCall, Outcome, Part};
 use crate::trace::{Event, Timed};
+use kontiki_checks::check::{Deed, Probe};
+use kontiki_checks::history::{
+    Answer, Assignment, Bound, Call, GroupAnswer, GroupCall, Outcome, Part,
+};
 
 /// Letters of what the system says itself (errors, log lines).
 const LETTERS: usize = 240;
@@ -215,8 +217,8 @@ fn answer(answer: &Answer) -> String {
             format!("{message_id}{}", if *duplicate { ", sent before" } else { "" })
         }
         Answer::Received(deliveries) => {
-            let one = |delivery: &crate::history::Delivery| {
-                let crate::history::Delivery { message_id, number, .. } = delivery;
+            let one = |delivery: &kontiki_checks::history::Delivery| {
+                let kontiki_checks::history::Delivery { message_id, number, .. } = delivery;
                 format!("{message_id} ({number})")
             };
             deliveries.iter().map(one).collect::<Vec<_>>().join(", ")

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::Picture;
-use crate::history::{Call, ClientId, Ms, OpId, Outcome};
-use crate::report::describe::{self, short, time};
+use crate::describe::{self, short, time};
 use crate::trace::{Event, Timed};
+use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
 
 /// More operations are not drawn one by one.
 pub(super) const SINGLE_MAX: usize = 4_000;

@@ -1,8 +1,8 @@
 use super::*;
-use crate::check::Violation;
-use crate::history::OpId;
-use crate::report::{Plan, PlannedFault};
 use crate::trace::{Event, Timed};
+use crate::{Plan, PlannedFault};
+use kontiki_checks::check::Violation;
+use kontiki_checks::history::OpId;
 
 fn failure() -> Failure {
     let fault = PlannedFault {

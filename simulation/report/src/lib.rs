@@ -1,4 +1,4 @@
-//! What a run says of itself, and what a person is shown of it.
+//! The [`trace`] of a simulation run, and the reports that are made from it.
 //!
 //! [`Finished`] and [`Details`] come from the run's process; [`Failure`] is the report of one that
 //! failed, [`Totals`] that of many, [`timeline`] a picture of one.
@@ -10,6 +10,7 @@ mod last;
 mod outcome;
 pub mod timeline;
 mod totals;
+pub mod trace;
 
 pub use self::details::Details;
 pub use self::failure::Failure;

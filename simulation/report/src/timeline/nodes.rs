@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Picture;
 use super::style::colour;
-use crate::check::Deed;
-use crate::history::Ms;
-use crate::report::Finished;
-use crate::report::describe::time;
+use crate::Finished;
+use crate::describe::time;
 use crate::trace::{Event, Timed};
+use kontiki_checks::check::Deed;
+use kontiki_checks::history::Ms;
 
 /// Pixels of a row, and of a bar in it.
 const ROW: f64 = 12.0;

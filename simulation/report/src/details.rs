@@ -25,9 +25,9 @@ impl Details {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::{Deed, Probe};
-    use crate::history::{Answer, Call, ClientId, OpId, Outcome, Part};
     use crate::trace::Event;
+    use kontiki_checks::check::{Deed, Probe};
+    use kontiki_checks::history::{Answer, Call, ClientId, OpId, Outcome, Part};
 
     #[test]
     fn every_kind_of_event_is_read_as_it_was_written() {

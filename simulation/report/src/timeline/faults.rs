@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::Picture;
 use super::style::colour;
-use crate::history::Ms;
-use crate::report::describe::{short, time};
-use crate::report::{Finished, PlannedFault};
+use crate::describe::{short, time};
 use crate::trace::{Event, Fnv, Timed};
+use crate::{Finished, PlannedFault};
+use kontiki_checks::history::Ms;
 
 /// Pixels of a row of bars, and of a bar.
 const ROW: f64 = 15.0;
