@@ -182,11 +182,10 @@ impl Grants {
 
     /// Only a permission allows it, and only while no rule denies a write that it could evade.
     pub(crate) fn may_use_default_exchange(&self, host: &str) -> bool {
-        let denies = |masks: &Masks| masks.denied.iter().any(|rights| rights.has(Right::Write));
+        let is_denied = |kind: &Kind| self.is_denied_any(Right::Write, *kind, Some(host));
         let permits = |permission: &Permission| permission.rights("amq.default").has(Right::Write);
         self.everything
-            || self.permissions.get(host).is_some_and(permits)
-                && !self.masks().any(|(_, masks)| denies(masks))
+            || self.permissions.get(host).is_some_and(permits) && !HOSTED.iter().any(is_denied)
     }
 
     /// Whether a rule denies a right, as opposed to none granting it.
@@ -279,6 +278,8 @@ mod tests {
         assert!(!may(Right::Create, "vhost:shop:a") && !may(Right::Write, "a"));
         assert!(grants.may_enter("shop") && !grants.may_enter("/"));
         assert!(grants.may_use_default_exchange("shop") && !grants.may_use_default_exchange("/"));
+        grants.add(&rule(false, &[Right::Write], None, prefix("audit.")));
+        assert!(grants.may_use_default_exchange("shop"), "that rule is for another host");
         grants.add(&rule(false, &[Right::Write], None, exactly("vhost:shop:a")));
         assert!(!grants.allow(Right::Write, Kind::Queue, "vhost:shop:a"));
         assert!(!grants.may_use_default_exchange("shop"));

@@ -41,6 +41,7 @@ impl Session {
         let call = self.caller.may_with(verb, &create.name, detail)?;
         let call =
             call.admit(self.may_route(verb, source, requested.map(Destination::exchange)))?;
+        let call = call.admit(self.may_label(create.labels.keys().map(String::as_str)))?;
         let done = Box::pin(self.rooms.queues.create_exchange(create)).await;
         call.done(done)
     }

@@ -19,6 +19,10 @@ use crate::session::{Destination, Protocol, Session};
 /// Settings, as texts.
 type Texts = BTreeMap<String, String>;
 
+fn labels(settings: &Texts) -> impl Iterator<Item = &str> {
+    settings.keys().filter_map(|name| name.strip_prefix("label."))
+}
+
 impl Session {
     /// Creates a queue: its id, and its name, which is generated where none is given.
     ///
@@ -57,6 +61,7 @@ impl Session {
         let name = create.queue.clone();
         let detail = || audit::settings(&create.settings, &[], create.validate_only);
         let call = self.caller.may_with(Verb::CreateQueue, &name, detail)?;
+        let call = call.admit(self.may_label(labels(&create.settings)))?;
         let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
         call.done(Box::pin(self.rooms.queues.create_queue(create, permit)).await)
     }
@@ -74,6 +79,7 @@ impl Session {
     ) -> Result<Texts, Error> {
         let detail = || audit::settings(&set, &reset, validate_only);
         let call = self.caller.may_with(Verb::AlterQueue, name, detail)?;
+        let call = call.admit(self.may_label(labels(&set)))?;
         let permit = |old: &QueueSettings, new: &QueueSettings| {
             let [old, new] = [old, new].map(Destination::of_dead_letters);
             self.may_route(Verb::AlterQueue, (Kind::Queue, name), new.filter(|_| new != old))

@@ -11,12 +11,15 @@ use kontiki_queues::{QueueSettings, Redrive};
 use kontiki_shards::{Code, Error, Kind as ErrorKind, Node};
 use serde_json::Value;
 
-use super::Session;
 use super::caller::Caller;
+use super::{Protocol, Session};
 use crate::counts::Verb;
 
 /// Messages whose origins are read before a redrive, at most.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
+
+/// The label in which the AMQP gateway keeps the arguments of a declaration.
+const DECLARATION_LABEL: &str = "amqp.declared";
 
 /// The destination of a route, by native names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +103,20 @@ impl Session {
         let Some(destination) = destination else { return Ok(()) };
         self.caller.require(verb, Need::NotDenied, Right::Read, source)?;
         self.may_write(verb, Need::Granted, destination)
+    }
+
+    /// Checks the names of labels. The cluster derives routes from the label of an AMQP
+    /// declaration, so it is set only by a declaration, whose routes are checked.
+    pub(super) fn may_label<'a>(
+        &self,
+        mut labels: impl Iterator<Item = &'a str>,
+    ) -> Result<(), Error> {
+        let is_trusted =
+            self.caller.protocol == Protocol::Amqp || self.client().may_do_everything();
+        if is_trusted || !labels.any(|label| label == DECLARATION_LABEL) {
+            return Ok(());
+        }
+        Err(self.denied(format_args!("set the label {DECLARATION_LABEL}: declare it over AMQP")))
     }
 
     /// Checks the routes of a policy. As in RabbitMQ, the right to set policies implies them.

@@ -242,3 +242,16 @@ async fn the_pattern_of_a_member_matches_the_topics_that_it_may_read() {
     let next = Heartbeat { member: joined.member, epoch: joined.epoch, ..Heartbeat::default() };
     assert_eq!(beat(next).await.assignment.0.len(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_declaration_sets_the_label_from_which_routes_are_derived() {
+    let node = node().await;
+    let ann = ann(&node, &["allow all any ann*"]).await;
+    let label = [("label.amqp.declared", "{}")];
+    assert!(!is_permitted(ann.create_queue(create("ann.q", &label)).await));
+    assert!(is_permitted(ann.create_queue(create("ann.q", &[("label.team", "a")])).await));
+    assert!(!is_permitted(ann.alter_queue("ann.q", texts(&label), Vec::new(), false).await));
+    let labels = texts(&[("amqp.declared", "{}")]);
+    let exchange = CreateExchange { labels, ..CreateExchange::new("ann.x", ExchangeKind::Direct) };
+    assert!(!is_permitted(ann.create_exchange(exchange).await));
+}
