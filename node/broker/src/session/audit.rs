@@ -15,6 +15,7 @@ use crate::counts::Verb;
 
 impl Verb {
     /// The kind of object that the verb changes; `None` for reads and for the flow of messages.
+    #[rustfmt::skip]
     pub(crate) fn changes(self) -> Option<&'static str> {
         match self {
             Self::CreateTopic
@@ -55,45 +56,17 @@ impl Verb {
             | Self::DeleteAccessKey => Some("user"),
             Self::CreateRole | Self::DeleteRole => Some("role"),
             Self::AddRule | Self::DeleteRule => Some("rule"),
-            Self::DescribeTopic
-            | Self::ListTopics
-            | Self::Metadata
-            | Self::Produce
-            | Self::Fetch
-            | Self::OpenReader
-            | Self::ListOffsets
-            | Self::InitProducer
-            | Self::DescribeProducers
-            | Self::Subscribe
-            | Self::ListSubscriptions
-            | Self::JoinGroup
-            | Self::CommitOffsets
-            | Self::FetchOffsets
-            | Self::DescribeGroup
-            | Self::ListGroups
-            | Self::DescribeQueue
-            | Self::ListQueues
-            | Self::Send
-            | Self::Receive
-            | Self::Settle
-            | Self::Peek
-            | Self::ListRedrives
-            | Self::DescribeExchange
-            | Self::ListExchanges
-            | Self::ListBindings
-            | Self::Publish
-            | Self::Request
-            | Self::Reply
-            | Self::DescribeCluster
-            | Self::KeepBackup
-            | Self::ReadBackup
-            | Self::EndBackup
-            | Self::WhoAmI
-            | Self::ListUsers
-            | Self::ListRoles
-            | Self::ListRules
-            | Self::Overview
-            | Self::Activity => None,
+            Self::DescribeTopic | Self::ListTopics | Self::Metadata | Self::Produce
+            | Self::Fetch | Self::OpenReader | Self::ListOffsets | Self::InitProducer
+            | Self::DescribeProducers | Self::Subscribe | Self::ListSubscriptions
+            | Self::JoinGroup | Self::CommitOffsets | Self::FetchOffsets
+            | Self::DescribeGroup | Self::ListGroups | Self::DescribeQueue
+            | Self::ListQueues | Self::Send | Self::Receive | Self::Settle | Self::Peek
+            | Self::ListRedrives | Self::DescribeExchange | Self::ListExchanges
+            | Self::ListBindings | Self::Publish | Self::Request | Self::Reply
+            | Self::DescribeCluster | Self::KeepBackup | Self::ReadBackup
+            | Self::EndBackup | Self::WhoAmI | Self::ListUsers | Self::ListRoles
+            | Self::ListRules | Self::Overview | Self::Activity => None,
         }
     }
 }

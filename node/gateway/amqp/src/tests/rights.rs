@@ -61,15 +61,6 @@ async fn dead_letters_reach_no_denied_queue_through_the_default_exchange() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_routing_key_alone_names_no_denied_queue() {
-    let (node, _file) = start().await;
-    let mut client = ann(&node).await;
-    let arguments = table(&[("x-dead-letter-routing-key", text("ledger"))]);
-    say!(client, Queue, queue::Declare, queue = "q".into(), durable = true, arguments = arguments);
-    client.refused(403, "refused").await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn refusals_of_the_gateway_are_audited() {
     let (node, mut file) = start().await;
     let mut client = ann(&node).await;

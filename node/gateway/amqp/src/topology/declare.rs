@@ -195,14 +195,8 @@ impl VirtualHost {
         }
         // The client needs no right to a dead-letter exchange that a policy names.
         let argument = |name: &str| declaration.arguments.get(name).and_then(|it| it.as_str());
+        let exchange = argument("x-dead-letter-exchange").map(|name| self.native(name));
         let key = argument("x-dead-letter-routing-key");
-        // A policy can combine the client's key with the default exchange, now or later.
-        let is_denied = |key: &&str| {
-            let (client, name) = (self.session.client(), self.native(key));
-            [Thing::Queue, Thing::Topic].iter().any(|it| client.is_denied(Right::Write, *it, &name))
-        };
-        let exchange = argument("x-dead-letter-exchange").or(key.filter(is_denied).map(|_| ""));
-        let exchange = exchange.map(|name| self.native(name));
         let requested = exchange.as_deref().map(|name| Destination::Exchange { name, key });
         let create = queues::Create { queue: native, settings, validate_only, if_not_exists };
         self.session.declare_queue(create, requested).await.map(drop)
