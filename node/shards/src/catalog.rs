@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 
 use kontiki_domain::catalog::{Catalog, CatalogVersion};
 use kontiki_domain::mutant::{self, Mutant};
@@ -13,8 +14,10 @@ use kontiki_storage::{Error, View};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::catalog_lease::RENEW_INTERVAL;
 use crate::error;
+
+/// How often open streams check whether the lease has expired.
+const LEASE_CHECK: Duration = Duration::from_millis(400);
 
 /// The catalog as far as it has been applied here. It may be old: a shard's leader checks again
 /// that an object exists, and its absence counts only while [`is_current`](Self::is_current).
@@ -159,7 +162,7 @@ impl CatalogCopy {
     /// Completes when the copy is no longer known to be current.
     pub async fn lease_expired(&self) {
         while self.is_current() {
-            tokio::time::sleep(RENEW_INTERVAL).await;
+            tokio::time::sleep(LEASE_CHECK).await;
         }
     }
 

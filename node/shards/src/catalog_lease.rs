@@ -23,7 +23,7 @@ pub(crate) const LEASE: Duration = Duration::from_secs(2);
 /// The part of a lease that its holder uses; the rest allows for clock drift.
 const LEASE_USED: Duration = Duration::from_millis(1_800);
 /// The time between renewals while the catalog does not change.
-pub(crate) const RENEW_INTERVAL: Duration = Duration::from_millis(400);
+const RENEW_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The leases that this node has granted as the catalog's leader.
 pub(crate) struct LeaseTable(watch::Sender<Grants>);

@@ -14,6 +14,7 @@ use kontiki_storage::{Engine, Error, Family, View};
 use rocksdb::statistics::Ticker;
 use rocksdb::{Cache, ColumnFamily, DB, ReadOptions, properties};
 
+use crate::error::convert;
 use crate::full::{SpaceWait, is_transient};
 use crate::inventory::Inventory;
 use crate::kept;
@@ -23,7 +24,7 @@ use crate::recovery::{self, BackgroundSync};
 use crate::reserve::Reserve;
 use crate::sync_marker::SyncMarkers;
 use crate::tuning;
-use crate::view::{self, Snapshot, convert};
+use crate::view::{self, Snapshot};
 use crate::wal::{self, Wal};
 
 /// What a store takes to open, beside what it replays: its list of files, its options and a log.

@@ -23,6 +23,7 @@
 pub mod mark;
 
 mod engine;
+mod error;
 mod full;
 mod inventory;
 mod journal;

@@ -1,14 +1,14 @@
 //! Reads, from the store as it is or from a snapshot.
 
-use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View};
-use rocksdb::{DB, ErrorKind, ReadOptions, SnapshotWithThreadMode};
+use rocksdb::{DB, ReadOptions, SnapshotWithThreadMode};
 
 use crate::engine::Store;
+use crate::error::convert;
 
 type DbSnapshot<'a> = SnapshotWithThreadMode<'a, DB>;
 
@@ -104,14 +104,4 @@ pub fn scan(
 /// What RocksDB reports, in the words of the contract.
 pub fn failure(op: &str, family: Family, error: &rocksdb::Error) -> Error {
     convert(&format!("{op} of {} rows", family.name()), error)
-}
-
-pub fn convert(op: &str, error: &rocksdb::Error) -> Error {
-    if error.kind() == ErrorKind::Corruption {
-        Error::corrupt(format!("the store ({op})"), error.to_string())
-    } else {
-        let full = error.as_ref().contains("No space left on device");
-        let kind = if full { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
-        Error::io(op, io::Error::new(kind, error.to_string()))
-    }
 }

@@ -12,9 +12,9 @@ use rocksdb::DB;
 use rocksdb::properties::CURRENT_SUPER_VERSION_NUMBER;
 use rustix::fs::Advice;
 
+use crate::error::convert;
 use crate::inventory::Inventory;
 use crate::journal::{self, Journal, Position};
-use crate::view::convert;
 
 /// While the journal is used, the log is handed to the disk in pieces of this size. Syncs wait
 /// behind a piece: with 256 KiB, the p99 of single writes was 40% longer.
