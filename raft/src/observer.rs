@@ -41,8 +41,8 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
                     break;
                 }
             }
-            // Whoever needs its state could never have it: another one is to lead, which can give
-            // it, and this one is rebuilt.
+            // A replica that needs this state could never receive it. Another leader can send
+            // it, and this replica is rebuilt.
             () = shard.0.progress.unreadable.notified() => {
                 shard.condemn("its state can't be read for another replica").await;
             }
