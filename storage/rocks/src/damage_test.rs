@@ -174,6 +174,47 @@ fn a_missing_or_truncated_older_log_is_noticed() {
 }
 
 #[test]
+fn a_truncated_older_log_is_noticed_before_a_torn_newer_one() {
+    let scene = Scene::new(0);
+    let older = newest(&scene.dir, "log").file_name().unwrap().to_owned();
+    flush(&scene.engine, Family::Log);
+    put(&scene.engine, COMMITS);
+    sync(&scene.engine);
+    let [intact, truncated] = [(); 2].map(|()| scene.power_cut());
+    for dir in [&intact, &truncated] {
+        edit(&newest(dir, "log"), |bytes| bytes.truncate(3));
+    }
+    edit(&truncated.join(&older), |bytes| bytes.truncate(scene.ends[20]));
+    assert_eq!([intact, truncated].map(|dir| recovered(&dir)), [Some(COMMITS), None]);
+}
+
+#[test]
+fn recovery_does_not_continue_behind_a_gap_between_logs() {
+    let scene = Scene::new(0);
+    let older = newest(&scene.dir, "log");
+    // As after a power cut before the older file was synced: the MANIFEST lacks its length.
+    let before = scene.kill();
+    put(&scene.engine, COMMITS);
+    flush(&scene.engine, Family::Log);
+    put(&scene.engine, COMMITS + 1);
+    sync(&scene.engine);
+    let newer = newest(&scene.dir, "log");
+    let (synced, whole) = (scene.ends[COMMITS as usize - 1], fs::read(&older).unwrap());
+    for (length, expected) in [
+        (whole.len(), Some(COMMITS + 2)),
+        (synced + 100, Some(COMMITS)),
+        (synced, Some(COMMITS)),
+        (scene.ends[20], None),
+        (0, None),
+    ] {
+        let dir = image(&before, &scene.root.path().join(format!("gap-{length}")));
+        fs::write(dir.join(older.file_name().unwrap()), &whole[..length]).unwrap();
+        fs::copy(&newer, dir.join(newer.file_name().unwrap())).unwrap();
+        assert_eq!(recovered(&dir), expected, "{length} bytes");
+    }
+}
+
+#[test]
 fn a_damaged_manifest_or_current_is_noticed() {
     let scene = Scene::new(0);
     Family::ALL.into_iter().for_each(|family| flush(&scene.engine, family));

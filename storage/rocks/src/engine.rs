@@ -14,6 +14,7 @@ use kontiki_storage::{Engine, Error, Family, View};
 use rocksdb::statistics::Ticker;
 use rocksdb::{Cache, ColumnFamily, DB, ReadOptions, properties};
 
+use crate::continuity;
 use crate::error::convert;
 use crate::full::{SpaceWait, is_transient};
 use crate::inventory::Inventory;
@@ -80,6 +81,7 @@ impl RocksEngine {
         room_for_opening(dir, &reserve, options.free_bytes_min)?;
         let cache = tuning::cache(&options);
         let db_options = tuning::database(&options);
+        continuity::enforce(dir, &db_options)?;
         let families = tuning::families(&options, &cache);
         let db =
             DB::open_cf_descriptors(&db_options, dir, families).map_err(|e| convert(&op, &e))?;

@@ -22,6 +22,7 @@
 
 pub mod mark;
 
+mod continuity;
 mod engine;
 mod error;
 mod full;
