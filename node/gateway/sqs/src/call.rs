@@ -74,14 +74,12 @@ impl<'a> Call<'a> {
         action: Sqs,
         topic: Option<&str>,
     ) -> Result<Queue<'a>, Fault> {
-        let Gateway { broker, listener, catalog, policies, options, .. } = self.gateway;
+        let Gateway { broker, listener, catalog, .. } = self.gateway;
         let (client, right) = (self.session.client(), Action::Sqs(action).right());
         let info = catalog.queue_info(name);
-        let policy = info.as_ref().ok().and_then(|info| policies.of(info, options));
-        let (user, roles) = (client.principal().name(), client.roles());
-        let question = Question { user, roles, action, topic, account: &options.account };
+        let user = client.principal().name();
         let is_repair = client.may_do_everything() && REPAIRS.contains(&action);
-        let session = match policy.and_then(|policy| policy.decide(&question)) {
+        let session = match info.as_ref().ok().and_then(|info| self.effect(info, action, topic)) {
             Some(Effect::Deny) if !is_repair => {
                 self.session.audit_refusal(self.action.name(), Kind::Queue.name(), name);
                 return Err(Code::AccessDenied.with(format!(
@@ -99,6 +97,19 @@ impl<'a> Call<'a> {
         // Before `info` is looked at: a caller without the right isn't told which queues exist.
         self.check(&session, right, Kind::Queue, name)?;
         Ok(Queue { info: info?, session })
+    }
+
+    /// The decision of a queue's policy on the caller's action; `None`: no statement applies.
+    pub(crate) fn effect(
+        &self,
+        queue: &QueueInfo,
+        action: Sqs,
+        topic: Option<&str>,
+    ) -> Option<Effect> {
+        let (client, options) = (self.session.client(), self.options());
+        let (user, roles) = (client.principal().name(), client.roles());
+        let question = Question { user, roles, action, topic, account: &options.account };
+        self.gateway.policies.of(queue, options)?.decide(&question)
     }
 
     /// Checks a right before something is read from the catalog on the caller's behalf.

@@ -19,8 +19,8 @@ pub(crate) struct Gateway {
     pub listener: Listener,
     pub options: Options,
     pub memory: Arc<Memory>,
-    /// Has every right. Only for reading the catalog: a queue's policy has to be read before it is
-    /// known what the caller may do.
+    /// Has every right. Only for reading the catalog and the origins of dead letters: a queue's
+    /// policy has to be read before it is known what the caller may do.
     pub catalog: Session,
     pub policies: Policies,
     /// Held while a policy or a subscription is read, changed and written back.

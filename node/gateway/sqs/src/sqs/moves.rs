@@ -1,5 +1,7 @@
 //! Message move tasks: the redrives of a dead-letter queue.
 
+use std::collections::BTreeSet;
+
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
 use kontiki_broker::Kind;
 use kontiki_broker::queues::{Redrive, Status, Task};
@@ -9,15 +11,22 @@ use super::lists::Search;
 use crate::action::Sqs;
 use crate::call::{Call, Queue};
 use crate::fault::{Code, Fault};
+use crate::message::header;
+use crate::policy::Effect;
 use crate::wire::json::document;
 use crate::wire::{Member, Writer};
 
 const RESULTS: Member = Member::new("Results", "ListMessageMoveTasksResultEntry");
 const RATE: &str = "MaxNumberOfMessagesPerSecond";
 const RATE_MAX: u32 = 500;
+/// The header that names the queue to which a task without a destination returns a message.
+const ORIGIN: &str = "kontiki.dlq.original-queue";
+/// Messages whose origins are read before a task starts, at most.
+const ORIGINS_MESSAGES_MAX: usize = 100_000;
+/// Queues or messages that are read at a time.
+const PAGE: u32 = 200;
 /// A moved message is a new one: if it fails again, these must tell of its new life.
-const FORGOTTEN: [&str; 3] =
-    ["kontiki.dlq.original-id", "kontiki.dlq.original-queue", "kontiki.dlq.original-sent-at"];
+const FORGOTTEN: [&str; 3] = ["kontiki.dlq.original-id", ORIGIN, "kontiki.dlq.original-sent-at"];
 
 pub(super) async fn start(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
     let arn = call.input.required("SourceArn")?;
@@ -34,6 +43,8 @@ pub(super) async fn start(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault
             return Err(Fault::invalid("Source and destination must be queues of the same type."));
         }
         target = destination.name;
+    } else {
+        Box::pin(check_origins(call, &source.info.name)).await?;
     }
     let redrive = Redrive {
         queue: source.info.name.clone(),
@@ -77,6 +88,53 @@ pub(super) async fn cancel(call: &Call<'_>, out: &mut Writer) -> Result<(), Faul
     let task = session.describe_redrive(&info.name, number).await?;
     out.literal("ApproximateNumberOfMessagesMoved", task.progress.moved);
     Ok(())
+}
+
+/// Refuses to return messages to a queue whose policy denies the caller to send. The broker checks
+/// the cluster's rules, but doesn't evaluate policies.
+async fn check_origins(call: &Call<'_>, source: &str) -> Result<(), Fault> {
+    let denying = denying_queues(call)?;
+    // Reading every message is costly, and most callers are denied nowhere.
+    if denying.is_empty() {
+        return Ok(());
+    }
+    let (mut count, mut next) = (0, Some(0));
+    while let Some(from) = next {
+        let page = call.gateway.catalog.peek(source, from, PAGE).await?;
+        for (message, _) in &page.messages {
+            if let Some(origin) = header(&message.headers, ORIGIN)
+                && denying.contains(origin)
+            {
+                // Refuses and audits as for a named destination.
+                call.queue_named(origin, Sqs::SendMessage, None)?;
+            }
+        }
+        count += page.messages.len();
+        if count > ORIGINS_MESSAGES_MAX {
+            call.session.audit_refusal(call.action.name(), "queue", source);
+            return Err(Code::AccessDenied.with(format!(
+                "More than {ORIGINS_MESSAGES_MAX} messages can't return to their origins, because \
+                 the policy of a queue denies sqs:SendMessage: name a DestinationArn."
+            )));
+        }
+        next = page.next;
+    }
+    Ok(())
+}
+
+/// The names of the queues whose policy denies the caller to send.
+fn denying_queues(call: &Call<'_>) -> Result<BTreeSet<String>, Fault> {
+    let (mut names, mut after) = (BTreeSet::new(), String::new());
+    loop {
+        let page = call.gateway.catalog.queue_infos("", &after, PAGE)?;
+        let Some(last) = page.last() else { return Ok(names) };
+        after.clone_from(&last.name);
+        for info in page {
+            if call.effect(&info, Sqs::SendMessage, None) == Some(Effect::Deny) {
+                names.insert(info.name);
+            }
+        }
+    }
 }
 
 fn queue<'a>(call: &Call<'a>, parameter: &str, arn: &str, action: Sqs) -> Result<Queue<'a>, Fault> {

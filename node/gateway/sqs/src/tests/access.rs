@@ -1,6 +1,7 @@
 //! Signatures, rules and policies on a node that has users.
 
 use kontiki_broker::access::{self, Kind, Names, NewUser, Right, Rights, Rule, Who};
+use kontiki_broker::queues::Create;
 use kontiki_domain::catalog::access::{ADMINISTRATOR, WRITER};
 use serde_json::{Value, json};
 
@@ -114,6 +115,30 @@ async fn a_policy_denies_what_rules_allow_and_an_administrator_can_correct_it() 
     let broken = [("label.sqs.Policy".to_owned(), "{".to_owned())];
     node.session().alter_queue("jobs", broken.into(), Vec::new(), false).await.unwrap();
     assert_eq!(ann.send().await, DENIED);
+}
+
+#[tokio::test]
+async fn a_move_task_returns_nothing_to_a_queue_whose_policy_denies_sending() {
+    let node = start().await;
+    let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+    let bob = User::new(&node, "bob", &[ADMINISTRATOR]).await;
+    for (queue, settings) in [
+        ("dead", vec![]),
+        ("jobs", vec![("time_to_live_ms", "20"), ("dead_letter", "dead")]),
+        // An invalid policy denies everybody, but no message comes from this queue.
+        ("other", vec![("label.sqs.Policy", "{")]),
+    ] {
+        let settings = settings.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned()));
+        let (queue, settings) = (queue.to_owned(), settings.collect());
+        let create = Create { queue, settings, validate_only: false, if_not_exists: false };
+        node.session().create_queue(create).await.unwrap();
+    }
+    assert_eq!(root.send().await, OK);
+    until(async || node.session().describe_queue("dead").await.unwrap().available == 1).await;
+    root.set_policy("Deny", "user/bob", "sqs:SendMessage").await;
+    let task = json!({"SourceArn": "arn:aws:sqs:us-east-1:000000000000:dead"});
+    assert_eq!(bob.call("StartMessageMoveTask", task.clone()).await, DENIED);
+    assert_eq!(root.call("StartMessageMoveTask", task).await, OK);
 }
 
 #[tokio::test]
