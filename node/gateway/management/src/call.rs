@@ -70,6 +70,13 @@ impl Call {
         Err(Failure::new(StatusCode::UNAUTHORIZED, format!("Not {} user", tag.roles().0)))
     }
 
+    /// Refuses if this node's catalog may be out of date: an answer could omit something.
+    pub(crate) fn require_current(&self) -> Result<()> {
+        // Sessions check the lease only as part of a list. No name has this prefix, so it is cheap.
+        self.session.queue_infos("\0", "", 1)?;
+        Ok(())
+    }
+
     /// Whether a parameter of the query is `true`.
     pub(crate) fn asks(&self, name: &str) -> bool {
         self.query.get(name).is_some_and(|value| value == "true")
@@ -89,6 +96,7 @@ impl Call {
         if let Some(name) = name {
             return Ok(vec![self.viewed(name)?]);
         }
+        self.require_current()?;
         let viewer = self.viewer();
         let rows = viewer.parameters(Component::Host, None);
         let default = viewer.client().may_enter(host::DEFAULT).then_some(host::DEFAULT);

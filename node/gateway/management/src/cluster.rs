@@ -14,9 +14,10 @@ pub(crate) const RABBITMQ_VERSION: &str = "4.1.0";
 /// The global parameter with the cluster's name.
 pub(crate) const NAME: &str = "cluster_name";
 
-pub(crate) fn name(call: &Call) -> Value {
+pub(crate) fn name(call: &Call) -> Result<Value> {
+    call.require_current()?;
     let row = call.unrestricted().parameter(&ParameterKey::new(Component::Global, "/", NAME));
-    row.map_or_else(|| call.session.cluster_id().into(), |row| parameters::document(&row))
+    Ok(row.map_or_else(|| call.session.cluster_id().into(), |row| parameters::document(&row)))
 }
 
 pub(crate) async fn overview(call: &Call) -> Result<Value> {
@@ -32,7 +33,7 @@ pub(crate) async fn overview(call: &Call) -> Result<Value> {
     Ok(json!({
         "product_name": "Kontiki", "product_version": env!("CARGO_PKG_VERSION"),
         "rabbitmq_version": RABBITMQ_VERSION, "management_version": RABBITMQ_VERSION,
-        "cluster_name": name(call), "node": node, "listeners": ports.collect::<Value>(),
+        "cluster_name": name(call)?, "node": node, "listeners": ports.collect::<Value>(),
         "exchange_types": kinds.collect::<Value>(),
         "rates_mode": "none", "message_stats": {}, "queue_totals": queues::totals(&queues),
         "object_totals": {

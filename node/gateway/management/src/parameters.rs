@@ -35,6 +35,7 @@ fn may_read(call: &Call, component: Component, host: Option<&str>) -> Result<()>
     if matches!(component, Component::Permission | Component::Global) {
         call.needs(Tag::Administrator)?;
     }
+    call.require_current()?;
     host.map_or(Ok(()), |host| call.host(host).map(drop))
 }
 
@@ -62,13 +63,15 @@ pub(crate) fn limits(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
 /// Limits and operator policies in the form of RabbitMQ's runtime parameters.
 pub(crate) fn runtime(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
     call.needs(Tag::Policymaker)?;
+    // First, because it checks the virtual host and the lease.
+    let of_hosts = limits(call, host)?;
     let named = |one| merged(one, json!({ "component": "vhost-limits", "name": "limits" }));
     let policies =
         call.session.parameters(Component::OperatorPolicy, host).into_iter().map(|row| {
             let (ParameterKey { host, name, .. }, value) = (&row.key, document(&row));
             json!({ "component": "operator_policy", "vhost": host, "name": name, "value": value })
         });
-    Ok(limits(call, host)?.into_iter().map(named).chain(policies).collect())
+    Ok(of_hosts.into_iter().map(named).chain(policies).collect())
 }
 
 pub(crate) fn runtime_component(name: &str) -> Result<Component> {
@@ -112,6 +115,8 @@ pub(crate) async fn put(
     body: &Value,
 ) -> Result {
     let key = ParameterKey::new(component, host, name);
+    // An old copy of a virtual host would overwrite the fields that the request omits.
+    call.require_current()?;
     let before = call.session.parameter(&key);
     let value = match component {
         Component::Host => hosts::metadata(before.as_deref(), body)?,

@@ -17,7 +17,7 @@ pub(crate) async fn get(call: &Call, path: &[&str]) -> Result<Value> {
     let second = path.get(1).copied();
     let list = match *path {
         ["overview"] => return cluster::overview(call).await,
-        ["cluster-name"] => return Ok(json!({ "name": cluster::name(call) })),
+        ["cluster-name"] => return Ok(json!({ "name": cluster::name(call)? })),
         ["whoami"] => return Ok(users::whoami(call)),
         ["auth", "hash_password", text] => return Ok(json!({ "ok": rabbitmq_hash(text) })),
         ["aliveness-test", host] => return health::aliveness(&call.host(host)?).await,

@@ -83,6 +83,7 @@ fn find(call: &Call, name: &str) -> Result<Option<Arc<User>>> {
 
 fn all(call: &Call) -> Result<Vec<Arc<User>>> {
     call.needs(Tag::Administrator)?;
+    call.require_current()?;
     let mut all: Vec<Arc<User>> = Vec::new();
     loop {
         let (page, more) = call.session.list_users(all.last().map_or("", |last| &last.name), 0)?;

@@ -49,3 +49,27 @@ async fn bad_requests_are_answered() {
     assert_eq!(node.send("Origin: null", "POST definitions", "").await.0, 403);
     assert_eq!(node.ask(ROOT, "GET queues", "").await, (200, json!([])));
 }
+
+#[tokio::test]
+async fn a_node_without_a_lease_answers_nothing_from_its_catalog() {
+    let node = node::node_without_lease().await;
+    for path in [
+        "parameters",
+        "parameters/vhost-limits",
+        "policies",
+        "operator-policies",
+        "permissions",
+        "vhost-limits",
+        "global-parameters",
+        "global-parameters/missing",
+        "users",
+        "users/missing",
+        "cluster-name",
+        "vhosts",
+    ] {
+        let (status, answer) = node.ask(ROOT, &format!("GET {path}"), "").await;
+        assert_eq!(status, 503, "{path}: {answer}");
+    }
+    assert_eq!(node.ask(ROOT, "DELETE global-parameters/missing", "").await.0, 503);
+    assert_eq!(node.ask(ROOT, "GET whoami", "").await.0, 200);
+}

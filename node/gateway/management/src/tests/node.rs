@@ -40,13 +40,25 @@ pub(super) async fn node() -> TestNode {
 pub(super) async fn node_with(access: AccessOptions) -> TestNode {
     let clock = Arc::new(|| 1_700_000_000_000);
     let broker = testing::run(Start { access, clock, ..testing::start(&Disk::new(), 0) }).await;
-    let session = broker.session(Listener::own(Protocol::Grpc), Client::anonymous());
+    let node = serve(broker).await;
     let (name, password) = ROOT.split_once(':').unwrap();
     let roles = vec!["administrator".to_owned()];
-    session
+    node.session
         .create_user(NewUser { name: name.into(), password: password.into(), roles, quota: None })
         .await
         .unwrap();
+    node
+}
+
+/// A node that is open to everybody and never runs, so it gets no lease on its catalog.
+pub(super) async fn node_without_lease() -> TestNode {
+    let (broker, committer) = Broker::start(testing::start(&Disk::new(), 0)).await.unwrap();
+    tokio::spawn(committer.run());
+    serve(broker).await
+}
+
+async fn serve(broker: Broker) -> TestNode {
+    let session = broker.session(Listener::own(Protocol::Grpc), Client::anonymous());
     let limits = AcceptOptions::new(128, 60_000);
     let acceptor =
         Acceptor::bind("api", "127.0.0.1:0", limits, Connections::default()).await.unwrap();
