@@ -129,14 +129,7 @@ impl Bench {
         attributes: Vec<Attributes>,
     ) -> Result<Enqueued, Rejection> {
         let header = header(count, self.now());
-        self.enqueue(Enqueue {
-            queue,
-            payload: 0,
-            header,
-            attributes,
-            origin: None,
-            sizes: Vec::new(),
-        })
+        self.enqueue(Enqueue { queue, ..batch_of(header, attributes) })
     }
 
     fn send(&mut self, count: u32) -> Offset {
@@ -225,6 +218,11 @@ impl Bench {
 
 fn reason(class: &str, error: &str) -> Reason {
     Reason { first: 0, count: 1, class: class.to_owned(), error: error.to_owned() }
+}
+
+/// A batch that a client sends to `QUEUE`, as the first payload of its entry.
+fn batch_of(header: BatchHeader, attributes: Vec<Attributes>) -> Enqueue {
+    Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None, sizes: Vec::new() }
 }
 
 fn header(count: u32, now_ms: i64) -> BatchHeader {

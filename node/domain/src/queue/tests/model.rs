@@ -7,7 +7,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use proptest::prelude::*;
 
 use super::reason;
-use super::{Bench, QUEUE};
+use super::{Bench, QUEUE, batch_of};
 use crate::Rejection;
 use crate::catalog::FeatureLevel;
 use crate::queue::read::{self, Standing};
@@ -362,14 +362,7 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
         Step::Spill(count) => {
             let end = bench.shard.machine.partitions().unwrap().get(QUEUE).unwrap().log_end_offset;
             let (header, attributes) = (super::header(*count, bench.now()), Vec::new());
-            let spill = super::Enqueue {
-                queue: QUEUE,
-                payload: 0,
-                header,
-                attributes,
-                origin: None,
-                sizes: Vec::new(),
-            };
+            let spill = batch_of(header, attributes);
             let payload = super::PayloadRef::Inline(vec![b'x'; 100].into());
             bench.apply(Command::Spill(spill), &[payload]).unwrap();
             let never = |number| (Offset(end.0 + u64::from(number)), (i64::MAX, None));

@@ -9,10 +9,10 @@ use std::fmt::Write as _;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::payload::PayloadRef;
 
-use super::{Bench, QUEUE, header, reason};
+use super::{Bench, QUEUE, batch_of, header, reason};
 use crate::queue::{
-    Acquire, Action, Attributes, Backoff, Command, Counter, Enqueue, Grant, Overflow,
-    PriorityOrder, QueueSettings, Reply, Retry, Settlement,
+    Acquire, Action, Attributes, Backoff, Command, Counter, Grant, Overflow, PriorityOrder,
+    QueueSettings, Reply, Retry, Settlement,
 };
 use crate::shard;
 
@@ -116,14 +116,7 @@ impl Run {
         });
         let attributes = attributes.collect();
         let header = header(count, now);
-        let enqueue = Enqueue {
-            queue: QUEUE,
-            payload: 0,
-            header,
-            attributes,
-            origin: None,
-            sizes: Vec::new(),
-        };
+        let enqueue = batch_of(header, attributes);
         let payload = PayloadRef::Inline(vec![b'x'; 100].into());
         self.apply(Command::Enqueue(enqueue), &[payload]);
     }

@@ -3,7 +3,7 @@
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::payload::PayloadRef;
 
-use super::{Bench, QUEUE, header};
+use super::{Bench, QUEUE, batch_of, header};
 use crate::Rejection;
 use crate::partition::BatchHeader;
 use crate::queue::{
@@ -17,14 +17,7 @@ impl Bench {
     fn send_bytes(&mut self, count: u32, bytes: u32) -> Result<u64, Rejection> {
         let header = BatchHeader { bytes, ..header(count, self.now()) };
         let attributes = Vec::new();
-        let enqueue = Enqueue {
-            queue: QUEUE,
-            payload: 0,
-            header,
-            attributes,
-            origin: None,
-            sizes: Vec::new(),
-        };
+        let enqueue = batch_of(header, attributes);
         let payload = PayloadRef::Inline(vec![b'x'; bytes as usize].into());
         let reply = self.apply(Command::Enqueue(enqueue), &[payload])?;
         let crate::queue::Reply::Enqueued(Enqueued { base_offset, .. }) = reply else {
@@ -114,14 +107,7 @@ fn what_another_queue_hands_over_is_taken_though_it_never_fits() {
             expires_at_ms: Some(bench.now() + 100),
             ..Attributes::default()
         }];
-        let enqueue = Enqueue {
-            queue: QUEUE,
-            payload: 0,
-            header,
-            attributes,
-            origin: Some(FROM),
-            sizes: Vec::new(),
-        };
+        let enqueue = Enqueue { origin: Some(FROM), ..batch_of(header, attributes) };
         let payload = PayloadRef::Inline(vec![b'x'; 1_200].into());
         bench.apply(Command::Enqueue(enqueue), &[payload]).unwrap();
         bench.tick();
