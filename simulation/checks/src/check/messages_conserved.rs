@@ -1,7 +1,10 @@
 //! Conservation: each acknowledged message is accounted for at the end of the run.
 //!
-//! An operation with an unknown outcome excuses the messages that it may have removed. It also ends
-//! the comparison of its queue with the model, because it may take effect at any later time.
+//! An operation with an unknown outcome may take effect at any later time. It excuses the messages
+//! that it may have removed. After such a send, only the lower bound of a queue's contents holds.
+//!
+//! No message may be listed twice: clients never repeat a send, nodes repeat only writes that they
+//! deduplicate, and the move to a dead-letter queue happens exactly once.
 
 mod model;
 
@@ -9,30 +12,32 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::model::{Model, OVERHEAD_BYTES_MAX};
 use super::queues::broken;
-use super::{Check, Deed, Evidence, Violation};
+use super::{Check, Evidence, Violation};
 use crate::history::{Answer, Call, LedgerCall, Limit, Ms, Op, Outcome, RecordName};
 
 /// The check.
 pub const MESSAGES_CONSERVED: Check = Check {
     name: "messages_conserved",
-    promise: "every acknowledged message is waiting, settled with its own receipt, dead-lettered, \
-              or dropped by a rule that also drops it when messages are sent one by one",
+    promise: "every acknowledged message is waiting once, settled with its own receipt and gone, \
+              dead-lettered once, or dropped by a rule that also drops it when messages are sent \
+              one by one",
     run,
 };
-
-/// A record that only the leader has is at risk if another leader is elected within this time.
-const ELECTION_MS: Ms = 5_000;
 
 /// The account of one queue or topic.
 #[derive(Default)]
 struct Account<'e> {
     dead_letter: Option<&'e str>,
     limit: Option<Limit>,
-    /// The models with the most and the least overhead per message, while all outcomes are known.
-    models: Option<[Model; 2]>,
+    /// The messages that must be waiting, while the leases are known.
+    fewest: Option<Model>,
+    /// The messages that may be waiting, while all outcomes are known.
+    most: Option<Model>,
     acknowledged: Vec<(RecordName, &'e Op)>,
+    /// Certainly acknowledged by a consumer, with the operation.
+    settled: BTreeMap<RecordName, &'e Op>,
     /// Possibly acknowledged by a consumer.
-    settled: BTreeSet<RecordName>,
+    maybe_settled: BTreeSet<RecordName>,
     /// Certainly rejected by a consumer.
     rejected: BTreeSet<RecordName>,
     /// Possibly deleted.
@@ -60,14 +65,22 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         let Call::Ledger(call) = &op.call else { continue };
         is_undone = *call == LedgerCall::Backup || is_undone && *call != LedgerCall::Restore;
         if !is_undone {
-            ledger.add(evidence, op, call)?;
+            ledger.add(op, call)?;
         }
     }
     for (name, account) in &ledger.accounts {
         let dead_letters = account.dead_letter.and_then(|queue| ledger.accounts.get(queue));
+        let is_dead =
+            |message: &RecordName| dead_letters.is_some_and(|queue| queue.listed.contains(message));
+        for (message, op) in &account.settled {
+            if account.listed.contains(message) || is_dead(message) {
+                let RecordName { client, number } = message;
+                let text = format!("c{client}#{number} was settled in {name}, and is still listed");
+                return Err(broken(MESSAGES_CONSERVED.name, text, &[op.id]));
+            }
+        }
         for (message, op) in &account.acknowledged {
-            let is_dead = dead_letters.is_some_and(|queue| queue.listed.contains(message));
-            if let Some(problem) = account.problem(*message, is_dead) {
+            if let Some(problem) = account.problem(*message, is_dead(message)) {
                 let RecordName { client, number } = message;
                 let by = op.call.name();
                 let text = format!("c{client}#{number}, acknowledged for {name} ({by}), {problem}");
@@ -83,24 +96,19 @@ impl<'e> Ledger<'e> {
         self.accounts.entry(name).or_default()
     }
 
-    fn add(
-        &mut self,
-        evidence: &Evidence,
-        op: &'e Op,
-        call: &'e LedgerCall,
-    ) -> Result<(), Violation> {
+    fn add(&mut self, op: &'e Op, call: &'e LedgerCall) -> Result<(), Violation> {
         match (call, op.answer()) {
             (LedgerCall::Create { queue, limit, dead_letter }, _) => {
                 let account = self.account(queue);
                 account.dead_letter = dead_letter.as_deref();
                 account.limit = *limit;
-                account.models = limit
-                    .map(|limit| [OVERHEAD_BYTES_MAX, 0].map(|bytes| Model::new(limit, bytes)));
+                account.fewest = limit.map(|limit| Model::new(limit, OVERHEAD_BYTES_MAX));
+                account.most = limit.map(|limit| Model::new(limit, 0));
             }
             (LedgerCall::Send { queue, messages }, _) => {
                 self.account(queue).send(queue, op, messages)?;
             }
-            (LedgerCall::Receive { queue }, None) => self.account(queue).models = None,
+            (LedgerCall::Receive { queue }, None) => self.account(queue).forget_models(),
             (LedgerCall::Settle { queue, messages, reject }, _) => {
                 self.account(queue).settle(op, messages, *reject);
             }
@@ -115,14 +123,11 @@ impl<'e> Ledger<'e> {
                     }
                 }
             }
-            (LedgerCall::Append { topic, message }, Some((at, answer))) => {
-                let is_weak = *answer == Answer::Produced { offset: None };
-                if !(is_weak && has_election_near(evidence, at)) {
-                    self.account(topic).acknowledged.push((*message, op));
-                }
+            (LedgerCall::Append { topic, message }, Some(_)) => {
+                self.account(topic).acknowledged.push((*message, op));
             }
             (LedgerCall::List { name }, Some((_, Answer::Messages(messages)))) => {
-                self.account(name).listed = messages.iter().copied().collect();
+                self.account(name).list(name, op, messages)?;
             }
             _ => {}
         }
@@ -130,12 +135,29 @@ impl<'e> Ledger<'e> {
     }
 }
 
-fn has_election_near(evidence: &Evidence, at: Ms) -> bool {
-    let elections = evidence.probes.iter().filter(|it| matches!(it.deed, Deed::Leads { .. }));
-    elections.filter(|it| it.shard != 0).any(|it| it.at.abs_diff(at) <= ELECTION_MS)
-}
-
 impl<'e> Account<'e> {
+    fn models(&mut self) -> impl Iterator<Item = &mut Model> {
+        self.fewest.iter_mut().chain(&mut self.most)
+    }
+
+    /// A limit does not drop leased messages, so neither bound holds with unknown leases.
+    fn forget_models(&mut self) {
+        self.fewest = None;
+        self.most = None;
+    }
+
+    fn list(&mut self, name: &str, op: &Op, messages: &[RecordName]) -> Result<(), Violation> {
+        self.listed.clear();
+        for message in messages {
+            if !self.listed.insert(*message) {
+                let RecordName { client, number } = message;
+                let text = format!("c{client}#{number} is in {name} more than once");
+                return Err(broken(MESSAGES_CONSERVED.name, text, &[op.id]));
+            }
+        }
+        Ok(())
+    }
+
     fn send(
         &mut self,
         queue: &str,
@@ -146,11 +168,11 @@ impl<'e> Account<'e> {
             Some((_, Outcome::Ok(_))) => {
                 for (message, bytes) in messages {
                     self.acknowledged.push((*message, op));
-                    self.models.iter_mut().flatten().for_each(|it| it.send(*message, *bytes));
+                    self.models().for_each(|it| it.send(*message, *bytes));
                 }
             }
             Some((_, Outcome::Refused(refusal)))
-                if refusal.kind == "THROTTLED" && self.models.is_some() =>
+                if refusal.kind == "THROTTLED" && self.most.is_some() =>
             {
                 let text = format!(
                     "{queue} refused {} messages that it takes one by one: {}",
@@ -159,42 +181,61 @@ impl<'e> Account<'e> {
                 );
                 return Err(broken(MESSAGES_CONSERVED.name, text, &[op.id]));
             }
-            Some((_, Outcome::Refused(_) | Outcome::Unknown(_))) | None => self.models = None,
+            Some((_, Outcome::Refused(_))) => {}
+            Some((_, Outcome::Unknown(_))) | None => {
+                self.most = None;
+                if let Some(fewest) = &mut self.fewest {
+                    for (_, bytes) in messages {
+                        fewest.reserve(*bytes);
+                    }
+                }
+            }
         }
         Ok(())
     }
 
-    fn settle(&mut self, op: &Op, messages: &[RecordName], reject: bool) {
+    fn settle(&mut self, op: &'e Op, messages: &[RecordName], reject: bool) {
         if let Some((_, Answer::Messages(done))) = op.answer() {
-            if reject { &mut self.rejected } else { &mut self.settled }.extend(done);
-            self.models.iter_mut().flatten().for_each(|model| model.settle(done));
+            if reject {
+                self.rejected.extend(done);
+            } else {
+                self.settled.extend(done.iter().map(|message| (*message, op)));
+            }
+            self.models().for_each(|model| model.settle(done));
             if done.len() == messages.len() {
                 return;
             }
         }
         // A node that repeats a settlement at a new leader may be told that the lease has ended.
         if !reject && op.may_be_done() {
-            self.settled.extend(messages);
+            self.maybe_settled.extend(messages);
         }
-        self.models = None;
+        self.forget_models();
     }
 
     /// The reason why a message is not accounted for.
     fn problem(&self, message: RecordName, is_dead: bool) -> Option<String> {
-        if self.settled.contains(&message) {
+        if self.settled.contains_key(&message) || self.maybe_settled.contains(&message) {
             return None;
         }
         let is_waiting = self.listed.contains(&message);
-        if let (Some([fewest, most]), Some(limit)) = (&self.models, self.limit) {
-            if fewest.keeps(message) && !is_waiting {
+        let is_rejected = self.rejected.contains(&message);
+        if is_waiting && is_rejected {
+            return Some("was rejected and still waits".to_owned());
+        }
+        // After an unknown outcome, a message may move between the listings of the two queues.
+        if is_waiting && is_dead && self.most.is_some() {
+            return Some("is both waiting and dead-lettered".to_owned());
+        }
+        if let Some(limit) = self.limit {
+            if !is_waiting && self.fewest.as_ref().is_some_and(|model| model.keeps(message)) {
                 return Some(format!("was removed; sent one by one, it stays within {limit:?}"));
             }
-            if !most.keeps(message) && is_waiting {
+            if is_waiting && self.most.as_ref().is_some_and(|model| !model.keeps(message)) {
                 return Some(format!("still waits; sent one by one, {limit:?} removes it"));
             }
         }
         let may_be_dropped = self.limit.is_some() && self.dead_letter.is_none();
-        let is_rejected = self.rejected.contains(&message);
         if is_waiting || is_dead || may_be_dropped || self.deleted && !is_rejected {
             return None;
         }

@@ -1,6 +1,5 @@
 use std::ops::Range;
 
-use super::super::Probe;
 use super::super::queues::tests::{Sample, name};
 use super::*;
 use crate::history::Refusal;
@@ -37,6 +36,10 @@ impl Script {
 
     fn unknown(self) -> Self {
         self.ending(Outcome::Unknown(String::new()))
+    }
+
+    fn refused(self, kind: &str) -> Self {
+        self.ending(Outcome::Refused(Refusal { kind: kind.to_owned(), text: String::new() }))
     }
 
     fn send(self, numbers: Range<u64>) -> Self {
@@ -96,10 +99,8 @@ fn a_byte_limit_allows_for_framing() {
 
 #[test]
 fn a_batch_is_not_refused_for_its_size() {
-    let refused = |kind: &str| {
-        let refusal = Refusal { kind: kind.to_owned(), text: String::new() };
-        Script::new(Some(Limit::Bytes(4_000)), None).send(0..9).ending(Outcome::Refused(refusal))
-    };
+    let refused =
+        |kind: &str| Script::new(Some(Limit::Bytes(4_000)), None).send(0..9).refused(kind);
     refused("UNAVAILABLE").passes();
     refused("THROTTLED").fails("refused 9 messages");
 }
@@ -135,17 +136,68 @@ fn a_publish_follows_every_binding_acknowledged_before_it() {
 }
 
 #[test]
-fn only_an_election_excuses_a_record_that_only_the_leader_had() {
-    let appended = |offset, election_at| {
-        let call = LedgerCall::Append { topic: "topic".into(), message: name(0) };
-        let mut script = Script::new(None, None).op(call, Answer::Produced { offset });
-        let deed = Deed::Leads { term: 2 };
-        script.0.0.probes.push(Probe { at: election_at, node: 1, shard: 1, replica: 1, deed });
-        script
+fn an_acknowledged_record_is_kept_also_without_an_offset() {
+    for offset in [None, Some(0)] {
+        let call = || LedgerCall::Append { topic: "topic".into(), message: name(0) };
+        let appended = || Script::new(None, None).op(call(), Answer::Produced { offset });
+        appended().list("topic", 0..1).passes();
+        appended().list("topic", 0..0).fails("(ledger-append)");
+    }
+}
+
+#[test]
+fn a_refused_send_keeps_both_bounds() {
+    let sent = || Script::new(Some(Limit::Length(3)), None).send(0..4);
+    let refused = || sent().send(4..6).refused("UNAVAILABLE");
+    refused().list(QUEUE, 1..4).passes();
+    refused().list(QUEUE, 2..4).fails("was removed");
+    refused().list(QUEUE, 0..4).fails("still waits");
+}
+
+#[test]
+fn an_unknown_send_excuses_only_the_room_that_it_needs() {
+    for limit in [Limit::Length(3), Limit::Bytes(3_500)] {
+        let sent = || Script::new(Some(limit), None).send(1..4).send(0..1).unknown();
+        sent().list(QUEUE, 1..4).passes();
+        sent().list(QUEUE, 2..4).passes();
+        sent().list(QUEUE, 3..4).fails("was removed");
+        // It may be stored after later sends.
+        sent().send(4..7).list(QUEUE, 5..7).passes();
+        sent().send(4..7).list(QUEUE, 6..7).fails("was removed");
+    }
+}
+
+#[test]
+fn unknown_leases_end_the_bounds_but_not_the_settlements() {
+    let received = || {
+        let settled = Script::new(Some(Limit::Length(3)), None).send(0..3).settle(0..1, false);
+        settled.done(LedgerCall::Receive { queue: QUEUE.into() }).unknown()
     };
-    appended(None, 1_000).passes();
-    appended(None, 9_000).fails("(ledger-append)");
-    appended(Some(0), 1_000).fails("(ledger-append)");
+    received().send(3..6).list(QUEUE, 1..6).passes();
+    received().list(QUEUE, 0..3).fails("is still listed");
+}
+
+#[test]
+fn no_message_is_listed_twice() {
+    let sent = || Script::new(Some(Limit::Length(2)), Some(DEAD)).send(0..3);
+    for queue in [QUEUE, DEAD, "topic"] {
+        let twice = Answer::Messages(vec![name(1), name(2), name(1)]);
+        sent().op(LedgerCall::List { name: queue.into() }, twice).fails("more than once");
+    }
+    sent().list(QUEUE, 1..3).list(DEAD, 0..2).fails("both waiting and dead-lettered");
+    sent().send(3..4).unknown().list(QUEUE, 1..3).list(DEAD, 0..2).passes();
+}
+
+#[test]
+fn a_certain_settlement_removes_its_message() {
+    let sent = || Script::new(None, Some(DEAD)).send(0..2);
+    sent().settle(0..1, false).list(QUEUE, 0..2).fails("is still listed");
+    sent().settle(0..1, false).list(QUEUE, 1..2).list(DEAD, 0..1).fails("is still listed");
+    sent().unknown().settle(0..1, false).list(QUEUE, 0..2).fails("is still listed");
+    sent().settle(0..1, true).list(QUEUE, 0..2).fails("was rejected and still waits");
+    sent().settle(0..1, false).unknown().list(QUEUE, 0..2).passes();
+    let call = LedgerCall::Settle { queue: QUEUE.into(), messages: names(0..2), reject: false };
+    sent().op(call, Answer::Messages(names(0..1))).list(QUEUE, 1..2).passes();
 }
 
 #[test]

@@ -122,16 +122,22 @@ async fn consume(
     let Some(leases) = ledger.receive(node, queue, count).await else { return false };
     unsettled.retain(|message| leases.iter().all(|(leased, _)| leased != message));
     let settlement = Settlement::Acknowledge { even_if_ended: false };
+    let mut are_leases_known = true;
     let work = async {
-        let unknown = |text: &str| failure(v1::ErrorKind::Unknown, text);
         let answer = ledger.try_settle(node, queue, &leases, settlement).await?;
         // If an answer between nodes was lost, other messages are leased, and no limit drops those.
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
-        match ledger.context.client.admin().describe_queue(request).await {
-            Ok(described) if described.leased == 0 => Ok(answer),
-            Ok(_) => Err(unknown("other messages are leased")),
-            Err(error) => Err(unknown(&error.message)),
-        }
+        let described = ledger.context.client.admin().describe_queue(request).await;
+        are_leases_known = described.is_ok_and(|described| described.leased == 0);
+        Ok(answer)
     };
-    ledger.op(settle_call(queue, &leases, settlement), work).await.is_some()
+    let is_answered = ledger.op(settle_call(queue, &leases, settlement), work).await.is_some();
+    if !are_leases_known {
+        // The doubt is an operation of its own, so that the settlement stays certain.
+        let call = LedgerCall::Receive { queue: queue.to_owned() };
+        let op = ledger.context.invoke(Call::Ledger(call));
+        let error = failure(v1::ErrorKind::Unknown, "other messages may be leased");
+        ledger.context.complete(op, outcome(Err(error)));
+    }
+    is_answered && are_leases_known
 }

@@ -206,8 +206,8 @@ impl Ledger {
     }
 
     /// The messages of a queue, without those on their way to another one.
-    async fn peek(&self, queue: &str) -> Result<BTreeSet<RecordName>, Error> {
-        let (mut found, mut from) = (BTreeSet::new(), 0);
+    async fn peek(&self, queue: &str) -> Result<Vec<RecordName>, Error> {
+        let (mut found, mut from) = (Vec::new(), 0);
         loop {
             let request = v1::PeekRequest { queue: queue.to_owned(), from, max_messages: 1_000 };
             let page = self.context.client.admin().peek(request).await?;
@@ -226,15 +226,16 @@ impl Ledger {
         queue: &str,
         awaited: &BTreeSet<RecordName>,
     ) -> Result<BTreeSet<RecordName>, String> {
-        let mut found = BTreeSet::new();
+        let (mut listed, mut found) = (Vec::new(), BTreeSet::new());
         for _ in 0..ATTEMPTS_MAX {
-            found = retry(queue, async || self.peek(queue).await).await?;
+            listed = retry(queue, async || self.peek(queue).await).await?;
+            found = listed.iter().copied().collect();
             if found.is_superset(awaited) {
                 break;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        let answer = Answer::Messages(found.iter().copied().collect());
+        let answer = Answer::Messages(listed);
         self.record(LedgerCall::List { name: queue.to_owned() }, answer).await;
         Ok(found)
     }

@@ -11,16 +11,28 @@ pub(super) struct Model {
     limit: Limit,
     overhead_bytes: u64,
     waiting: VecDeque<(RecordName, u64)>,
+    /// The sizes of messages that may be stored at any time, and so behind any waiting one.
+    reserved: Vec<u64>,
 }
 
 impl Model {
     pub(super) fn new(limit: Limit, overhead_bytes: u64) -> Self {
-        Self { limit, overhead_bytes, waiting: VecDeque::new() }
+        Self { limit, overhead_bytes, waiting: VecDeque::new(), reserved: Vec::new() }
     }
 
     pub(super) fn send(&mut self, message: RecordName, bytes: u64) {
         self.waiting.push_back((message, bytes + self.overhead_bytes));
-        while self.is_over_limit() {
+        self.trim();
+    }
+
+    /// Sets room aside permanently for a send with an unknown outcome.
+    pub(super) fn reserve(&mut self, bytes: u64) {
+        self.reserved.push(bytes + self.overhead_bytes);
+        self.trim();
+    }
+
+    fn trim(&mut self) {
+        while !self.waiting.is_empty() && self.is_over_limit() {
             self.waiting.pop_front();
         }
     }
@@ -34,9 +46,10 @@ impl Model {
     }
 
     fn is_over_limit(&self) -> bool {
+        let sizes = self.waiting.iter().map(|(_, bytes)| bytes).chain(&self.reserved);
         match self.limit {
-            Limit::Length(max) => self.waiting.len() as u64 > max,
-            Limit::Bytes(max) => self.waiting.iter().map(|(_, bytes)| bytes).sum::<u64>() > max,
+            Limit::Length(max) => sizes.count() as u64 > max,
+            Limit::Bytes(max) => sizes.sum::<u64>() > max,
         }
     }
 }
