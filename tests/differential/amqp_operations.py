@@ -1,8 +1,8 @@
 """Runs the same random AMQP operations against RabbitMQ and Kontiki.
 
 RabbitMQ gets the messages of a burst one by one, Kontiki all at once.
-Compares every response, the length of each queue after every operation, and where each
-message ends. Usage: amqp_operations.py FIRST_SEED COUNT
+Compares every response and confirm, the length of each queue after every operation, and
+where each message ends. Usage: amqp_operations.py FIRST_SEED COUNT
 """
 
 import sys
@@ -10,7 +10,6 @@ import tempfile
 import time
 import warnings
 from collections import Counter
-from contextlib import suppress
 from pathlib import Path
 
 import pika
@@ -33,8 +32,12 @@ class Client:
         self.connection = pika.BlockingConnection(pika.ConnectionParameters(HOST, port))
         self.confirmed = self.connection.channel()
         self.confirmed.confirm_delivery()
-        # Without confirms, a burst arrives at once, and the server may batch it.
-        self.channel = self.connection.channel() if sends_bursts else self.confirmed
+        self.channel = self.confirmed
+        self.sends_bursts, self.confirms = sends_bursts, {}
+        if sends_bursts:
+            # A blocking channel awaits each confirm, which would prevent batches.
+            self.channel = self.connection.channel()
+            self.channel._impl.confirm_delivery(self.on_confirm, lambda _: None)
         self.unsettled = []
         for kind in EXCHANGES:
             self.channel.exchange_declare(self.name(kind), kind, durable=True)
@@ -74,14 +77,36 @@ class Client:
         key = key if exchange else self.name(key)
         channel.basic_publish(self.name(exchange), key, body, properties, mandatory)
 
-    def burst(self, messages):
-        for message in messages:
-            with suppress(pika.exceptions.NackError):
-                self.send(self.channel, message, mandatory=False)
+    def on_confirm(self, frame):
+        method = frame.method
+        answer = "ack" if isinstance(method, pika.spec.Basic.Ack) else "nack"
+        first = 1 if method.multiple else method.delivery_tag
+        for tag in range(first, method.delivery_tag + 1):
+            self.confirms[tag] = self.confirms[tag] or answer
 
-    def publish(self, message):
+    def publish_at_once(self, messages):
+        """Returns the confirm of each message, or None if it did not arrive."""
+        first = len(self.confirms) + 1
+        tags = range(first, first + len(messages))
+        self.confirms |= dict.fromkeys(tags)
+        for message in messages:
+            self.send(self.channel, message, mandatory=False)
+        deadline = time.monotonic() + TIMEOUT_S
+        while not all(map(self.confirms.get, tags)) and time.monotonic() < deadline:
+            self.connection.process_data_events(0.005)
+        return [self.confirms[tag] for tag in tags]
+
+    def burst(self, messages):
+        """Returns the confirms other than "ack", by position in the burst."""
+        if self.sends_bursts:
+            answers = self.publish_at_once(messages)
+        else:
+            answers = [self.publish(message, mandatory=False) for message in messages]
+        return {at: answer for at, answer in enumerate(answers) if answer != "ack"}
+
+    def publish(self, message, mandatory=True):
         try:
-            self.send(self.confirmed, message, mandatory=True)
+            self.send(self.confirmed, message, mandatory)
         except pika.exceptions.UnroutableError:
             return "returned"
         except pika.exceptions.NackError:
