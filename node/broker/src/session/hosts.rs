@@ -15,6 +15,14 @@ use crate::session::audit::Call;
 const POLICYMAKER: &str = "policymaker";
 
 impl Session {
+    /// For answers that rest on the absence of something in this node's copy of the catalog.
+    ///
+    /// # Errors
+    /// The copy is not known to be current.
+    pub fn require_current_catalog(&self) -> Result<(), Error> {
+        self.rooms.node.catalog.require_current()
+    }
+
     /// Whether a virtual host exists.
     ///
     /// # Errors

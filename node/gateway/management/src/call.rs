@@ -72,9 +72,7 @@ impl Call {
 
     /// Refuses if this node's catalog may be out of date: an answer could omit something.
     pub(crate) fn require_current(&self) -> Result<()> {
-        // Sessions check the lease only as part of a list. No name has this prefix, so it is cheap.
-        self.session.queue_infos("\0", "", 1)?;
-        Ok(())
+        Ok(self.session.require_current_catalog()?)
     }
 
     /// Whether a parameter of the query is `true`.
