@@ -38,6 +38,13 @@ struct Slot {
     flush: Option<watch::Sender<()>>,
 }
 
+impl Slot {
+    /// Whether some of its rejections may not be stored yet.
+    fn is_rejecting(&self) -> bool {
+        self.has_rejected || self.flush.as_ref().is_some_and(|flush| !flush.is_closed())
+    }
+}
+
 /// See the module.
 pub(super) struct Channels {
     /// What has been taken since this was reset.
@@ -45,6 +52,8 @@ pub(super) struct Channels {
     link: Arc<Link>,
     channel_max: u16,
     slots: BTreeMap<u16, Slot>,
+    /// The flushes of closing channels, whose slots go before their rejections are stored.
+    closing: Vec<watch::Sender<()>>,
     /// The channels that have a batch.
     touched: Vec<u16>,
     /// Bytes of the messages whose bodies are on their way.
@@ -59,6 +68,7 @@ impl Channels {
             link: Arc::clone(link),
             channel_max: link.registered.info().channel_max,
             slots: BTreeMap::new(),
+            closing: Vec::new(),
             touched: Vec::new(),
             incomplete: Gauge::new(link.options.message_bytes_max.max(1 << 20) * INTERLEAVED_MAX),
             tasks: JoinSet::new(),
@@ -129,6 +139,15 @@ impl Channels {
             self.slot(channel).has_rejected = true;
         } else if matches!(method, AMQPClass::Queue(Queue::Delete(_))) {
             self.await_rejections(channel);
+        } else if is_last && self.slot(channel).is_rejecting() {
+            let (flush, done) = watch::channel(());
+            self.push(
+                channel,
+                Request::Flush { _done: done },
+                self.link.memory.hold(COMMAND_BYTES),
+            );
+            self.closing.retain(|earlier| !earlier.is_closed());
+            self.closing.push(flush);
         }
         let memory = self.link.memory.hold(COMMAND_BYTES + bytes * DECODED);
         self.push(channel, Request::Method(method), memory);
@@ -142,8 +161,7 @@ impl Channels {
     /// deleted, they can't become dead letters.
     fn await_rejections(&mut self, channel: u16) {
         let others = self.slots.iter().filter_map(|(number, slot)| {
-            let is_flushing = slot.flush.as_ref().is_some_and(|flush| !flush.is_closed());
-            (*number != channel && (slot.has_rejected || is_flushing)).then_some(*number)
+            (*number != channel && slot.is_rejecting()).then_some(*number)
         });
         let flushes = watch::Sender::new(());
         for other in others.collect::<Vec<_>>() {
@@ -152,8 +170,9 @@ impl Channels {
             let flush = Request::Flush { _done: flushes.subscribe() };
             self.push(other, flush, self.link.memory.hold(COMMAND_BYTES));
         }
-        if !flushes.is_closed() {
-            let wait = Request::AwaitFlushes(flushes);
+        let all = self.closing.clone().into_iter().chain([flushes]);
+        for pending in all.filter(|flush| !flush.is_closed()) {
+            let wait = Request::AwaitFlushes(pending);
             self.push(channel, wait, self.link.memory.hold(COMMAND_BYTES));
         }
     }

@@ -84,3 +84,19 @@ async fn each_of_two_concurrent_deletes_waits_for_earlier_rejections() {
     }
     all_arrive(&node).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delete_waits_for_the_rejections_of_a_closing_channel() {
+    let node = TestNode::start().await;
+    let mut client = holding(&node, false, false).await;
+    client.open(2).await;
+    client.channel = 1;
+    for name in ["a", "b", "c"] {
+        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
+    }
+    say!(client, Basic, basic::Nack, multiple = true);
+    say!(client, Channel, channel::Close);
+    client.channel = 2;
+    say!(client, Queue, queue::Delete, queue = "work".into());
+    all_arrive(&node).await;
+}
