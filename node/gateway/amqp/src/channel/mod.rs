@@ -46,7 +46,7 @@ use crate::wire::method::{Fault, PUBLISH, id_of};
 
 /// How often a channel that holds messages looks after them.
 const TICK: Duration = Duration::from_secs(1);
-/// How long `queue.delete` waits for the rejections of other channels.
+/// How long the deletion of a queue waits for the rejections of other channels.
 const FLUSH_WAIT: Duration = Duration::from_secs(10);
 
 /// See the module.

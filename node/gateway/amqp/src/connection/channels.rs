@@ -7,6 +7,7 @@ use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::basic::AMQPMethod as Basic;
 use amq_protocol::protocol::channel::AMQPMethod as Method;
 use amq_protocol::protocol::queue::AMQPMethod as Queue;
+use amq_protocol::protocol::tx::AMQPMethod as Tx;
 use kontiki_broker::memory::{Purpose, Share};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -32,10 +33,12 @@ struct Slot {
     /// Commands that have not been handed over.
     batch: Vec<Command>,
     sender: mpsc::Sender<Vec<Command>>,
-    /// It has rejected a message since its last [`Request::Flush`].
+    /// It may have rejected a message since its last [`Request::Flush`].
     has_rejected: bool,
     /// Open while that flush may be pending: a later delete must wait for it too.
     flush: Option<watch::Sender<()>>,
+    /// The end of one of its consumers may delete a queue.
+    may_auto_delete: bool,
 }
 
 impl Slot {
@@ -128,18 +131,36 @@ impl Channels {
         while self.tasks.try_join_next().is_some() {}
         self.tasks.spawn(Channel::open(&self.link, number, commands, share).run());
         let (assembly, batch) = (Assembly::default(), Vec::new());
-        self.slots
-            .insert(number, Slot { assembly, batch, sender, has_rejected: false, flush: None });
+        let slot = Slot {
+            assembly,
+            batch,
+            sender,
+            has_rejected: false,
+            flush: None,
+            may_auto_delete: false,
+        };
+        self.slots.insert(number, slot);
         Ok(())
     }
 
     async fn method(&mut self, channel: u16, method: AMQPClass, bytes: usize) {
         let is_last = matches!(method, AMQPClass::Channel(Method::Close(_) | Method::CloseOk(_)));
-        if matches!(method, AMQPClass::Basic(Basic::Reject(_) | Basic::Nack(_))) {
+        let cancels = is_last || matches!(method, AMQPClass::Basic(Basic::Cancel(_)));
+        // The rejections of a transaction take effect at its commit.
+        if matches!(
+            method,
+            AMQPClass::Basic(Basic::Reject(_) | Basic::Nack(_)) | AMQPClass::Tx(Tx::Commit(_))
+        ) {
             self.slot(channel).has_rejected = true;
-        } else if matches!(method, AMQPClass::Queue(Queue::Delete(_))) {
-            self.await_rejections(channel);
-        } else if is_last && self.slot(channel).is_rejecting() {
+        } else if let AMQPClass::Basic(Basic::Consume(consume)) = &method {
+            let may_auto_delete = self.link.host().may_auto_delete(consume.queue.as_str());
+            self.slot(channel).may_auto_delete |= may_auto_delete;
+        } else if matches!(method, AMQPClass::Queue(Queue::Delete(_)))
+            || (cancels && self.slot(channel).may_auto_delete)
+        {
+            self.await_rejections(&[channel]);
+        }
+        if is_last && self.slot(channel).is_rejecting() {
             let (flush, done) = watch::channel(());
             self.push(
                 channel,
@@ -157,11 +178,12 @@ impl Channels {
         }
     }
 
-    /// Has a channel wait for the rejections that came before on the others: once their queue is
+    /// Has channels wait for the rejections that came before on the others: once their queue is
     /// deleted, they can't become dead letters.
-    fn await_rejections(&mut self, channel: u16) {
+    fn await_rejections(&mut self, channels: &[u16]) {
+        // A lone channel waits for its own rejections anyway.
         let others = self.slots.iter().filter_map(|(number, slot)| {
-            (*number != channel && slot.is_rejecting()).then_some(*number)
+            (channels != [*number] && slot.is_rejecting()).then_some(*number)
         });
         let flushes = watch::Sender::new(());
         for other in others.collect::<Vec<_>>() {
@@ -172,8 +194,10 @@ impl Channels {
         }
         let all = self.closing.clone().into_iter().chain([flushes]);
         for pending in all.filter(|flush| !flush.is_closed()) {
-            let wait = Request::AwaitFlushes(pending);
-            self.push(channel, wait, self.link.memory.hold(COMMAND_BYTES));
+            for channel in channels {
+                let wait = Request::AwaitFlushes(pending.clone());
+                self.push(*channel, wait, self.link.memory.hold(COMMAND_BYTES));
+            }
         }
     }
 
@@ -250,6 +274,11 @@ impl Channels {
 
     /// Lets each channel finish its commands and give back its messages.
     pub(super) async fn close(mut self) {
+        let deleting = self.slots.iter().filter(|(_, slot)| slot.may_auto_delete);
+        let deleting: Vec<u16> = deleting.map(|(number, _)| *number).collect();
+        if !deleting.is_empty() {
+            self.await_rejections(&deleting);
+        }
         self.flush().await;
         self.slots.clear();
         while self.tasks.join_next().await.is_some() {}

@@ -100,3 +100,47 @@ async fn a_delete_waits_for_the_rejections_of_a_closing_channel() {
     say!(client, Queue, queue::Delete, queue = "work".into());
     all_arrive(&node).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delete_waits_for_a_commit_whose_rejections_came_before_an_earlier_delete() {
+    let node = TestNode::start().await;
+    let mut client = holding(&node, false, false).await;
+    say!(client, Tx, tx::Select);
+    hear!(client, Tx, tx::SelectOk);
+    say!(client, Basic, basic::Nack, multiple = true);
+    client.open(2).await;
+    say!(client, Queue, queue::Delete, queue = "other".into());
+    hear!(client, Queue, queue::DeleteOk);
+    client.channel = 1;
+    for name in ["a", "b", "c"] {
+        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
+    }
+    say!(client, Tx, tx::Commit);
+    client.channel = 2;
+    say!(client, Queue, queue::Delete, queue = "work".into());
+    all_arrive(&node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_auto_deletion_waits_for_earlier_rejections_on_another_channel() {
+    for ending in ["consumer", "channel", "connection"] {
+        let node = TestNode::start().await;
+        let mut client = holding(&node, false, true).await;
+        client.open(2).await;
+        client.consume("work", &[]).await;
+        client.channel = 1;
+        say!(client, Basic, basic::Cancel, consumer_tag = "work".into());
+        hear!(client, Basic, basic::CancelOk);
+        for name in ["a", "b", "c"] {
+            say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
+        }
+        say!(client, Basic, basic::Nack, multiple = true);
+        client.channel = 2;
+        match ending {
+            "consumer" => say!(client, Basic, basic::Cancel, consumer_tag = "work".into()),
+            "channel" => say!(client, Channel, channel::Close),
+            _ => say!(client, Connection, connection::Close),
+        }
+        all_arrive(&node).await;
+    }
+}

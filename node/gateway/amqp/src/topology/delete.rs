@@ -58,6 +58,12 @@ impl VirtualHost {
         Ok(u32::try_from(purged).unwrap_or(u32::MAX))
     }
 
+    /// Whether a queue may go with its last consumer. An unknown one may: its declaration can
+    /// still be waiting in a channel.
+    pub(crate) fn may_auto_delete(&self, name: &str) -> bool {
+        self.as_system().find(name).ok().flatten().is_none_or(|queue| queue.auto_delete)
+    }
+
     /// The connection ends: deletes its exclusive queues.
     pub async fn close(&self) {
         let Some(owner) = &self.owner else { return };
