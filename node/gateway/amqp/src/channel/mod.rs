@@ -121,6 +121,8 @@ impl Channel {
             }
             let congested = self.advance();
             let output = &self.link.output;
+            // Read first: a deadline that passes between the two reads must still wake this task.
+            let requeue = self.unacked.settling.requeue_deadline();
             let may_go_on = self.waiting.front().is_some_and(|next| self.is_due(next));
             let holds = self.unacked.len() > 0 || self.consumers.has_undelivered();
             tokio::select! {
@@ -136,6 +138,7 @@ impl Channel {
                     Some(batch) => self.waiting = batch.into(),
                     None => return Ok(false),
                 },
+                () = sleep_until(requeue.unwrap_or(self.next_tick)), if requeue.is_some() => {}
                 () = output.answers.room(), if may_go_on => {}
                 () = output.deliveries.room(), if congested => {}
             }
@@ -153,8 +156,8 @@ impl Channel {
             Request::Publish(_) | Request::Refused(_) => false,
         };
         // A requeued message counts for the limits of its queue before a later publish does.
-        let overtakes =
-            matches!(command.request, Request::Publish(_)) && self.unacked.settling.is_requeueing();
+        let overtakes = matches!(command.request, Request::Publish(_))
+            && self.unacked.settling.requeue_deadline().is_some();
         !self.is_committing() && !overtakes && (!waits || self.is_idle())
     }
 

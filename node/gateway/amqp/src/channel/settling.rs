@@ -17,6 +17,8 @@ use crate::link::Link;
 const UNDER_WAY_MAX: usize = 8_192;
 /// The pause after a failure that may pass.
 pub(super) const PAUSE: Duration = Duration::from_millis(250);
+/// How long publishes wait for a requeue. Its shard may be down while theirs are not.
+const REQUEUE_WAIT: Duration = Duration::from_secs(1);
 
 /// Back to its place at once, marked as redelivered.
 pub(super) fn requeue(failed: bool) -> Action {
@@ -61,6 +63,24 @@ fn goes_back(settlement: &&Settle) -> bool {
     matches!(settlement.action, Action::Release { .. } | Action::Return)
 }
 
+/// Settlements that put their message back, gathered or under way.
+#[derive(Default)]
+struct GoingBack {
+    count: usize,
+    until: Option<Instant>,
+}
+
+impl GoingBack {
+    fn add(&mut self) {
+        self.count += 1;
+        self.until = Some(Instant::now() + REQUEUE_WAIT);
+    }
+
+    fn awaited_until(&self) -> Option<Instant> {
+        self.until.filter(|until| self.count > 0 && Instant::now() < *until)
+    }
+}
+
 /// See the module.
 pub(super) struct Settling {
     link: Arc<Link>,
@@ -68,8 +88,7 @@ pub(super) struct Settling {
     gathered: BTreeMap<Arc<str>, Vec<Settle>>,
     calls: FuturesUnordered<BoxFuture<'static, (Vec<Settle>, bool)>>,
     under_way: usize,
-    /// Settlements that put their message back, gathered or under way.
-    going_back: usize,
+    going_back: GoingBack,
     /// A call was given up since this was reset.
     pub(super) has_failed: bool,
 }
@@ -77,7 +96,14 @@ pub(super) struct Settling {
 impl Settling {
     pub(super) fn new(link: &Arc<Link>) -> Self {
         let (link, gathered, calls) = (Arc::clone(link), BTreeMap::new(), FuturesUnordered::new());
-        Self { link, gathered, calls, under_way: 0, going_back: 0, has_failed: false }
+        Self {
+            link,
+            gathered,
+            calls,
+            under_way: 0,
+            going_back: GoingBack::default(),
+            has_failed: false,
+        }
     }
 
     /// Messages of streams and replies have no receipt, and need nothing.
@@ -85,7 +111,9 @@ impl Settling {
         if let Some(receipt) = receipt {
             let settlements = self.gathered.entry(Arc::clone(queue)).or_default();
             let settlement = Settle { receipt, action, said: None };
-            self.going_back += usize::from(goes_back(&&settlement));
+            if goes_back(&&settlement) {
+                self.going_back.add();
+            }
             settlements.push(settlement);
         }
     }
@@ -94,12 +122,13 @@ impl Settling {
         self.gathered.is_empty() && self.calls.is_empty()
     }
 
-    pub(super) fn is_requeueing(&self) -> bool {
-        self.going_back > 0
+    /// The latest end of the wait for pending requeues; `None`: publishes go on.
+    pub(super) fn requeue_deadline(&self) -> Option<Instant> {
+        self.going_back.awaited_until()
     }
 
     pub(super) fn permits_receiving(&self) -> bool {
-        self.going_back == 0 && self.under_way < UNDER_WAY_MAX
+        self.going_back.count == 0 && self.under_way < UNDER_WAY_MAX
     }
 
     /// Sends what has been gathered.
@@ -124,7 +153,7 @@ impl Settling {
             return std::future::pending().await;
         };
         self.under_way -= some.len();
-        self.going_back -= some.iter().filter(goes_back).count();
+        self.going_back.count -= some.iter().filter(goes_back).count();
         self.has_failed |= !done;
     }
 
@@ -133,5 +162,23 @@ impl Settling {
         while !self.is_idle() {
             self.progress().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn publishes_wait_only_briefly_for_a_requeue_that_is_stuck() {
+        let mut going_back = GoingBack::default();
+        going_back.add();
+        assert_eq!(going_back.awaited_until(), Some(Instant::now() + REQUEUE_WAIT));
+        sleep(REQUEUE_WAIT).await;
+        assert_eq!(going_back.awaited_until(), None);
+        going_back.add();
+        assert!(going_back.awaited_until().is_some());
+        going_back.count -= 2;
+        assert_eq!(going_back.awaited_until(), None);
     }
 }
