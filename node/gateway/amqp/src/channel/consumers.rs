@@ -14,6 +14,7 @@ use kontiki_broker::{Error, Kind};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::feed::queue::stored;
 use super::feed::{Event, Feed, Source};
 use super::unacked::{Origin, Unacked};
 use crate::gauge::Charge;
@@ -118,19 +119,27 @@ impl Consumers {
         !self.turns.is_empty()
     }
 
-    pub(super) fn add(&mut self, tag: String, origin: Origin, source: Source, memory: Share) {
+    pub(super) fn add(&mut self, tag: String, origin: Origin, mut source: Source, memory: Share) {
         self.last_number += 1;
         let number = self.last_number;
         if matches!(source, Source::Replies(_)) {
             self.replies = Some((number, origin.name.as_str().into()));
         }
         let origin = Arc::new(Origin { consumer: Some(number), ..origin });
+        let mut undelivered = VecDeque::new();
+        if let Source::Queue(attached) = &mut source
+            && !attached.first.is_empty()
+        {
+            let first = std::mem::take(&mut attached.first);
+            undelivered.extend(first.into_iter().map(|message| stored(&origin, message)));
+            self.turns.push_back(number);
+        }
         let consumer = Consumer {
             tag,
             feed: Feed::start(&self.link, &origin, source, self.events.0.clone()),
             origin,
             has_asked: false,
-            undelivered: VecDeque::new(),
+            undelivered,
             arrived: Instant::now(),
             held: 0,
             _counted: (self.link.consumers.add(1), memory),

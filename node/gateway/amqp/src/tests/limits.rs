@@ -101,6 +101,21 @@ async fn a_consumer_counts_from_its_consume_ok_on() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_first_messages_of_a_consumer_go_back_if_its_client_does_not_read() {
+    let node = TestNode::start().await;
+    let (mut publisher, mut deaf) = (confirming(&node).await, node.connect().await);
+    publisher.declare_limited(LIMITS[0], "drop-head").await;
+    assert_eq!(publisher.burst(3).await, 3);
+    deaf.consume("q", &[]).await;
+    deaf.publish("q", &["x".repeat(100_000).as_str(); 30]).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    say!(deaf, Basic, basic::Consume, queue = "limited".into());
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(node.session().describe_queue("limited").await.unwrap().available, 3);
+    expect_in(&node, "limited", 0..3).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_consumer_makes_no_room() {
     let node = TestNode::start().await;
     let mut client = confirming(&node).await;

@@ -30,6 +30,8 @@ pub(in crate::channel) struct Attached {
     exclusive: bool,
     /// Kept when the consumer ends: messages may be on their way.
     receiving: Option<Receiving>,
+    /// Leased by [`Self::announce`]. The channel takes them at once: nothing renews them here.
+    pub(in crate::channel) first: Vec<Message>,
 }
 
 pub(in crate::channel) fn stored(origin: &Origin, message: Message) -> Stored {
@@ -49,12 +51,11 @@ impl Attached {
     ) -> Result<Self, Error> {
         let (queue_id, consumer) = (session.queue_info(queue)?.id, session.consumer_id());
         session.attach(queue, &consumer, exclusive).await?;
-        Ok(Self { queue_id, consumer, priority, exclusive, receiving: None })
+        Ok(Self { queue_id, consumer, priority, exclusive, receiving: None, first: Vec::new() })
     }
 
     /// Makes the consumer's credit known to a queue whose limits depend on it, so that it counts
-    /// for a burst right after `consume-ok`. A short first receive does that; its result is the
-    /// feed's first.
+    /// for a burst right after `consume-ok`. A short first receive does that.
     pub(in crate::channel) async fn announce(
         &mut self,
         session: &Session,
@@ -64,8 +65,8 @@ impl Attached {
     ) {
         if credit > 0 && session.queue_info(queue).is_ok_and(|it| it.settings.exempts_demand()) {
             let receive = self.request(queue, credit.min(MESSAGES_MAX), lease_ms, 1);
-            let received = session.receive(receive).await;
-            self.receiving = Some(std::future::ready(received).boxed());
+            // The feed's own receive meets a lasting error again, and reports it.
+            self.first = session.receive(receive).await.unwrap_or_default();
         }
     }
 
@@ -91,7 +92,7 @@ impl Attached {
                 return Some(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, "it is deleted"));
             }
             if let Some(max) = wanted {
-                let receiving = self.receiving.take().unwrap_or_else(|| self.receive(outlet, max));
+                let receiving = self.receive(outlet, max);
                 let received = outlet.unless_ended(self.receiving.insert(receiving)).await?;
                 self.receiving = None;
                 match received {
