@@ -128,10 +128,12 @@ impl Session {
         let document: Value = serde_json::from_str(&policy.value).unwrap_or_default();
         let word = |key: &str| document["definition"][key].as_str();
         let key = word("dead-letter-routing-key").filter(|key| !key.is_empty());
-        // A key alone applies to the exchanges that queues name, the default one among them.
-        let dead_letters = word("dead-letter-exchange").or(key.map(|_| ""));
-        let routes =
-            [(Kind::Queue, dead_letters, key), (Kind::Exchange, word("alternate-exchange"), None)];
+        let routes = [
+            (Kind::Queue, word("dead-letter-exchange"), key),
+            // A queue's own exchange overrides the policy's, and may be the default one.
+            (Kind::Queue, key.map(|_| ""), key),
+            (Kind::Exchange, word("alternate-exchange"), None),
+        ];
         for (kind, exchange, key) in routes {
             let Some(exchange) = exchange else { continue };
             let name = &*host::native(host, exchange);

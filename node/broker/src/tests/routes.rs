@@ -192,6 +192,8 @@ async fn a_policy_yields_to_deny_rules() {
         ("^a", r#""dead-letter-exchange":"","dead-letter-routing-key":"other""#, true),
         ("^a", r#""dead-letter-exchange":"","dead-letter-routing-key":"ledger""#, false),
         ("^a", r#""dead-letter-routing-key":"ledger""#, false),
+        ("^a", r#""dead-letter-exchange":"other","dead-letter-routing-key":"other""#, true),
+        ("^a", r#""dead-letter-exchange":"other","dead-letter-routing-key":"ledger""#, false),
     ] {
         let value = format!(r#"{{"pattern":"{pattern}","definition":{{{definition}}}}}"#);
         let policy = Parameter { key: ParameterKey::new(Component::Policy, "/", "p"), value };

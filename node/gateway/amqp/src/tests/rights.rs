@@ -8,6 +8,7 @@ use serde_json::json;
 use super::client::{Client, hear, say, table, text};
 use super::node::TestNode;
 use crate::Options;
+use crate::topology::VirtualHost;
 
 /// A node where ann has all permissions, but may not write to `ledger`.
 async fn start() -> (TestNode, AuditFile) {
@@ -58,6 +59,23 @@ async fn dead_letters_reach_no_denied_queue_through_the_default_exchange() {
     say!(client, Queue, queue::Declare, queue = "q".into(), durable = true, arguments = arguments);
     client.refused(403, "refused").await;
     assert_only(&file.take(&node.0.broker), "ann amqp create_queue queue q denied:");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_does_not_combine_its_exchange_with_a_native_routing_key() {
+    let (node, _file) = start().await;
+    let (mut client, session) = (ann(&node).await, node.session());
+    client.declare("q", &[]).await;
+    let set = [("dead_letter_routing_key".to_owned(), "ledger".to_owned())];
+    session.alter_queue("q", set.into(), Vec::new(), false).await.unwrap();
+    let key = ParameterKey::new(Component::Policy, "/", "p");
+    let value = json!({ "pattern": "", "definition": { "dead-letter-exchange": "" } });
+    session.set_parameter(Parameter { key, value: value.to_string() }).await.unwrap();
+    let host = VirtualHost::open(&node.0.broker, node.session(), "/").unwrap();
+    host.apply_policies().await.unwrap();
+    let queue = session.queue_info("q").unwrap();
+    assert_eq!(queue.settings.dead_letter_exchange.as_deref(), Some("vhost:/:"));
+    assert_eq!(queue.settings.dead_letter_routing_key, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,6 +14,8 @@ use super::{Queue, QueueType, Refusal, VirtualHost};
 const AT_ONCE: usize = 16;
 /// How often a change is tried while others change the same queue.
 const ATTEMPTS: usize = 8;
+/// The settings that together name the destination of dead letters.
+const ROUTE: [&str; 2] = ["dead_letter_exchange", "dead_letter_routing_key"];
 
 impl VirtualHost {
     /// Whether the limits of a queue of this type can count as in RabbitMQ.
@@ -71,8 +73,13 @@ impl VirtualHost {
         let limits_ready = queue.declaration.limits_ready || self.limits_ready(queue.kind);
         let declaration = Declaration { policy, limits_ready, ..queue.declaration };
         let mut set = declaration.settings(self.name());
-        let reset = before.keys().filter(|name| !set.contains_key(*name)).cloned().collect();
-        set.retain(|name, value| before.get(name) != Some(value));
+        // A route is replaced whole: with a half that was set natively, nobody has checked it.
+        let is_rerouted = ROUTE.iter().any(|name| before.get(*name) != set.get(*name));
+        let route: &[&str] = if is_rerouted { &ROUTE } else { &[] };
+        let others = before.keys().map(String::as_str).filter(|name| !route.contains(name));
+        let names = others.chain(route.iter().copied());
+        let reset = names.filter(|name| !set.contains_key(*name)).map(str::to_owned).collect();
+        set.retain(|name, value| route.contains(&name.as_str()) || before.get(name) != Some(value));
         if queue.kind == QueueType::Stream {
             self.system.alter_topic(&queue.native, set, reset, false).await?;
             return self.mark_stream(&queue.native, &declaration).await;
