@@ -177,6 +177,7 @@ async fn act(
                 v1::ReleaseRequest { queue, receipts, failed, ..v1::ReleaseRequest::default() };
             admin.release(request).await?
         }
+        Action::Return => unreachable!("only a node returns a message"),
         Action::Reject => {
             let request = v1::RejectRequest { queue, receipts, ..v1::RejectRequest::default() };
             admin.reject(request).await?

@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use kontiki_client::{Error, v1};
 use rand::Rng as _;
 use tokio::sync::mpsc;
@@ -171,6 +172,8 @@ struct Session {
     in_hand: Vec<(Delivery, String)>,
     /// Settlements without a result, in the order in which they were asked for.
     asked: VecDeque<Asked>,
+    /// The stream has ended with an error.
+    has_failed: bool,
 }
 
 struct Asked {
@@ -216,7 +219,8 @@ impl Session {
         let opened = timeout(PATIENCE, opened).await;
         let late = |_| failure(v1::ErrorKind::Unknown, "no answer in time");
         let answers = opened.map_err(late)?.map_err(|status| direct::error(&status))?.into_inner();
-        Ok(Self { requests, answers, credit, in_hand: Vec::new(), asked: VecDeque::new() })
+        let (in_hand, asked) = (Vec::new(), VecDeque::new());
+        Ok(Self { requests, answers, credit, in_hand, asked, has_failed: false })
     }
 
     /// Takes what comes next, if something does; whether the stream goes on.
@@ -234,6 +238,7 @@ impl Session {
                 return Ok(false);
             }
             Ok(Err(status)) => {
+                self.has_failed = true;
                 // Without credit nothing can have come that wasn't seen.
                 let unseen = Outcome::Unknown(direct::error(&status).to_string());
                 context.complete(op, if self.credit > 0 { unseen } else { nothing() });
@@ -338,7 +343,13 @@ impl Session {
     }
 
     /// Goes without a word. What had come, or comes now, is not seen.
-    fn drop_all(self, context: &Context) {
+    fn drop_all(mut self, context: &Context) {
+        while let Some(answer) = self.answers.message().now_or_never() {
+            self.has_failed |= answer.is_err();
+            if !matches!(answer, Ok(Some(_))) {
+                break;
+            }
+        }
         if self.credit > 0 {
             let op = context.invoke(receive(self.credit));
             context.complete(op, Outcome::Unknown("nobody reads it".to_owned()));
@@ -346,7 +357,8 @@ impl Session {
         self.end(context);
     }
 
-    /// What isn't settled is given back by the node, as failed.
+    /// What isn't settled is given back by the node: as failed, unless the node itself has ended
+    /// the stream. The client can't tell that from a broken connection.
     fn end(self, context: &Context) {
         let mut in_hand = self.in_hand;
         let unknown = || Outcome::Unknown("the stream has ended".to_owned());
@@ -354,12 +366,15 @@ impl Session {
             context.complete(op, unknown());
             in_hand.push((delivery, receipt));
         }
+        let returned = self.has_failed.then_some(Action::Return);
         for (delivery, _) in in_hand {
             let Delivery { message_id, number, .. } = delivery;
-            let (queue, delivery) = (BULKY.to_owned(), number);
-            let call = Call::Settle { queue, message_id, delivery, action: Action::Fail };
-            let op = context.invoke(call);
-            context.complete(op, unknown());
+            for action in [Action::Fail].into_iter().chain(returned) {
+                let (queue, message_id) = (BULKY.to_owned(), message_id.clone());
+                let op =
+                    context.invoke(Call::Settle { queue, message_id, delivery: number, action });
+                context.complete(op, unknown());
+            }
         }
     }
 }
@@ -371,6 +386,7 @@ fn wire(action: Action) -> Option<v1::settlement::Action> {
         Action::Acknowledge => Wire::Acknowledge(Acknowledged { even_if_ended: false }),
         Action::Release => released(false),
         Action::Fail => released(true),
+        Action::Return => return None,
         Action::Reject => Wire::Reject(Rejected::default()),
         Action::Extend => Wire::Extend(Extended { lease_ms: LEASE_MS }),
     })

@@ -75,7 +75,7 @@ pub(super) fn received(evidence: &Evidence) -> BTreeMap<Place<'_>, Vec<Got<'_>>>
         }
     }
     for deliveries in all.values_mut() {
-        deliveries.sort_by_key(|got| got.delivery.number);
+        deliveries.sort_by_key(|got| (got.delivery.number, got.delivery.granted_ms));
     }
     all
 }
@@ -151,12 +151,18 @@ fn one_lease(evidence: &Evidence) -> Result<(), Violation> {
             let [former, next] = pair else { continue };
             let ops = [former.op.id, next.op.id];
             let (before, after) = (former.delivery, next.delivery);
+            let asked = settlements.get(&(place, before.number));
+            let asked = asked.map(Vec::as_slice).unwrap_or_default();
             if before.number == after.number {
+                let is_returned = |(op, action): &(&Op, Action)| {
+                    *action == Action::Return && op.client == former.op.client && op.may_be_done()
+                };
+                if asked.iter().any(is_returned) {
+                    continue;
+                }
                 let text = format!("{place:?}: two deliveries are number {}", after.number);
                 return Err(broken(ONE_LEASE_AT_A_TIME.name, text, &ops));
             }
-            let asked = settlements.get(&(place, before.number));
-            let asked = asked.map(Vec::as_slice).unwrap_or_default();
             let given_back = asked.iter().any(|(op, action)| {
                 matches!(action, Action::Release | Action::Fail) && op.may_be_done()
             });

@@ -134,6 +134,17 @@ fn leases_do_not_overlap() {
 }
 
 #[test]
+fn only_a_returned_delivery_is_not_counted() {
+    let mut sample = Sample::new();
+    sample.receive("jobs", &[(0, "1-0", 1, 0)]);
+    sample.settle("jobs", "1-0", 1, Action::Fail, 0);
+    sample.receive("jobs", &[(0, "1-0", 1, 50)]);
+    assert!(text(one_lease(&sample.0)).contains("two deliveries are number 1"));
+    sample.settle("jobs", "1-0", 1, Action::Return, 0);
+    assert_eq!(one_lease(&sample.0), Ok(()));
+}
+
+#[test]
 fn a_message_has_one_id() {
     let mut sample = Sample::new();
     sample.send("jobs", 0, "1-0", None);

@@ -244,6 +244,8 @@ pub enum Action {
     Extend,
     /// It is dead-lettered.
     Reject,
+    /// The node has ended the stream: it is delivered again, and this delivery is not counted.
+    Return,
 }
 
 /// Where a subscription is begun anew.
