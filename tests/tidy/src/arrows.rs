@@ -125,6 +125,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-client", &["kontiki-proto", "kontiki-records"]),
     ("kontiki-archive", &["kontiki-client", "kontiki-proto"]),
     ("kontiki-figures", &[]),
+    ("kontiki-aged", &["kontiki-client", "kontiki-figures"]),
     ("kontiki-peers", &["kontiki-client", "kontiki-figures"]),
     ("kontiki-text", &[]),
     (
@@ -147,6 +148,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kontiki",
         &[
+            "kontiki-aged",
             "kontiki-amqp",
             "kontiki-archive",
             "kontiki-broker",

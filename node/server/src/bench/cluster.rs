@@ -4,6 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -15,6 +16,9 @@ use crate::dev;
 
 /// How long a cluster may take to be ready.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Clusters of this process so far: a workload may have several at a time.
+static STARTED: AtomicU32 = AtomicU32::new(0);
 
 /// Nodes that run.
 pub struct Cluster {
@@ -46,7 +50,8 @@ impl Cluster {
         config: Option<&Path>,
         connections: Connections,
     ) -> anyhow::Result<Self> {
-        let folder = dir.join(format!(".kontiki-bench-{}", std::process::id()));
+        let number = STARTED.fetch_add(1, Ordering::Relaxed);
+        let folder = dir.join(format!(".kontiki-bench-{}-{number}", std::process::id()));
         fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
         let folder = fs::canonicalize(&folder)?;
         let ports = free_ports(5 * count as usize)?;
@@ -137,8 +142,13 @@ impl Cluster {
     }
 
     /// Where clients reach the nodes.
-    fn addresses(&self) -> Vec<String> {
+    pub fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.client)).collect()
+    }
+
+    /// The HTTP address of the first node.
+    pub fn http_address(&self) -> String {
+        format!("127.0.0.1:{}", self.nodes.first().map_or(0, |node| node.http))
     }
 
     /// Where SQS clients reach the nodes, beginning with the node `first`.

@@ -6,6 +6,7 @@
 //! rates depend on the disk and on whatever else the machine does; the raw disk is measured in the
 //! same run, to be divided by.
 
+mod aged;
 mod cluster;
 mod connections;
 mod consume;
@@ -101,6 +102,9 @@ enum Workload {
     Kafka(kafka::KafkaArgs),
     /// The protocol of SQS beside gRPC on the same queue, and idle long polls. Not part of `all`.
     Sqs(sqs::SqsArgs),
+    /// A cluster with a long history beside a fresh one, and the cost of idle consumers. Fails if
+    /// history leaves rows or bytes behind. Not part of `all`.
+    Aged(kontiki_aged::AgedArgs),
     /// All of these, and one table.
     All,
 }
@@ -126,6 +130,9 @@ pub async fn run(mut args: BenchArgs, tls: bool, json: bool) -> anyhow::Result<(
             "--compare, --tls and --users are for our own workloads, not for peers"
         );
         return peers::run(&args, own, json).await;
+    }
+    if let Workload::Aged(own) = &args.workload {
+        return Box::pin(aged::run(&args, own, json)).await;
     }
     let repetitions = args.repetitions();
     let systems = args.systems();
@@ -163,6 +170,7 @@ async fn once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         #[cfg(feature = "kafka-bench")]
         Workload::Kafka(own) => kafka::run(args, own).await?,
         Workload::Sqs(own) => Box::pin(sqs::run(args, own)).await?,
+        Workload::Aged(_) => unreachable!("it has a table of its own"),
         Workload::All => all(args).await?,
     })
 }

@@ -1,0 +1,69 @@
+//! Counts of a cluster's state. Unlike times, they are the same on every machine, and have limits.
+
+use anyhow::Context as _;
+use kontiki_client::v1;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::{Row, Scale, Target};
+
+const APPLIED: &str = "kontiki_raft_applied_entries";
+
+/// An abandoned producer leaves its record and its sequence, a group its offset, until they expire.
+const ROWS_PER_ABANDONED: u64 = 6;
+const BYTES_PER_ABANDONED: u64 = 1 << 10;
+/// For state that does not grow with history, such as the batch of the leased message.
+const SPARE_ROWS: u64 = 100;
+const SPARE_BYTES: u64 = 1 << 20;
+
+/// The state of all shards, counted once and not for each replica.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Counts {
+    rows: u64,
+    /// Of keys, values and payloads.
+    bytes: u64,
+}
+
+impl Counts {
+    /// Reads a backup, which has every row.
+    pub async fn of(cluster: &Target) -> anyhow::Result<Self> {
+        let admin = cluster.client.admin();
+        let backup = admin.begin_backup(v1::BeginBackupRequest::default()).await?;
+        let mut counts = Self::default();
+        for &v1::BackupShard { shard, node_id } in &backup.shards {
+            let backup_id = backup.backup_id.clone();
+            let request = v1::ReadBackupRequest { backup_id, shard, node_id, ..Default::default() };
+            let mut parts = admin.read_backup(request).await?;
+            while let Some(part) = parts.next().await? {
+                for row in part.rows {
+                    let payload = row.payload.map_or(0, |payload| payload.len());
+                    counts.rows += 1;
+                    counts.bytes += (row.key.len() + row.value.len() + payload) as u64;
+                }
+            }
+        }
+        let node_ids = backup.shards.iter().map(|shard| shard.node_id).collect();
+        admin.end_backup(v1::EndBackupRequest { backup_id: backup.backup_id, node_ids }).await?;
+        Ok(counts)
+    }
+}
+
+/// Temporary queues and settled messages may leave nothing.
+pub fn rows([fresh, aged]: [Counts; 2], scale: Scale) -> [Row; 2] {
+    let rows_max = fresh.rows + scale.abandoned * ROWS_PER_ABANDONED + SPARE_ROWS;
+    let bytes_max = fresh.bytes + scale.abandoned * BYTES_PER_ABANDONED + SPARE_BYTES;
+    [
+        Row::counted("stored rows", [fresh.rows, aged.rows], rows_max),
+        Row::counted("stored bytes", [fresh.bytes, aged.bytes], bytes_max),
+    ]
+}
+
+/// The log entries that one node has applied so far, in all shards.
+pub async fn log_entries(cluster: &Target) -> anyhow::Result<u64> {
+    let mut stream = TcpStream::connect(&cluster.http_address).await?;
+    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
+    let mut metrics = String::new();
+    stream.read_to_string(&mut metrics).await?;
+    let value = metrics.lines().find_map(|line| line.strip_prefix(APPLIED)?.trim().parse().ok());
+    value.with_context(|| format!("the metrics at {} lack {APPLIED}", cluster.http_address))
+}

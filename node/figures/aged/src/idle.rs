@@ -1,0 +1,101 @@
+//! The latency of another client, with and without idle consumers.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use kontiki_client::v1::{self, queue_client::QueueClient};
+use kontiki_figures::Latencies;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tonic::transport::Endpoint;
+
+use crate::operations::{QUEUE, concurrently, create_queue, send, settle};
+use crate::{Row, Scale, TURNS, Target, counts};
+
+/// The consumers share this many empty queues.
+const QUEUES: u64 = 100;
+/// Fewer than the streams that a node allows on a connection.
+const CONSUMERS_PER_CONNECTION: u64 = 200;
+/// For the consumers to start or end, and for counting log entries.
+const PAUSE: Duration = Duration::from_secs(3);
+
+/// One measurement.
+struct Sample {
+    latencies: Latencies,
+    /// Committed during a pause.
+    log_entries: u64,
+}
+
+pub async fn measure(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Result<[Row; 3]> {
+    let admin = &cluster.client.admin();
+    concurrently(QUEUES, 16, |number| async move { create_queue(admin, &queue(number)).await })
+        .await?;
+    let mut turns = Vec::new();
+    for _ in 0..TURNS {
+        let without = sample(cluster, scale, body).await?;
+        let mut consumers = start(cluster, scale.idle_consumers).await?;
+        let with = sample(cluster, scale, body).await?;
+        if let Some(ended) = consumers.try_join_next() {
+            ended??;
+        }
+        consumers.shutdown().await;
+        turns.push([without, with]);
+    }
+    let name = format!("{} idle consumers", scale.idle_consumers);
+    let latency = |label: &str, quantile: f64| {
+        let of = |sample: &Sample| sample.latencies.ms(quantile).unwrap_or(f64::NAN);
+        let turns: Vec<[f64; 2]> = turns.iter().map(|turn| turn.each_ref().map(of)).collect();
+        Row::measured(format!("{name}: {label} ms of another client"), 2, &turns).with_target(1.2)
+    };
+    let entries = [0, 1].map(|side| turns.iter().map(|turn| turn[side].log_entries).sum());
+    // One periodic command for each queue, let alone each consumer, would exceed this.
+    let entries_max = entries[0] + QUEUES * TURNS as u64 / 2;
+    let entries = Row::counted(format!("{name}: log entries"), entries, entries_max);
+    Ok([latency("p50", 0.5), latency("p99", 0.99), entries])
+}
+
+fn queue(number: u64) -> String {
+    format!("idle-{}", number % QUEUES)
+}
+
+/// Sends, receives and acknowledges one message at a time.
+async fn sample(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Result<Sample> {
+    sleep(PAUSE).await;
+    let before = counts::log_entries(cluster).await?;
+    sleep(PAUSE).await;
+    let log_entries = counts::log_entries(cluster).await?.saturating_sub(before);
+    let (admin, mut latencies) = (cluster.client.admin(), Latencies::default());
+    for _ in 0..scale.calls {
+        let started = Instant::now();
+        send(&admin, QUEUE, 1, body).await?;
+        settle(&admin, QUEUE, 1).await?;
+        latencies.note(started.elapsed());
+    }
+    Ok(Sample { latencies, log_entries })
+}
+
+/// Opens streams at all nodes in turn, whichever leads their queue. A task ends only with an error.
+async fn start(cluster: &Target, count: u64) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
+    let mut consumers = JoinSet::new();
+    let firsts =
+        (0..count.div_ceil(CONSUMERS_PER_CONNECTION)).map(|n| n * CONSUMERS_PER_CONNECTION);
+    for (first, address) in firsts.zip(cluster.addresses.iter().cycle()) {
+        let channel = Endpoint::from_shared(format!("http://{address}"))?.connect().await?;
+        let mut client = QueueClient::new(channel);
+        for number in first..count.min(first + CONSUMERS_PER_CONNECTION) {
+            let queue = queue(number);
+            let request = v1::StreamingReceiveRequest { queue, credit: 1, ..Default::default() };
+            let requests = stream::iter([request]).chain(stream::pending());
+            let opened = client.streaming_receive(requests).await;
+            let mut responses =
+                opened.with_context(|| format!("starting idle consumer {number}"))?.into_inner();
+            consumers.spawn(async move {
+                let response = responses.message().await;
+                bail!("idle consumer {number} got {response:?}")
+            });
+        }
+    }
+    Ok(consumers)
+}

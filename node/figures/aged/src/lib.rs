@@ -1,0 +1,137 @@
+//! `kontiki bench aged`: the cost of history and of idle consumers. No part of a node.
+//!
+//! Two clusters have the same live data, and one of them gets a history. Both are then measured by
+//! turns, so that a machine that is slower for a while slows both.
+
+mod counts;
+mod history;
+mod idle;
+mod operations;
+mod report;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use kontiki_client::Client;
+use kontiki_figures::Cost;
+
+use self::counts::Counts;
+use self::operations::Operation;
+pub use self::report::{Row, check, table};
+
+/// Turns of each measurement; a figure is their median.
+const TURNS: usize = 5;
+
+/// Options of `bench aged`.
+#[derive(Debug, Clone, Args)]
+pub struct AgedArgs {
+    /// Temporary queues that the aged cluster has seen. Default: 100,000; with --short 3,000.
+    #[arg(long)]
+    queues: Option<u64>,
+    /// Abandoned groups, and as many abandoned producers. Default: 10,000; with --short 200.
+    #[arg(long)]
+    abandoned: Option<u64>,
+    /// Messages that were settled behind a leased one. Default: 5,000,000; with --short 200,000.
+    #[arg(long)]
+    settled: Option<u64>,
+    /// Idle consumers, spread over all nodes. Default: 10,000; with --short 4,000.
+    #[arg(long)]
+    idle_consumers: Option<u64>,
+}
+
+/// A running cluster.
+#[derive(Debug)]
+pub struct Target {
+    /// A client of all nodes.
+    pub client: Client,
+    /// The client address of each node, without TLS.
+    pub addresses: Vec<String>,
+    /// The HTTP address of one node.
+    pub http_address: String,
+    /// The processes of the nodes.
+    pub pids: Vec<u32>,
+}
+
+impl Target {
+    fn cost(&self) -> Cost {
+        Cost::of_trees(&self.pids)
+    }
+}
+
+/// The size of a run.
+#[derive(Debug, Clone, Copy)]
+struct Scale {
+    queues: u64,
+    abandoned: u64,
+    settled: u64,
+    idle_consumers: u64,
+    /// Calls of each operation in a turn.
+    calls: u64,
+    /// How long background work may catch up before anything is measured.
+    pause: Duration,
+}
+
+impl AgedArgs {
+    fn scale(&self, is_short: bool) -> Scale {
+        let choose = |short, long| if is_short { short } else { long };
+        Scale {
+            queues: self.queues.unwrap_or(choose(3_000, 100_000)),
+            abandoned: self.abandoned.unwrap_or(choose(200, 10_000)),
+            settled: self.settled.unwrap_or(choose(200_000, 5_000_000)),
+            idle_consumers: self.idle_consumers.unwrap_or(choose(4_000, 10_000)),
+            calls: choose(300, 1_500),
+            pause: Duration::from_secs(choose(10, 60)),
+        }
+    }
+
+    /// Ages the second cluster and compares it with the first. `progress` gets a line per phase.
+    ///
+    /// # Errors
+    /// A call to a cluster fails.
+    pub async fn run(
+        &self,
+        clusters: [&Target; 2],
+        is_short: bool,
+        body: &Bytes,
+        progress: &(dyn Fn(&str) + Sync),
+    ) -> anyhow::Result<Vec<Row>> {
+        let (scale, [fresh, aged]) = (self.scale(is_short), clusters);
+        for cluster in clusters {
+            history::create_live_data(cluster, body).await?;
+        }
+        history::age(aged, scale, progress).await?;
+        tokio::time::sleep(scale.pause).await;
+        let counts = [Counts::of(fresh).await?, Counts::of(aged).await?];
+        progress("measuring both clusters by turns");
+        let mut rows = compare(clusters, scale, body).await?;
+        rows.extend(counts::rows(counts, scale));
+        progress("measuring idle consumers");
+        rows.extend(idle::measure(aged, scale, body).await?);
+        Ok(rows)
+    }
+}
+
+/// CPU time of each operation, and memory.
+async fn compare(clusters: [&Target; 2], scale: Scale, body: &Bytes) -> anyhow::Result<Vec<Row>> {
+    let mut cpu = Operation::ALL.map(|_| Vec::new());
+    let mut memory = Vec::new();
+    for _ in 0..TURNS {
+        for (operation, turns) in Operation::ALL.into_iter().zip(&mut cpu) {
+            let mut turn = [0.0; 2];
+            for (cluster, cpu_ms) in clusters.into_iter().zip(&mut turn) {
+                let before = cluster.cost();
+                operation.repeat(cluster, scale.calls, body).await?;
+                *cpu_ms = cluster.cost().since(before).cpu_s * 1e3 / scale.calls as f64;
+            }
+            turns.push(turn);
+        }
+        memory.push(clusters.map(|cluster| cluster.cost().rss_bytes as f64 / f64::from(1 << 20)));
+    }
+    let row = |(operation, turns): (Operation, Vec<[f64; 2]>)| {
+        Row::measured(format!("{}: CPU ms", operation.name()), 2, &turns).with_target(1.2)
+    };
+    let mut rows: Vec<Row> = Operation::ALL.into_iter().zip(cpu).map(row).collect();
+    rows.push(Row::measured("memory: MiB", 0, &memory).with_target(1.3));
+    Ok(rows)
+}
