@@ -17,4 +17,10 @@ pub type FatalHook = Arc<dyn Fn(FatalError) + Send + Sync>;
 pub trait Dialer: Send + Sync {
     /// A channel to `host:port` that connects when it is used.
     fn dial(&self, address: &str) -> Channel;
+
+    /// Like [`dial`](Self::dial), but the channel shares its connection with no other one. A dialer
+    /// that caches its channels must override this.
+    fn dial_dedicated(&self, address: &str) -> Channel {
+        self.dial(address)
+    }
 }

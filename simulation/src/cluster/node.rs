@@ -277,6 +277,10 @@ impl Peers {
 }
 
 impl Dialer for Peers {
+    fn dial_dedicated(&self, address: &str) -> Channel {
+        self.channel(address)
+    }
+
     fn dial(&self, address: &str) -> Channel {
         let mut channels = lock(&self.channels);
         channels.entry(address.to_owned()).or_insert_with(|| self.channel(address)).clone()
