@@ -281,6 +281,7 @@ impl Node {
     pub fn register(&self, broker: &mut Registry) {
         let help = "Fetches that wait for records";
         broker.register("fetch_waiting", help, self.reads_waiting.clone());
+        self.router.register(broker);
     }
 
     /// Registers the metrics of Raft, and of the memory for clients.

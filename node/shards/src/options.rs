@@ -170,6 +170,13 @@ pub struct RouteOptions {
     pub forward_requests_max: usize,
     /// Bytes of proposals sent to one node and not answered. At least 1 MiB; default 64 MiB.
     pub forward_bytes_max: usize,
+    /// Reads forwarded to other nodes and not answered; over it, they are refused as throttled.
+    /// Reads that wait for data, short reads and requests of consumer groups each have this limit.
+    /// At least 1; default 30,000.
+    pub forward_reads_max: usize,
+    /// Forwarded reads on one connection; further ones open another connection. A lower
+    /// `server.peer.streams_max` takes precedence. At least 1; default 1,000.
+    pub connection_reads_max: usize,
     /// The largest message between nodes. At least 64 MiB + 64 KiB; default 80 MiB.
     pub message_bytes_max: usize,
     /// The longest that a call which has no deadline of its own waits. At least 100; default
@@ -191,6 +198,8 @@ impl Default for RouteOptions {
             retry_ms: 50,
             forward_requests_max: 8_192,
             forward_bytes_max: 64 << 20,
+            forward_reads_max: 30_000,
+            connection_reads_max: 1_000,
             message_bytes_max: 80 << 20,
             timeout_ms: 30_000,
             open_timeout_ms: 2_000,
@@ -344,6 +353,8 @@ impl Options {
             ("route.retry_ms", route.retry_ms, 1, 60_000),
             ("route.forward_requests_max", route.forward_requests_max as u64, 1, 1 << 20),
             ("route.forward_bytes_max", route.forward_bytes_max as u64, MIB, ANY),
+            ("route.forward_reads_max", route.forward_reads_max as u64, 1, ANY),
+            ("route.connection_reads_max", route.connection_reads_max as u64, 1, ANY),
             ("route.message_bytes_max", route.message_bytes_max as u64, message_min, (1 << 31) - 1),
             ("route.timeout_ms", route.timeout_ms, 100, 300_000),
             ("route.open_timeout_ms", route.open_timeout_ms, 50, 60_000),

@@ -127,7 +127,12 @@ impl Node {
         let answer = if leader == self.id {
             tokio::time::timeout_at(limit, Box::pin(self.serve_barrier(request))).await.ok()?
         } else {
-            let mut client = self.router.peer(leader)?;
+            // Renewals of the lease must not queue behind the barriers of clients.
+            let mut client = if request.lease.is_some() {
+                self.router.control_peer(leader)?
+            } else {
+                self.router.peer(leader)?
+            };
             let asked = tokio::select! {
                 biased;
                 asked = tokio::time::timeout_at(limit, client.barrier(request)) => asked,

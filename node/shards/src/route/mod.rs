@@ -11,6 +11,7 @@
 //! [unknown](Kind::Unknown) otherwise. While too few nodes of a shard can be reached ([`quorum`]),
 //! nothing more goes into its log.
 
+mod connections;
 mod lane;
 mod leaders;
 mod link;
@@ -28,10 +29,12 @@ use kontiki_domain::shard::decode_outcome;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_raft::{Dialer, RaftNode};
 use kontiki_storage::id::{NodeId, ShardId};
+use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
+use self::connections::Connections;
 use self::lane::Lane;
 use self::link::Link;
 pub use self::proposed::Proposed;
@@ -119,6 +122,7 @@ struct Inner {
     options: RouteOptions,
     lanes: RwLock<HashMap<ShardId, Arc<Lane>>>,
     links: Mutex<HashMap<NodeId, Arc<Link>>>,
+    connections: Connections,
     /// Who leads the shards that have no replica here, as far as it is known.
     hints: watch::Sender<BTreeMap<ShardId, NodeId>>,
     quorums: Quorums,
@@ -141,6 +145,7 @@ impl Router {
         let Start { raft, catalog, dialer, queues, options } = start;
         Self(Arc::new(Inner {
             node: raft.node(),
+            connections: Connections::new(Arc::clone(&dialer), options.clone()),
             raft,
             catalog,
             dialer,
@@ -197,16 +202,29 @@ impl Router {
         self.0.catalog.look(|c| c.node(node).map(|node| node.spec.peer_address.clone()))
     }
 
-    /// For questions to another node that are not about one shard.
+    pub(crate) fn register(&self, broker: &mut Registry) {
+        self.0.connections.register(broker);
+    }
+
+    /// For calls to another node on behalf of clients that are not about one shard.
     pub fn peer(&self, node: NodeId) -> Option<PeerClient<Channel>> {
+        let address = self.peer_address(node)?;
+        Some(self.client_on(self.0.connections.shared(node, &address)))
+    }
+
+    /// For control traffic, on the connection that Raft uses. Clients must not be able to multiply
+    /// these calls.
+    pub(crate) fn control_peer(&self, node: NodeId) -> Option<PeerClient<Channel>> {
         self.peer_address(node).map(|address| self.client(&address))
     }
 
     fn client(&self, address: &str) -> PeerClient<Channel> {
+        self.client_on(self.0.dialer.dial(address))
+    }
+
+    fn client_on(&self, channel: Channel) -> PeerClient<Channel> {
         let limit = self.0.options.message_bytes_max;
-        PeerClient::new(self.0.dialer.dial(address))
-            .max_decoding_message_size(limit)
-            .max_encoding_message_size(limit)
+        PeerClient::new(channel).max_decoding_message_size(limit).max_encoding_message_size(limit)
     }
 }
 

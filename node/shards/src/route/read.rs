@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use kontiki_proto::node::{ReadRequest, ReadResponse};
 use kontiki_raft::Shard;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::connections::Traffic;
 use super::{ProposeOptions, Retries, Router, Routing};
 use crate::error::{Code, Error, Kind};
 use crate::read::Answer;
@@ -138,7 +138,7 @@ impl Router {
         if options.retries == Retries::Unsafe && is_silent {
             return Err(failed(Error::unreachable(node, "its link is down")));
         }
-        let read = self.read_from(node, shard, request.encode(), options).await;
+        let read = self.read_from(node, shard, &request, options).await;
         read.map(|answer| (answer, false)).map_err(failed)
     }
 
@@ -146,17 +146,19 @@ impl Router {
         &self,
         node: NodeId,
         shard: ShardId,
-        request: Bytes,
+        request: &Request,
         options: ProposeOptions,
     ) -> Result<Answer, Error> {
         let address = self.peer_address(node);
         let address = address.ok_or_else(|| Error::unreachable(node, "its address is unknown"))?;
+        let stream = self.0.connections.reserve(node, &address, Traffic::of(request))?;
+        let request = request.encode();
         let left = options.deadline.saturating_duration_since(Instant::now());
         let left = left.max(Duration::from_millis(1));
         let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
         let mut message = tonic::Request::new(ReadRequest { shard: shard.0, request, timeout_ms });
         message.set_timeout(left);
-        let mut client = self.client(&address);
+        let mut client = self.client_on(stream.channel());
         let moved = async {
             let leader = self.successor(shard, node).await;
             if options.retries == Retries::Unsafe {
@@ -177,6 +179,7 @@ impl Router {
             }
         };
         self.answered(node, shard, options.retries, answer.ok())
+            .inspect_err(|error| stream.failed(error))
     }
 
     /// What an answer says, or its absence.

@@ -1,0 +1,178 @@
+//! Connections that carry clients' calls to other nodes, apart from the one for control traffic.
+//!
+//! Each call occupies an HTTP/2 stream, and a connection without a free stream delays all further
+//! calls. So each kind of [`Traffic`] has its own pool, which opens another connection when the
+//! others are full, and refuses reads over `broker.route.forward_reads_max`. Peers need no support
+//! for this.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kontiki_raft::Dialer;
+use kontiki_storage::id::NodeId;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use tokio::time::Instant;
+use tonic::transport::Channel;
+
+use crate::error::{Error, Kind};
+use crate::options::RouteOptions;
+use crate::wire::Request;
+
+/// A younger connection is kept after a failure, so that retries do not each open a new one.
+const AGE_MIN: Duration = Duration::from_secs(2);
+/// The connection for other calls is replaced at this age: their failures are not seen here, and it
+/// may lead to a wrong node.
+const SHARED_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// Kinds of reads, which share neither connections nor a limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Traffic {
+    /// Answered at once.
+    Short,
+    /// Receives, fetches and subscriptions that may wait for data.
+    Waiting,
+    /// Requests of consumer groups: other clients must not cost a member its session.
+    Group,
+}
+
+impl Traffic {
+    pub(super) fn of(request: &Request) -> Self {
+        if matches!(request, Request::Group { .. }) {
+            Self::Group
+        } else if request.wait_ms() > 0 {
+            Self::Waiting
+        } else {
+            Self::Short
+        }
+    }
+}
+
+struct Connection {
+    address: String,
+    channel: Channel,
+    opened: Instant,
+    /// It takes no more calls, and closes after its last one.
+    is_retired: AtomicBool,
+}
+
+/// The connections to one node for one kind of traffic. Each read holds a reference to its
+/// connection, so the reference count says how many streams are in use.
+type Pool = Vec<Arc<Connection>>;
+
+/// See the module.
+pub(super) struct Connections {
+    dialer: Arc<dyn Dialer>,
+    options: RouteOptions,
+    pools: Mutex<BTreeMap<(NodeId, Traffic), Pool>>,
+    shared: Mutex<BTreeMap<NodeId, Connection>>,
+    reads: Family<Vec<(&'static str, &'static str)>, Gauge>,
+    /// The members of `reads`, in the order of [`Traffic`].
+    in_flight: [Gauge; 3],
+    refused: Counter,
+}
+
+impl Connections {
+    pub(super) fn new(dialer: Arc<dyn Dialer>, options: RouteOptions) -> Self {
+        let reads = Family::<Vec<(&'static str, &'static str)>, Gauge>::default();
+        let in_flight = ["short", "waiting", "group"]
+            .map(|kind| Gauge::clone(&reads.get_or_create(&vec![("kind", kind)])));
+        let (pools, shared) = (Mutex::default(), Mutex::default());
+        Self { dialer, options, pools, shared, reads, in_flight, refused: Counter::default() }
+    }
+
+    pub(super) fn register(&self, broker: &mut Registry) {
+        let help =
+            "Reads that this node has forwarded to a leader and that are unanswered, by kind";
+        broker.register("forwarded_reads", help, self.reads.clone());
+        let help = "Reads refused because too many forwarded reads of their kind were unanswered";
+        broker.register("forwarded_reads_refused", help, self.refused.clone());
+    }
+
+    /// Reserves a stream for one read, or refuses it as throttled.
+    pub(super) fn reserve(
+        &self,
+        node: NodeId,
+        address: &str,
+        traffic: Traffic,
+    ) -> Result<Reservation, Error> {
+        let mut pools = self.pools.lock().expect("nothing panics under this lock");
+        let (in_flight, limit) =
+            (&self.in_flight[traffic as usize], self.options.forward_reads_max);
+        if usize::try_from(in_flight.get()).is_ok_and(|count| count >= limit) {
+            self.refused.inc();
+            let retry_ms = u32::try_from(self.options.retry_ms).unwrap_or(u32::MAX);
+            return Err(Error::throttled("broker.route.forward_reads_max", limit, retry_ms));
+        }
+        let pool = pools.entry((node, traffic)).or_default();
+        pool.retain(|one| one.address == address && !one.is_retired.load(Ordering::Relaxed));
+        // One of the references is the pool's own.
+        let streams = self.options.connection_reads_max;
+        let free = pool.iter().find(|one| Arc::strong_count(one) <= streams).cloned();
+        let connection = free.unwrap_or_else(|| {
+            let connection = Arc::new(self.open(address));
+            pool.push(Arc::clone(&connection));
+            connection
+        });
+        in_flight.inc();
+        Ok(Reservation { connection, in_flight: in_flight.clone() })
+    }
+
+    /// The channel for clients' calls other than reads and proposals.
+    pub(super) fn shared(&self, node: NodeId, address: &str) -> Channel {
+        let mut shared = self.shared.lock().expect("nothing panics under this lock");
+        shared.retain(|_, one| one.opened.elapsed() < SHARED_AGE_MAX);
+        let connection = shared.entry(node).or_insert_with(|| self.open(address));
+        if connection.address != address {
+            *connection = self.open(address);
+        }
+        connection.channel.clone()
+    }
+
+    fn open(&self, address: &str) -> Connection {
+        Connection {
+            address: address.to_owned(),
+            channel: self.dialer.dial_dedicated(address),
+            opened: Instant::now(),
+            is_retired: AtomicBool::new(false),
+        }
+    }
+}
+
+/// A stream of a connection, until this is dropped.
+pub(super) struct Reservation {
+    connection: Arc<Connection>,
+    in_flight: Gauge,
+}
+
+impl Reservation {
+    pub(super) fn channel(&self) -> Channel {
+        self.connection.channel.clone()
+    }
+
+    /// Retires the connection after an error that a wrong node would cause: the peer's name may
+    /// have led elsewhere when it was opened.
+    pub(super) fn failed(&self, error: &Error) {
+        let is_suspect = matches!(
+            error.kind,
+            Kind::NotLeader | Kind::NotFound | Kind::Unavailable | Kind::Unknown
+        );
+        if is_suspect && self.connection.opened.elapsed() >= AGE_MIN {
+            self.connection.is_retired.store(true, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.in_flight.dec();
+    }
+}
+
+#[cfg(test)]
+#[path = "connections_test.rs"]
+mod tests;

@@ -1,0 +1,91 @@
+//! How many connections forwarded reads use, and when they are refused.
+
+use std::sync::atomic::AtomicUsize;
+
+use tonic::transport::Endpoint;
+
+use super::*;
+
+const NODE: NodeId = NodeId(2);
+const ADDRESS: &str = "two:1";
+
+/// Counts channels. No test uses them, so none connects.
+#[derive(Default)]
+struct CountingDialer(AtomicUsize);
+
+impl CountingDialer {
+    fn count(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+impl Dialer for CountingDialer {
+    fn dial(&self, _: &str) -> Channel {
+        panic!("clients must not use the connection for control traffic")
+    }
+
+    fn dial_dedicated(&self, _: &str) -> Channel {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Endpoint::from_static("http://unused.invalid").connect_lazy()
+    }
+}
+
+fn connections(options: RouteOptions) -> (Connections, Arc<CountingDialer>) {
+    let dialer = Arc::new(CountingDialer::default());
+    (Connections::new(dialer.clone(), options), dialer)
+}
+
+fn reserve(connections: &Connections, traffic: Traffic) -> Reservation {
+    connections.reserve(NODE, ADDRESS, traffic).expect("below the limit")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_connection_takes_no_further_read() {
+    let (connections, dialer) = connections(RouteOptions::default());
+    let wait = || reserve(&connections, Traffic::Waiting);
+    let mut waiting: Vec<_> = (0..10_000).map(|_| wait()).collect();
+    assert_eq!(dialer.count(), 10);
+    waiting.swap_remove(0);
+    waiting.push(wait());
+    assert_eq!(dialer.count(), 10, "a free stream is reused");
+    waiting.push(wait());
+    assert_eq!(dialer.count(), 11);
+}
+
+#[tokio::test(start_paused = true)]
+async fn kinds_of_reads_share_neither_a_limit_nor_a_connection() {
+    let options = RouteOptions { forward_reads_max: 1, ..RouteOptions::default() };
+    let (connections, dialer) = connections(options);
+    let waiting = reserve(&connections, Traffic::Waiting);
+    let error = connections.reserve(NODE, ADDRESS, Traffic::Waiting).err().expect("refused");
+    assert_eq!((error.kind, connections.refused.get()), (Kind::Throttled, 1));
+    let _others = [Traffic::Short, Traffic::Group].map(|traffic| reserve(&connections, traffic));
+    assert_eq!(dialer.count(), 3);
+    drop(waiting);
+    drop(reserve(&connections, Traffic::Waiting));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_may_lead_to_a_wrong_node_is_replaced() {
+    let (connections, dialer) = connections(RouteOptions::default());
+    let fail = || reserve(&connections, Traffic::Short).failed(&Error::not_leader("shard 1", None));
+    fail();
+    tokio::time::sleep(AGE_MIN).await;
+    fail();
+    assert_eq!(dialer.count(), 1, "a young connection is kept");
+    fail();
+    assert_eq!(dialer.count(), 2);
+    drop(connections.reserve(NODE, "moved:1", Traffic::Short));
+    assert_eq!(dialer.count(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_calls_share_a_connection_for_a_limited_time() {
+    let (connections, dialer) = connections(RouteOptions::default());
+    connections.shared(NODE, ADDRESS);
+    connections.shared(NODE, ADDRESS);
+    assert_eq!(dialer.count(), 1);
+    tokio::time::sleep(SHARED_AGE_MAX).await;
+    connections.shared(NODE, ADDRESS);
+    assert_eq!(dialer.count(), 2);
+}
