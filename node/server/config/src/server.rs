@@ -65,7 +65,7 @@ pub struct PeerOptions {
     /// How long a new connection may say nothing before it is closed. At least 100; default 10,000.
     pub first_byte_ms: u64,
     /// Calls that a node has cancelled before they were taken up; over it the connection is
-    /// closed. At least 1; default 64.
+    /// closed. At least 1; default 1,024.
     pub resets_max: usize,
     /// Calls at a time on one connection; the other node waits with further ones. At least 1;
     /// default 1,024.
@@ -90,7 +90,7 @@ impl Default for PeerOptions {
         Self {
             connections_max: 1_024,
             first_byte_ms: 10_000,
-            resets_max: 64,
+            resets_max: 1_024,
             streams_max: 1_024,
             stream_window_bytes: 4 << 20,
             connection_window_bytes: 16 << 20,

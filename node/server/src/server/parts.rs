@@ -130,6 +130,10 @@ pub async fn broker(
     let members = config.node.initial_members.0.iter();
     let initial_members: BTreeMap<NodeId, String> =
         members.map(|(node, address)| (NodeId(*node), address.clone())).collect();
+    // Peers are assumed to allow as many streams on a connection as this node does.
+    let mut options = config.broker.clone();
+    let streams_max = config.server.peer.streams_max as usize;
+    options.route.connection_reads_max = options.route.connection_reads_max.min(streams_max);
     let started = Broker::start(kontiki_broker::Start {
         spec: spec(config, kafka_listen),
         engine: Arc::clone(&storage.engine),
@@ -141,7 +145,7 @@ pub async fn broker(
         probe: Arc::new(kontiki_raft::NoProbe),
         initial_members,
         join: config.node.join.clone(),
-        options: config.broker.clone(),
+        options,
         cluster: config.cluster.clone(),
         raft: config.raft.clone(),
         access: config.access.clone(),
