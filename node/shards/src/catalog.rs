@@ -11,12 +11,12 @@ use kontiki_domain::shard::ShardMachine;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_storage::key::Space;
 use kontiki_storage::{Error, View};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::error;
 
-/// How often open streams check whether the lease has expired.
+/// How often the node checks for its open streams whether the lease has expired.
 const LEASE_CHECK: Duration = Duration::from_millis(400);
 
 /// The catalog as far as it has been applied here. It may be old: a shard's leader checks again
@@ -27,6 +27,8 @@ pub struct CatalogCopy {
     created: Instant,
     /// The end of the lease, in milliseconds since `created`; 0 before the first one.
     lease_end_ms: AtomicU64,
+    /// Wakes open streams when the lease has expired, so that they need no timers of their own.
+    expiry: Notify,
 }
 
 struct Held {
@@ -77,7 +79,8 @@ impl CatalogCopy {
         let held = Held { machine: ShardMachine::load(view, nothing)?, earlier: None };
         let version = watch::channel(CatalogVersion(0)).0;
         let (created, lease_end_ms) = (Instant::now(), AtomicU64::new(0));
-        Ok(Arc::new(Self { held: RwLock::new(held), version, created, lease_end_ms }))
+        let expiry = Notify::new();
+        Ok(Arc::new(Self { held: RwLock::new(held), version, created, lease_end_ms, expiry }))
     }
 
     fn held(&self) -> RwLockReadGuard<'_, Held> {
@@ -161,8 +164,23 @@ impl CatalogCopy {
 
     /// Completes when the copy is no longer known to be current.
     pub async fn lease_expired(&self) {
-        while self.is_current() {
+        loop {
+            // Created before the check, so that no notification is missed.
+            let expired = self.expiry.notified();
+            if !self.is_current() {
+                return;
+            }
+            expired.await;
+        }
+    }
+
+    /// Completes the calls of [`lease_expired`](Self::lease_expired). Never returns.
+    pub(crate) async fn watch_lease(&self) {
+        loop {
             tokio::time::sleep(LEASE_CHECK).await;
+            if !self.is_current() {
+                self.expiry.notify_waiters();
+            }
         }
     }
 

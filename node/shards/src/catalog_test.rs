@@ -173,3 +173,22 @@ fn an_unknown_feature_level_stops_a_replica_by_log_and_by_snapshot() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_is_woken_only_when_the_lease_has_expired() {
+    let engine = MemoryEngine::open(&Disk::new());
+    let catalog = CatalogCopy::new(engine.as_ref()).unwrap();
+    let end = Instant::now() + Duration::from_secs(60);
+    catalog.extend_lease(end);
+    let watched = Arc::clone(&catalog);
+    tokio::spawn(async move { watched.watch_lease().await });
+    let mut expired = std::pin::pin!(catalog.lease_expired());
+    let mut polls = 0;
+    std::future::poll_fn(|context| {
+        polls += 1;
+        expired.as_mut().poll(context)
+    })
+    .await;
+    assert!(Instant::now() >= end);
+    assert_eq!(polls, 2);
+}

@@ -187,7 +187,8 @@ impl Node {
     /// Tracks leaders and lost quorums, and renews the catalog lease. Never returns.
     pub async fn watch_shards(&self) {
         let leaders = self.router.watch_leaders(Duration::from_secs(1));
-        tokio::join!(leaders, self.router.watch_quorums(), self.renew_catalog_lease());
+        let expiry = self.catalog.watch_lease();
+        tokio::join!(leaders, self.router.watch_quorums(), self.renew_catalog_lease(), expiry);
     }
 
     /// Ends in order, when its leaderships have moved away: streams give back what they have,
