@@ -1,7 +1,7 @@
 //! Who waits for a partition to change, and is told. Hints only: whoever waits looks again from
 //! time to time.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 /// Locks that partitions are spread over.
 const PARTS: usize = 16;
 
-type Waiters = HashMap<PartitionId, Vec<(u64, Arc<Notify>)>>;
+type Waiters = HashMap<PartitionId, BTreeMap<u64, Arc<Notify>>>;
 
 /// Waiters by partition. Memory: some 100 bytes for each waiter and partition; how many there
 /// are is limited by those who wait.
@@ -34,7 +34,7 @@ impl Hub {
         let notify = Arc::new(Notify::new());
         self.waiting.fetch_add(1, Ordering::SeqCst);
         for partition in &partitions {
-            self.part(*partition).entry(*partition).or_default().push((id, Arc::clone(&notify)));
+            self.part(*partition).entry(*partition).or_default().insert(id, Arc::clone(&notify));
         }
         Watch { hub: Arc::clone(self), id, notify, partitions }
     }
@@ -44,7 +44,7 @@ impl Hub {
         if self.waiting.load(Ordering::SeqCst) == 0 {
             return;
         }
-        for (_, notify) in self.part(partition).get(&partition).into_iter().flatten() {
+        for notify in self.part(partition).get(&partition).into_iter().flat_map(BTreeMap::values) {
             notify.notify_one();
         }
     }
@@ -53,7 +53,7 @@ impl Hub {
     pub fn all_changed(&self) {
         for part in &self.parts {
             let part = part.lock().expect("nothing panics under this lock");
-            for (_, notify) in part.values().flatten() {
+            for notify in part.values().flat_map(BTreeMap::values) {
                 notify.notify_one();
             }
         }
@@ -81,7 +81,7 @@ impl Drop for Watch {
         for partition in &self.partitions {
             let mut part = self.hub.part(*partition);
             if let Some(waiters) = part.get_mut(partition) {
-                waiters.retain(|(id, _)| *id != self.id);
+                waiters.remove(&self.id);
                 if waiters.is_empty() {
                     part.remove(partition);
                 }
