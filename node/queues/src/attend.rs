@@ -169,7 +169,10 @@ pub(crate) async fn note(
             Says::Declared => attached.declared(now),
         }
     }
-    queues.node.hub.changed(queue);
+    // Only a departure changes whom the dispatcher may serve.
+    if matches!(says, Says::Gone | Says::Cancelled) {
+        queues.node.hub.changed(queue);
+    }
     if says == Says::Cancelled
         && settings.auto_delete
         && let Some(why) = unused::look(queues, reading.replica, queue, &known)

@@ -97,7 +97,8 @@ async fn receive(
     reading: &Reading<'_>,
     receive: Receive,
 ) -> Result<Answer, Error> {
-    let _ticket = reading.node.reads.wait()?;
+    // Idle consumers at their limit must not keep out a receive that does not wait.
+    let _ticket = (receive.wait_ms > 0).then(|| reading.node.reads.wait()).transpose()?;
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let until = (reading.begun + waits).min(reading.deadline);

@@ -10,6 +10,7 @@
 
 mod demand;
 mod rest;
+mod sweep;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 
 use self::demand::Credits;
 use self::rest::Event;
+use self::sweep::Schedule;
 use crate::consumers::{OfQueue, Plan};
 use crate::leased::Leased;
 use crate::prepared::Place;
@@ -88,6 +90,7 @@ impl Queues {
             queue,
             waiters,
             waiting: VecDeque::new(),
+            schedule: Schedule::default(),
             empty_at: None,
             held_up: false,
             prioritized: false,
@@ -109,6 +112,7 @@ struct Dispatcher {
     queue: PartitionId,
     waiters: mpsc::Receiver<ReceiveWaiter>,
     waiting: VecDeque<ReceiveWaiter>,
+    schedule: Schedule,
     /// The queue, as it was looked at before there turned out to be nothing for anybody. What
     /// happened while that was found out is looked at again.
     empty_at: Option<QueueState>,
@@ -216,19 +220,7 @@ impl Dispatcher {
             while let Ok(waiter) = self.waiters.try_recv() {
                 self.take(waiter);
             }
-            let now = Instant::now();
-            let gone = self.consumers.of_term(self.term).take_gone();
-            let mut kept = VecDeque::with_capacity(self.waiting.len());
-            for waiter in std::mem::take(&mut self.waiting) {
-                // Whoever doesn't wait is asked for once.
-                let late = waiter.until <= now && (self.empty_at.is_some() || self.held_up);
-                if waiter.answer.is_closed() || late || gone.contains(&waiter.consumer) {
-                    self.answer(waiter, Ok(Vec::new()));
-                } else {
-                    kept.push_back(waiter);
-                }
-            }
-            self.waiting = kept;
+            self.sweep();
             if !self.waiting.is_empty() {
                 return true;
             }
@@ -281,6 +273,7 @@ impl Dispatcher {
             return;
         }
         self.credits.forget(&waiter.consumer);
+        self.schedule.add(waiter.until);
         self.prioritized |= waiter.priority != 0;
         let before = |other: &ReceiveWaiter| other.priority >= waiter.priority;
         if self.waiting.back().is_none_or(before) {
@@ -430,13 +423,12 @@ impl Dispatcher {
 
     /// Takes out those whom an order is for; the others go on waiting, in their order.
     fn split(&mut self, order: &Order) -> Vec<ReceiveWaiter> {
-        let mut places = order.places.iter().peekable();
-        let (asking, others): (Vec<_>, Vec<_>) = std::mem::take(&mut self.waiting)
-            .into_iter()
-            .enumerate()
-            .partition(|(place, _)| places.next_if_eq(&place).is_some());
-        self.waiting = others.into_iter().map(|(_, waiter)| waiter).collect();
-        asking.into_iter().map(|(_, waiter)| waiter).collect()
+        // From the back, so that the other places stay valid. They are near the front as a rule,
+        // where a removal costs the same however many wait.
+        let places = order.places.iter().rev();
+        let mut asking: Vec<_> = places.filter_map(|place| self.waiting.remove(*place)).collect();
+        asking.reverse();
+        asking
     }
 
     fn command(&self, wanted: Vec<Acquire>) -> Bytes {
@@ -481,9 +473,9 @@ impl Dispatcher {
 
     /// They wait again, before the others.
     fn put_back(&mut self, asking: Vec<ReceiveWaiter>) {
-        let mut again: VecDeque<ReceiveWaiter> = asking.into();
-        again.append(&mut self.waiting);
-        self.waiting = again;
+        for waiter in asking.into_iter().rev() {
+            self.waiting.push_front(waiter);
+        }
         if self.prioritized {
             // Some may not have been asked for, between others that were.
             self.waiting.make_contiguous().sort_by_key(|waiter| std::cmp::Reverse(waiter.priority));

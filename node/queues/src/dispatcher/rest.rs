@@ -9,6 +9,7 @@ use kontiki_raft::{Pending, ProposeError};
 use kontiki_shards::Watch;
 use tokio::time::Instant;
 
+use super::sweep::CROWD_STEP;
 use super::{Dispatcher, Looked, SERVED_AT_ONCE};
 use crate::consumers::Plan;
 use crate::prepared::Left;
@@ -18,8 +19,6 @@ use crate::waiting::ReceiveWaiter;
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// The pause between two such looks grows by as much with so many dispatchers on a node.
 const LOOKING_MAX: usize = 50;
-/// A crowd of receivers is gone through at most so often for those whose time is over.
-const CROWD_STEP: Duration = Duration::from_millis(250);
 
 /// What a dispatcher at rest is woken by.
 pub(super) enum Event {
@@ -53,7 +52,7 @@ impl Dispatcher {
                 return;
             }
         }
-        let first = self.waiting.iter().map(|waiter| waiter.until).min();
+        let first = self.schedule.first_end();
         let until = first.map_or(again, |first| first.min(again));
         let event = if self.is_crowded() {
             self.wait_in_crowd(watch, left.as_mut(), until).await
@@ -97,7 +96,7 @@ impl Dispatcher {
     }
 
     /// Whether more wait than one command serves.
-    fn is_crowded(&self) -> bool {
+    pub(super) fn is_crowded(&self) -> bool {
         self.waiting.len() > SERVED_AT_ONCE
     }
 
