@@ -26,8 +26,9 @@ pub const SETTLING_MAX: usize = 256;
 /// Answers to receives that may be lost, one after the other; each time messages may come back
 /// only after their lease.
 pub const LOST_MAX: u32 = 3;
-/// How long one receive waits; then it waits again.
-const WAIT_MS: u32 = 20_000;
+/// The longest that one receive waits, and so the longest until a consumer on a node without a
+/// quorum is told to go elsewhere.
+const WAIT_MS_MAX: u32 = 30_000;
 /// The pause after an answer that was lost.
 const LOST_PAUSE: Duration = Duration::from_millis(500);
 
@@ -219,12 +220,18 @@ impl<Q: Queues> Consumer<Q> {
             if self.receiving.is_none() && can_take {
                 self.receiving = self.receive();
             }
+            // A waiting receive shows that the consumer is there, so an idle one needs no timer.
+            let must_look = self.receiving.is_none() || self.room() < AT_ONCE;
             tokio::select! {
                 Some(done) = self.settling.next(), if !self.settling.is_empty() => {
                     return Ok(Event::Settled(self.settled(done)));
                 }
                 received = under_way(&mut self.receiving) => {
                     self.receiving = None;
+                    let now = Instant::now();
+                    if !must_look && self.next_look <= now {
+                        self.next_look = now + self.queues.attend_every(&self.consume.queue);
+                    }
                     if let Some(messages) = self.received(received)? {
                         return Ok(Event::Received(messages));
                     }
@@ -234,7 +241,7 @@ impl<Q: Queues> Consumer<Q> {
                     refused(attended)?;
                 }
                 // Other events don't put it off.
-                () = tokio::time::sleep_until(self.next_look) => self.look(),
+                () = tokio::time::sleep_until(self.next_look), if must_look => self.look(),
             }
         }
     }
@@ -265,7 +272,7 @@ impl<Q: Queues> Consumer<Q> {
             queue,
             max,
             lease_ms,
-            wait_ms: WAIT_MS,
+            wait_ms: staggered_wait_ms(&consumer, WAIT_MS_MAX),
             consumer,
             priority,
             ..Receive::default()
@@ -361,6 +368,15 @@ impl<Q: Queues> Consumer<Q> {
     }
 }
 
+/// How long the receives of a consumer wait: from half of `most_ms` to all of it, depending on its
+/// id, so that consumers that started together do not renew their receives in one burst.
+#[must_use]
+pub fn staggered_wait_ms(consumer: &str, most_ms: u32) -> u32 {
+    // FNV-1a: the same in every run of the simulation.
+    let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    most_ms - consumer.bytes().fold(0x811c_9dc5, mix) % (most_ms / 2 + 1)
+}
+
 /// What is under way, if anything is.
 async fn under_way<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
     match future.as_mut() {
@@ -380,5 +396,20 @@ fn refused(attended: Result<(), Error>) -> Result<(), Error> {
             Ok(())
         }
         Ok(()) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::staggered_wait_ms;
+
+    #[test]
+    fn consumers_that_start_together_renew_at_different_times() {
+        let mut per_second = [0; 31];
+        for number in 0..10_000 {
+            let wait_ms = staggered_wait_ms(&format!("consumer-{number}"), 60_000);
+            per_second[(wait_ms as usize - 30_000) / 1_000] += 1;
+        }
+        assert!(per_second.iter().all(|count| *count < 500), "{per_second:?}");
     }
 }

@@ -6,6 +6,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_broker::queues::{MESSAGES_MAX, Message, Receive, WAIT_MS_MAX};
 use kontiki_broker::{Code, Error, Kind, Session};
+use kontiki_gateway::consumer::staggered_wait_ms;
 use tokio::time::{sleep, timeout};
 
 use super::Outlet;
@@ -16,8 +17,6 @@ use crate::message::outbound::Stored;
 /// How long a receive has to end after its consumer has left, and how often that is tried.
 const LAST_ANSWER: Duration = Duration::from_millis(100);
 const DETACHES_MAX: usize = 20;
-/// The shortest wait for messages.
-const WAIT_MS_MIN: u32 = 2_000;
 
 type Receiving = BoxFuture<'static, Result<Vec<Message>, Error>>;
 
@@ -131,7 +130,7 @@ impl Attached {
 
     fn receive(&self, outlet: &Outlet, max: usize) -> Receiving {
         let (host, demand) = (outlet.link.host(), outlet.demand.clone());
-        let wait_ms = wait_ms(self.queue_id, host.session().time_ms());
+        let wait_ms = staggered_wait_ms(&self.consumer, WAIT_MS_MAX);
         let receive =
             self.request(&outlet.origin.native, max, outlet.link.options.lease_ms, wait_ms);
         async move {
@@ -163,28 +162,7 @@ impl Attached {
     }
 }
 
-/// How long a receive waits. Those of one queue end at the same second of the cluster's time, so
-/// that its leader renews all idle consumers in one go.
-fn wait_ms(queue_id: u64, now_ms: i64) -> u32 {
-    let period = u64::from(WAIT_MS_MAX - WAIT_MS_MIN);
-    let passed = (now_ms.unsigned_abs() + queue_id % period * 1_000) % period;
-    WAIT_MS_MAX - u32::try_from(passed).expect("less than the period")
-}
-
 async fn hand_over(outlet: &Outlet, messages: Vec<Message>) {
     let messages = messages.into_iter().map(|message| stored(&outlet.origin, message)).collect();
     outlet.send(Ok(messages)).await;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_idle_consumers_of_a_queue_ask_again_together() {
-        let end = |queue, now_ms| now_ms + i64::from(wait_ms(queue, now_ms));
-        assert_eq!([0, 7, 54_999].map(|now_ms| end(3, now_ms)), [57_000; 3]);
-        assert_eq!([55_000, 56_999, 57_004].map(|now_ms| end(3, now_ms)), [115_000; 3]);
-        assert_eq!(end(4, 0), 56_000);
-    }
 }
