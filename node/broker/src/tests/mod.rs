@@ -23,6 +23,7 @@ mod full_disk;
 mod further_keys;
 mod grouping;
 mod health;
+mod idle;
 mod logins;
 mod moves;
 mod names;

@@ -1,0 +1,74 @@
+//! Idle consumers and the other clients of their node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::task::JoinSet;
+
+use super::cluster::three;
+use super::node::{TestNode, eventually, node_with};
+use crate::queues::{Message, Outgoing, Receive, Send};
+use crate::{Error, Kind, Options};
+
+type Consumers = JoinSet<Result<Vec<Message>, Error>>;
+
+fn request(wait_ms: u32) -> Receive {
+    Receive { queue: "q".to_owned(), max: 1, wait_ms, ..Receive::default() }
+}
+
+fn start_consumers(node: &TestNode, count: usize) -> Consumers {
+    let mut consumers = JoinSet::new();
+    for _ in 0..count {
+        let session = node.broker.clone();
+        consumers.spawn(async move { session.receive(request(60_000)).await });
+    }
+    consumers
+}
+
+async fn send_one(node: &TestNode) {
+    let messages = vec![Outgoing { body: Bytes::from_static(b"x"), ..Outgoing::default() }];
+    let send = Send { queue: "q".to_owned(), messages, timeout: Duration::from_secs(30) };
+    node.broker.send(send).await.expect("it is sent");
+}
+
+#[tokio::test]
+async fn forwarded_waits_at_their_limit_are_refused_and_short_calls_are_served() {
+    let mut options = Options::default();
+    options.route.forward_reads_max = 5;
+    options.route.connection_reads_max = 2;
+    let cluster = three(options).await;
+    cluster.nodes[&1].create_queue("q", &[]).await;
+    let node = cluster.follower("q");
+    assert!(node.receive("q", 1, 0).await.is_empty());
+    let waiting = || node.figure("broker_forwarded_reads{kind=\"waiting\"}");
+    let mut consumers = start_consumers(node, 5);
+    eventually("all consumers wait", || waiting() == 5).await;
+
+    let error = node.broker.receive(request(60_000)).await.expect_err("over the limit");
+    assert_eq!(error.kind, Kind::Throttled);
+    assert!(error.detail.contains("broker.route.forward_reads_max = 5"), "{error}");
+    node.broker.describe_queue("q").await.expect("a short read is served");
+    send_one(node).await;
+    let first = consumers.join_next().await.expect("there are five").expect("no panic");
+    assert_eq!(first.expect("it is served").len(), 1);
+
+    consumers.shutdown().await;
+    assert_eq!(waiting(), 0, "cancelled waits free their streams");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowd_at_its_limit_lets_a_poll_through_and_is_answered_in_full() {
+    let mut options = Options::default();
+    options.fetch.waiting_max = 1_000;
+    let node = node_with(options).await;
+    node.create_queue("q", &[]).await;
+    let consumers = start_consumers(&node, 1_000);
+    eventually("all consumers wait", || node.figure("broker_fetch_waiting") == 1_000).await;
+    assert!(node.receive("q", 1, 0).await.is_empty());
+    send_one(&node).await;
+    let answers = consumers.join_all().await;
+    let received: usize = answers.into_iter().map(|answer| answer.expect("answered").len()).sum();
+    // Its lease may end while the others still wait.
+    assert!(received >= 1);
+    assert_eq!(node.figure("broker_fetch_waiting"), 0);
+}
