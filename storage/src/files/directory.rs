@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 use super::format;
 use super::transfer;
-use crate::error::Error;
+use crate::error::{DAMAGE_ERRNOS, Error};
 use crate::id::SegmentId;
 
 const EXTENSION: &str = "segment";
@@ -95,10 +95,16 @@ impl Directory {
         }
     }
 
-    /// Removes a segment's file.
+    /// Removes a segment's file. A damaged one that can't be removed is left until the next start,
+    /// so that it doesn't block the removal of others.
     pub fn remove(&self, id: SegmentId) -> Result<(), Error> {
         let path = self.path(id);
-        fs::remove_file(&path).map_err(|e| Error::io(format!("removing {}", path.display()), e))
+        let Err(error) = fs::remove_file(&path) else { return Ok(()) };
+        if Errno::from_io_error(&error).is_some_and(|errno| DAMAGE_ERRNOS.contains(&errno)) {
+            tracing::warn!(file = %path.display(), %error, "removing a damaged segment failed");
+            return Ok(());
+        }
+        Err(Error::io(format!("removing {}", path.display()), error))
     }
 
     /// Makes names durable.

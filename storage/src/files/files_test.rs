@@ -343,3 +343,28 @@ fn options_are_checked_and_have_names() {
     assert_eq!(error.field, "open_files_max");
     Options::default().validate().unwrap();
 }
+
+#[test]
+fn an_unreadable_segment_is_damage_that_can_pass_and_blocks_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = {
+        let files = open(dir.path());
+        let old = append(&files, 1, 100);
+        sync(&files).unwrap();
+        old
+    };
+    let files = open(dir.path());
+    let before = append(&files, 2, 100);
+    let (file, away) = (path(dir.path(), old.segment), dir.path().join("away"));
+    fs::rename(&file, &away).unwrap();
+    assert!(files.read(old).unwrap_err().is_unreadable());
+    let after = append(&files, 3, 100);
+    assert!(after.segment > before.segment, "a rebuild goes to a new file");
+    assert!(files.read(old).unwrap_err().is_unreadable());
+    assert_eq!(append(&files, 4, 100).segment, after.segment, "one new file is enough");
+
+    fs::rename(&away, &file).unwrap();
+    assert_eq!(files.read(old).unwrap(), payload(1, 100));
+    fs::remove_file(&file).unwrap();
+    assert!(files.remove(old.segment).unwrap());
+}

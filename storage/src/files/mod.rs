@@ -130,6 +130,21 @@ impl Files {
         Ok(())
     }
 
+    fn read_frame(&self, at: PayloadLocation) -> Result<Bytes, Error> {
+        let path = self.directory.path(at.segment);
+        let what = || format!("payload at {} of {}", at.offset, path.display());
+        let length = FRAME_HEADER_BYTES + at.length as usize;
+        let end = u64::from(at.offset) + length as u64;
+        let file = self.table.file(&at, end, || File::open(&path), what)?;
+        let frame = transfer::read(&file, length, u64::from(at.offset))
+            .map_err(|e| Error::unreadable(what(), e.into()))?;
+        if frame.len() < length {
+            return Err(Error::corrupt(what(), "the file ends within it"));
+        }
+        format::check_frame(&frame, &at).map_err(|why| Error::corrupt(what(), why))?;
+        Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..))
+    }
+
     fn remove_now(&self, id: SegmentId) -> Result<bool, Error> {
         self.healthy()?;
         let Some(segment) = self.table.take(id) else { return Ok(false) };
@@ -170,18 +185,12 @@ impl Payloads for Files {
     }
 
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
-        let path = self.directory.path(at.segment);
-        let what = || format!("payload at {} of {}", at.offset, path.display());
-        let length = FRAME_HEADER_BYTES + at.length as usize;
-        let end = u64::from(at.offset) + length as u64;
-        let file = self.table.file(&at, end, || File::open(&path), what)?;
-        let frame = transfer::read(&file, length, u64::from(at.offset))
-            .map_err(|e| Error::io(format!("reading the {}", what()), e.into()))?;
-        if frame.len() < length {
-            return Err(Error::corrupt(what(), "the file ends within it"));
-        }
-        format::check_frame(&frame, &at).map_err(|why| Error::corrupt(what(), why))?;
-        Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..))
+        self.read_frame(at).inspect_err(|error| {
+            // The rebuilt replica must not be written to a file that may be affected as well.
+            if error.is_unreadable() && self.table.note_unreadable(at.segment) {
+                self.writer().end_segment();
+            }
+        })
     }
 
     fn pin(&self) -> SegmentPin {

@@ -31,8 +31,20 @@ pub struct Found {
 
 /// Looks at a segment; `None`: nothing was ever written to it, and it is gone.
 pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error> {
+    match inspect(directory, id) {
+        // The error may pass, so each read tries again; frames have checksums of their own.
+        Err(error) if error.is_unreadable() => {
+            tracing::error!(%error, "a segment can't be read");
+            let metadata = std::fs::metadata(directory.path(id)).map_err(|_| error)?;
+            Ok(Some(Found { id, bytes: metadata.len(), damaged: None }))
+        }
+        found => found,
+    }
+}
+
+fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error> {
     let path = directory.path(id);
-    let error = |e| Error::io(format!("looking at {}", path.display()), e);
+    let error = |e| Error::unreadable(path.display().to_string(), e);
     let file = File::options().read(true).write(true).open(&path).map_err(error)?;
     let length = file.metadata().map_err(error)?.len();
     let written = written_end(&file, length).map_err(|e| error(e.into()))?;
@@ -40,12 +52,8 @@ pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Er
         directory.remove(id)?;
         return Ok(None);
     }
-    let header = transfer::read(&file, FILE_HEADER_BYTES, 0);
-    let checked = match header {
-        Ok(header) => format::check_file_header(&header, id),
-        Err(errno) => Err(errno.to_string()),
-    };
-    if let Err(why) = checked {
+    let header = transfer::read(&file, FILE_HEADER_BYTES, 0).map_err(|e| error(e.into()))?;
+    if let Err(why) = format::check_file_header(&header, id) {
         tracing::error!(file = %path.display(), why, "a segment can't be read");
         return Ok(Some(Found { id, bytes: length, damaged: Some(why) }));
     }
@@ -61,7 +69,8 @@ pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Er
         return Ok(None);
     }
     if used < length {
-        rustix::fs::ftruncate(&file, used).map_err(|e| error(e.into()))?;
+        rustix::fs::ftruncate(&file, used)
+            .map_err(|e| Error::io(format!("truncating {}", path.display()), e.into()))?;
     }
     Ok(Some(Found { id, bytes: used, damaged: None }))
 }

@@ -21,6 +21,8 @@ pub struct Segment {
     pub file_bytes: u64,
     /// Why nothing can be read.
     damaged: Option<String>,
+    /// A read has failed.
+    unreadable: bool,
     /// Its file, where it is open for reads.
     file: Option<Arc<File>>,
     /// When it was read last, in reads.
@@ -68,6 +70,7 @@ impl Table {
             bytes: found.bytes,
             file_bytes: found.bytes,
             damaged: found.damaged,
+            unreadable: false,
             file: None,
             used: 0,
         };
@@ -82,8 +85,15 @@ impl Table {
 
     /// A new one, that is appended to.
     pub fn insert(&self, id: SegmentId, file: Arc<File>, bytes: u64, file_bytes: u64) {
-        let segment =
-            Segment { sealed: false, bytes, file_bytes, damaged: None, file: None, used: 0 };
+        let segment = Segment {
+            sealed: false,
+            bytes,
+            file_bytes,
+            damaged: None,
+            unreadable: false,
+            file: None,
+            used: 0,
+        };
         let mut inner = self.lock();
         inner.segments.insert(id, segment);
         inner.reads += 1;
@@ -104,6 +114,18 @@ impl Table {
             segment.sealed = true;
             segment.file_bytes = segment.bytes;
         }
+    }
+
+    /// Closes the file after a failed read, since the next attempt may need a new descriptor.
+    /// Returns whether this is the segment's first failure.
+    pub fn note_unreadable(&self, id: SegmentId) -> bool {
+        let mut inner = self.lock();
+        let Some(segment) = inner.segments.get_mut(&id) else { return false };
+        let is_first = !std::mem::replace(&mut segment.unreadable, true);
+        if segment.file.take().is_some() {
+            inner.open -= 1;
+        }
+        is_first
     }
 
     /// Takes a sealed one out, and lets go of its file. Returns whether it was there.
@@ -178,8 +200,8 @@ impl Table {
                 self.lock().keep_open(at.segment, file.clone(), self.open_files_max);
                 Ok(file)
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(missing),
-            Err(error) => Err(Error::io(format!("opening {}", what()), error)),
+            Err(_) if !self.lock().segments.contains_key(&at.segment) => Err(missing),
+            Err(error) => Err(Error::unreadable(what(), error)),
         }
     }
 }

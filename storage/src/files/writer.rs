@@ -74,6 +74,13 @@ impl Writer {
         std::mem::take(&mut self.unsynced.directory)
     }
 
+    /// Makes the next append begin a new segment.
+    pub fn end_segment(&mut self) {
+        if let Some(active) = &mut self.active {
+            active.limit = active.end;
+        }
+    }
+
     /// Begins a segment that has space for at least `frame` bytes, and seals the one before.
     pub fn begin(
         &mut self,
