@@ -23,6 +23,7 @@ use crate::mark::Mark;
 use crate::options::Options;
 use crate::recovery::{self, BackgroundSync};
 use crate::reserve::Reserve;
+use crate::suspect;
 use crate::sync_marker::SyncMarkers;
 use crate::tuning;
 use crate::view::{self, Snapshot};
@@ -46,6 +47,8 @@ pub struct Store {
     cache: Cache,
     reserve: Reserve,
     poison: Arc<OnceLock<String>>,
+    /// The cause of the poison, if that is a damaged or unreadable file.
+    pub damage: OnceLock<Error>,
     wal: Mutex<Wal>,
     journal_allowed: AtomicBool,
     markers: SyncMarkers,
@@ -117,6 +120,7 @@ impl RocksEngine {
             db_options,
             cache,
             poison,
+            damage: OnceLock::new(),
             markers,
             synced,
             _background: background,
@@ -124,7 +128,14 @@ impl RocksEngine {
             wal_bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
         };
+        suspect::verify(dir, &store)?;
         Ok(Arc::new(Self { store: Arc::new(store) }))
+    }
+
+    /// The damaged or unreadable file because of which all writes fail, if there is one.
+    #[must_use]
+    pub fn damage(&self) -> Option<&Error> {
+        self.store.damage.get()
     }
 }
 
@@ -151,12 +162,19 @@ impl Store {
     }
 
     fn poisoned_by(&self, error: Error) -> Error {
+        if error.is_corrupt() {
+            self.damage.get_or_init(|| {
+                suspect::mark(&self.dir, &error);
+                error.clone()
+            });
+        }
         // Only the first reason is kept.
         let _ = self.poison.set(error.to_string());
-        error
+        // Not damage of the caller's replica: no rebuild can be written to this store.
+        if error.is_corrupt() { Error::Poisoned(error.to_string()) } else { error }
     }
 
-    fn write(&self, batch: WriteBatch) -> Result<Sequence, Error> {
+    pub fn write(&self, batch: WriteBatch) -> Result<Sequence, Error> {
         self.healthy()?;
         let (size, limit) = (batch.bytes() as u64, self.options.batch_bytes_max as u64);
         if size > limit {

@@ -32,6 +32,7 @@ mod kept;
 mod options;
 mod recovery;
 mod reserve;
+mod suspect;
 mod sync_marker;
 mod tuning;
 mod view;

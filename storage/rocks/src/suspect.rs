@@ -1,0 +1,84 @@
+//! A marker file for a store whose compaction or flush has met a damaged or unreadable file.
+//!
+//! RocksDB refuses all writes after that, but opens the store again without complaint. With the
+//! marker, the next start reads all sorted files first, and so fails at once unless the error has
+//! passed.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::Path;
+
+use kontiki_storage::{Error, Family};
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
+
+use crate::engine::Store;
+
+const FILE: &str = "damage.suspected";
+
+/// Best effort: without the marker, the next compaction finds the damage again.
+pub fn mark(dir: &Path, damage: &Error) {
+    let written = File::create(dir.join(FILE)).and_then(|mut file| writeln!(file, "{damage}"));
+    if let Err(error) = written {
+        tracing::warn!(dir = %dir.display(), %error, "writing {FILE} failed");
+    }
+}
+
+/// Rewrites all sorted files of a marked store. A scan would not do: it skips deleted ranges,
+/// which compaction has to read.
+pub fn verify(dir: &Path, store: &Store) -> Result<(), Error> {
+    let path = dir.join(FILE);
+    if !path.exists() {
+        return Ok(());
+    }
+    tracing::warn!(dir = %dir.display(), "damage was found before the restart; checking all rows");
+    let mut options = CompactOptions::default();
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    for family in Family::ALL {
+        store.db.compact_range_cf_opt(store.handle(family), None::<&[u8]>, None::<&[u8]>, &options);
+    }
+    // The C API drops the result of a manual compaction, but a failure makes writes fail.
+    let probe = store.write(kontiki_storage::WriteBatch::new());
+    probe.map_err(|error| store.damage.get().cloned().unwrap_or(error))?;
+    fs::remove_file(&path).map_err(|e| Error::io(format!("removing {}", path.display()), e))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt as _;
+
+    use kontiki_storage::{Engine as _, WriteBatch};
+
+    use super::*;
+    use crate::RocksEngine;
+    use crate::engine_test::{newest, put, refused, small};
+
+    /// Inverts a byte of the first data block, which RocksDB doesn't read when it opens a store.
+    fn flip(path: &Path) {
+        let file = File::options().read(true).write(true).open(path).unwrap();
+        let mut byte = [0];
+        file.read_exact_at(&mut byte, 10).unwrap();
+        file.write_all_at(&[!byte[0]], 10).unwrap();
+    }
+
+    #[test]
+    fn damage_that_compaction_finds_refuses_each_start_until_it_has_passed() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(dir.path(), small()).unwrap();
+        let (db, log) = (&engine.store.db, engine.store.handle(Family::Log));
+        (0..500).for_each(|n| put(&engine, n));
+        db.flush_cf(log).unwrap();
+        let file = newest(dir.path(), "sst");
+        flip(&file);
+        put(&engine, 0);
+        db.compact_range_cf(log, None::<&[u8]>, None::<&[u8]>);
+        assert!(matches!(engine.write(WriteBatch::new()), Err(Error::Poisoned(_))));
+        assert!(engine.damage().is_some_and(Error::is_corrupt));
+        drop(engine);
+
+        assert!(refused(dir.path()).is_corrupt());
+        assert!(refused(dir.path()).is_corrupt(), "it stays refused");
+        flip(&file);
+        put(&RocksEngine::open(dir.path(), small()).unwrap(), 1);
+        assert!(!dir.path().join(FILE).exists());
+    }
+}
