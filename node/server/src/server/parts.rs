@@ -5,7 +5,7 @@ use std::future::Future;
 use std::io::{self, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, anyhow};
@@ -14,10 +14,12 @@ use kontiki_broker::{Broker, StartError};
 use kontiki_domain::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
 use kontiki_raft::{Committer, FatalError};
 use kontiki_storage::Engine;
+use kontiki_storage::error::DAMAGE_ERRNOS;
 use kontiki_storage::files::Files;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
 use kontiki_storage_rocks::{RocksEngine, mark};
+use rustix::io::Errno;
 
 use super::folder::{Folder, FolderError};
 use crate::config::{Config, ListenOptions};
@@ -56,8 +58,17 @@ impl From<StartError> for Failure {
     }
 }
 
+/// The remedy for an I/O error, which may pass, and may affect all nodes at once.
+const UNREADABLE: &str = "Stored data can't be read: check the disk (dmesg, SMART), and start this \
+    node again. If the error stays and the other nodes are ready, move the data directory away \
+    first: the node copies everything from them. Keep the old directory until all nodes are \
+    ready; in a cluster of one node, it is the only copy";
+
 /// What to do about a data directory that can't be opened.
 fn remedy(error: &kontiki_storage::Error) -> Option<&'static str> {
+    if error.is_unreadable() {
+        return Some(UNREADABLE);
+    }
     if error.is_corrupt() {
         return Some(
             "Stored data is damaged: move the data directory away, and start this node again. It \
@@ -66,6 +77,10 @@ fn remedy(error: &kontiki_storage::Error) -> Option<&'static str> {
         );
     }
     let kontiki_storage::Error::Io { source, .. } = error else { return None };
+    let is_damage = |errno: Errno| errno != Errno::NOENT && DAMAGE_ERRNOS.contains(&errno);
+    if Errno::from_io_error(source).is_some_and(is_damage) {
+        return Some(UNREADABLE);
+    }
     let full = source.kind() == io::ErrorKind::StorageFull;
     full.then_some("The disk is full: free some space, and start this node again. Nothing is lost")
 }
@@ -76,6 +91,8 @@ pub struct Storage {
     pub engine: Arc<dyn Engine>,
     /// Payloads.
     pub payloads: Arc<dyn Payloads>,
+    /// The engine again, to ask why it has failed.
+    rocks: Weak<RocksEngine>,
 }
 
 impl Storage {
@@ -95,9 +112,10 @@ impl Storage {
                     let rows = rows.display().to_string();
                     return Err(kontiki_storage::Error::corrupt(rows, "its files are missing"));
                 }
-                let engine: Arc<dyn Engine> = RocksEngine::open(&rows, row_options)?;
+                let engine = RocksEngine::open(&rows, row_options)?;
+                let rocks = Arc::downgrade(&engine);
                 let payloads = Arc::new(Files::open(&segments, segment_options)?);
-                Ok(Self { engine, payloads })
+                Ok(Self { engine, payloads, rocks })
             });
         let opened = opened.await.context("opening the data directory failed")?;
         opened.map_err(|error| StartError::Storage(error).into())
@@ -134,6 +152,7 @@ pub async fn broker(
     let mut options = config.broker.clone();
     let streams_max = config.server.peer.streams_max as usize;
     options.route.connection_reads_max = options.route.connection_reads_max.min(streams_max);
+    let rocks = Weak::clone(&storage.rocks);
     let started = Broker::start(kontiki_broker::Start {
         spec: spec(config, kafka_listen),
         engine: Arc::clone(&storage.engine),
@@ -141,7 +160,7 @@ pub async fn broker(
         dialer: Arc::new(Peers::new(config.server.dial.clone(), guards.own(Purpose::Nodes))),
         clock: Arc::new(now_ms),
         random: Arc::new(random),
-        fatal: Arc::new(|error| fatal(&error)),
+        fatal: Arc::new(move |error| fatal(&error, &rocks)),
         probe: Arc::new(kontiki_raft::NoProbe),
         initial_members,
         join: config.node.join.clone(),
@@ -236,7 +255,13 @@ fn random() -> [u8; 16] {
 }
 
 /// Ends the process: going on would risk what has been promised.
-fn fatal(error: &FatalError) {
+fn fatal(error: &FatalError, rocks: &Weak<RocksEngine>) {
+    // Any writer may be the first to fail, so its error doesn't tell.
+    if let Some(damage) = rocks.upgrade().and_then(|rocks| rocks.damage().cloned()) {
+        let failure = Failure::from(StartError::Storage(damage));
+        tracing::error!(error = %failure, status = failure.status, "this node has to end");
+        std::process::exit(failure.status.into());
+    }
     let exit = match error {
         FatalError::Storage(_) => Exit::StorageFailed,
         FatalError::Raft { .. } | FatalError::Task(_) => Exit::RaftFailed,
@@ -279,6 +304,12 @@ mod tests {
         };
         let damaged = told(kontiki_storage::Error::corrupt("the store", "a checksum"));
         assert!(damaged.contains("a checksum") && damaged.contains("move the data"), "{damaged}");
+        for error in [
+            kontiki_storage::Error::unreadable("the store", Errno::IO.into()),
+            kontiki_storage::Error::io("reading the journal", Errno::IO.into()),
+        ] {
+            assert!(told(error).contains("check the disk"));
+        }
         let full = told(kontiki_storage::Error::io("opening", io::ErrorKind::StorageFull.into()));
         assert!(full.contains("free some space"), "{full}");
         let other = told(kontiki_storage::Error::io("opening", io::ErrorKind::NotFound.into()));
