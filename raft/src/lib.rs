@@ -51,7 +51,7 @@ pub use self::host::{Clock, Dialer, FatalHook};
 pub use self::link::{ForeignCaller, ForeignCallers, RaftService};
 pub use self::machine::{Machine, MachineFactory, Stamp};
 pub use self::metrics::Metrics;
-pub use self::node::{RaftNode, Start};
+pub use self::node::{RaftNode, Start, Suspension};
 pub use self::options::{InvalidOption, Options};
 pub use self::probe::{AppliedEntry, NoProbe, Probe};
 pub use self::replica::ApplyLock;

@@ -1,5 +1,7 @@
 //! All replicas of one node: opens, creates and drops them, and finds them for everyone else.
 
+mod suspension;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
@@ -15,6 +17,7 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::impls::EmptyNode;
 use tokio::time::Instant;
 
+pub use self::suspension::Suspension;
 use crate::clocks::{self, ClockOffset, Clocks};
 use crate::committer::{CommitQueue, Committer};
 use crate::disk::{self, DiskMonitor};
@@ -84,6 +87,8 @@ pub(crate) struct Inner {
     shards: RwLock<BTreeMap<ShardId, Shard>>,
     /// Replicas whose rows can't be opened.
     broken: Mutex<BTreeMap<ShardId, ReplicaId>>,
+    /// Those of them that are only suspended, and since when.
+    unopened: Mutex<BTreeMap<ShardId, Instant>>,
     /// Creating and dropping take turns.
     turn: tokio::sync::Mutex<()>,
 }
@@ -162,6 +167,7 @@ impl RaftNode {
             probe: start.probe,
             shards: RwLock::default(),
             broken: Mutex::default(),
+            unopened: Mutex::default(),
             turn: tokio::sync::Mutex::new(()),
         };
         let inner = Arc::new(inner);
@@ -242,6 +248,7 @@ impl RaftNode {
                 Err(StartError::Storage(error)) if error.is_corrupt() => {
                     tracing::error!(%shard, %error, "a replica is damaged and must be rebuilt");
                     inner.metrics.damaged.inc();
+                    self.set_suspended(shard, error.is_unreadable().then(Instant::now));
                     self.broken().insert(shard, replica);
                 }
                 Err(error) => return Err(error),
@@ -294,7 +301,8 @@ impl RaftNode {
         let log =
             ShardLog::open(shard, inner.log_context()).map_err(|error| opened(shard, error))?;
         let progress = Arc::new(Progress::new(shard));
-        let lock = Arc::new(Mutex::new(()));
+        // Compaction may still hold the lock of a replica that is resumed.
+        let lock = self.shard(shard).map(|old| old.apply_lock()).unwrap_or_default();
         let context = ReplicaContext {
             shard,
             replica,
@@ -315,12 +323,10 @@ impl RaftNode {
         let store = LogStore(log.clone());
         // Entries that were committed and not applied are read, and applied, before it returns.
         let started = Raft::new(replica.0, Arc::new(config), network, store, machine);
-        let raft = supervisor.scope(started).await.map_err(|error| {
-            if log.is_corrupt() || progress.is_corrupt() {
-                return Error::corrupt(format!("shard {shard}"), error.to_string()).into();
-            }
-            refused(error.to_string())
-        })?;
+        let raft = supervisor
+            .scope(started)
+            .await
+            .map_err(|error| suspension::start_error(shard, &log, &progress, error.to_string()))?;
         let submitter = Submitter::new(shard, inner.intake.clone(), options);
         let clock = Arc::new(ShardClock::new(inner.clocks.clone(), progress.clone()));
         crate::mutant_learners::register(replica, shard, &raft);

@@ -44,7 +44,7 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
             // A replica that needs this state could never receive it. Another leader can send
             // it, and this replica is rebuilt.
             () = shard.0.progress.unreadable.notified() => {
-                shard.condemn("its state can't be read for another replica").await;
+                shard.suspend("its state can't be read for another replica").await;
             }
         }
     }
@@ -57,6 +57,9 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
         return;
     }
     if is_damaged {
+        if shard.0.log.is_unreadable() {
+            shard.0.progress.suspend();
+        }
         shard.0.progress.mark_corrupt();
         tracing::error!(shard = %shard.id(), %why, "a replica is damaged and must be rebuilt");
     } else {

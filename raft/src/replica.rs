@@ -167,6 +167,14 @@ impl Drop for StateMachine {
     }
 }
 
+/// Any error stops openraft. Damage must cost only this replica, and not the process.
+fn note_damage(progress: &Progress, error: &io::Error) {
+    let cause = error.get_ref().and_then(|it| it.downcast_ref::<kontiki_storage::Error>());
+    if let Some(damage) = cause.filter(|cause| cause.is_corrupt()) {
+        progress.failed(damage);
+    }
+}
+
 fn applied_entry(entry: &Entry, replies: &Replies) -> AppliedEntry {
     AppliedEntry {
         index: entry.log_id.index,
@@ -210,7 +218,12 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder { context: self.context.staging.clone(), shard: self.context.shard }
+        let progress = self.context.progress.clone();
+        SnapshotBuilder {
+            context: self.context.staging.clone(),
+            shard: self.context.shard,
+            progress,
+        }
     }
 
     async fn install_snapshot(
@@ -223,9 +236,11 @@ impl RaftStateMachine<Types> for StateMachine {
         };
         let old = self.space;
         let new = staged.space();
-        let applied = read_applied(self.context.engine.as_ref(), new)?;
+        let applied = read_applied(self.context.engine.as_ref(), new)
+            .inspect_err(|error| note_damage(&self.context.progress, error))?;
         assert_eq!(applied.log_id, meta.last_log_id, "a snapshot is what its meta says");
-        self.context.staging.switch(old, staged).await?;
+        let switched = self.context.staging.switch(old, staged).await;
+        switched.inspect_err(|error| note_damage(&self.context.progress, error))?;
         let view: &dyn View = self.context.engine.as_ref();
         self.machine.reload(view, new).map_err(|error| self.failed(error))?;
         self.machine.written();
@@ -241,7 +256,9 @@ impl RaftStateMachine<Types> for StateMachine {
         if self.applied.log_id.is_none() {
             return Ok(None);
         }
-        take_snapshot(&self.context.staging, self.context.shard).map(Some)
+        take_snapshot(&self.context.staging, self.context.shard)
+            .inspect_err(|error| note_damage(&self.context.progress, error))
+            .map(Some)
     }
 }
 
@@ -260,6 +277,7 @@ impl StateMachine {
 pub(crate) struct SnapshotBuilder {
     context: Staging,
     shard: ShardId,
+    progress: Arc<Progress>,
 }
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
@@ -267,6 +285,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         take_snapshot(&self.context, self.shard)
+            .inspect_err(|error| note_damage(&self.progress, error))
     }
 }
 

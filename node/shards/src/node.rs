@@ -303,7 +303,7 @@ pub async fn sound<T>(shard: &Shard, found: Result<T, kontiki_storage::Error>) -
     match found {
         Ok(found) => Some(found),
         Err(error) if error.is_corrupt() => {
-            shard.condemn(&error.to_string()).await;
+            shard.condemn_for(&error).await;
             None
         }
         Err(error) => {

@@ -81,7 +81,10 @@ impl Reading<'_> {
     pub async fn sound<T>(&self, found: Looked<T>) -> Result<T, Error> {
         match found {
             Ok(found) => Ok(found),
-            Err(error) if error.is_corrupt() => Err(self.condemned(&error.to_string()).await),
+            Err(error) if error.is_corrupt() => {
+                self.replica.condemn_for(&error).await;
+                Err(self.damage_error(&error.to_string()))
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -89,6 +92,10 @@ impl Reading<'_> {
     /// The replica is damaged: it answers nothing any more.
     pub async fn condemned(&self, why: &str) -> Error {
         self.replica.condemn(why).await;
+        self.damage_error(why)
+    }
+
+    fn damage_error(&self, why: &str) -> Error {
         let shard = self.replica.id();
         let detail = format!(
             "the replica of shard {shard} on node {} is damaged ({why}); nothing of it was \

@@ -47,6 +47,8 @@ pub(crate) struct ShardLog {
     searched: Mutex<(u64, Option<SegmentId>)>,
     /// Rows were found damaged.
     corrupt: AtomicBool,
+    /// The damage is a failed read.
+    unreadable: AtomicBool,
     /// The highest index whose entry is durable on this node.
     flushed: watch::Sender<u64>,
     /// The highest index whose entry is here, durable or not.
@@ -89,6 +91,7 @@ impl ShardLog {
             storing: Mutex::new(()),
             searched: Mutex::new((0, None)),
             corrupt: AtomicBool::new(false),
+            unreadable: AtomicBool::new(false),
             flushed,
             appended,
         }))
@@ -204,6 +207,7 @@ impl ShardLog {
 
     /// Notes whether an error means that this log is damaged.
     fn io(&self, error: kontiki_storage::Error) -> std::io::Error {
+        self.unreadable.fetch_or(error.is_unreadable(), Ordering::AcqRel);
         if error.is_corrupt() {
             self.corrupt.store(true, Ordering::Release);
         }
@@ -213,6 +217,11 @@ impl ShardLog {
     fn damaged(&self, error: &codec::DecodeError) -> std::io::Error {
         self.corrupt.store(true, Ordering::Release);
         crate::error::corrupt("log row", error)
+    }
+
+    /// A read of this log has failed, and may succeed later.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.unreadable.load(Ordering::Acquire)
     }
 
     /// Rows of this log were found damaged.

@@ -154,6 +154,21 @@ impl Shard {
         self.0.progress.set_leader(None, self.role().term, false);
     }
 
+    /// Takes this replica out of service because of a read that has found damage. If the data was
+    /// only unreadable, the replica is [suspended](crate::RaftNode::suspended).
+    pub async fn condemn_for(&self, error: &kontiki_storage::Error) {
+        if error.is_unreadable() {
+            self.0.progress.suspend();
+        }
+        self.condemn(&error.to_string()).await;
+    }
+
+    /// Suspends this replica because of damage that may pass.
+    pub(crate) async fn suspend(&self, why: &str) {
+        self.0.progress.suspend();
+        self.condemn(why).await;
+    }
+
     /// Everything at once, for people and metrics.
     #[must_use]
     pub fn status(&self) -> Status {

@@ -1,5 +1,6 @@
 //! How far one replica is, and what it is: shared by its state machine, its observer and its users.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use kontiki_storage::id::{ReplicaId, ShardId};
@@ -37,6 +38,8 @@ pub(crate) struct Progress {
     failed: AtomicBool,
     /// The failure is corruption: only this replica is concerned, not the node.
     corrupt: AtomicBool,
+    /// The time of the failure, while the data may still be intact.
+    suspended: Mutex<Option<Instant>>,
     /// The last term in which this replica has handed its leadership over.
     handed_over: AtomicU64,
     /// Something that is stored here was found damaged while it was read for another replica.
@@ -84,6 +87,7 @@ impl Progress {
             generation: AtomicU32::new(kontiki_storage::key::FIRST_GENERATION),
             failed: AtomicBool::new(false),
             corrupt: AtomicBool::new(false),
+            suspended: Mutex::new(None),
             handed_over: AtomicU64::new(0),
             unreadable: Notify::new(),
             machine_closed: watch::channel(false).0,
@@ -137,6 +141,9 @@ impl Progress {
     }
 
     pub(crate) fn failed(&self, error: &kontiki_storage::Error) {
+        if error.is_unreadable() {
+            self.suspend();
+        }
         if error.is_corrupt() {
             self.corrupt.store(true, Ordering::Release);
         }
@@ -145,6 +152,21 @@ impl Progress {
         // In a statement of its own: the borrow must be over when the role is set.
         let term = self.role.borrow().term;
         self.set_leader(None, term, false);
+    }
+
+    /// Notes that the failure which follows may pass. An earlier failure takes precedence.
+    pub(crate) fn suspend(&self) {
+        if !self.has_failed() {
+            self.set_suspended(Some(Instant::now()));
+        }
+    }
+
+    pub(crate) fn set_suspended(&self, since: Option<Instant>) {
+        *self.suspended.lock().expect("nothing panics under this lock") = since;
+    }
+
+    pub(crate) fn suspended_since(&self) -> Option<Instant> {
+        *self.suspended.lock().expect("nothing panics under this lock")
     }
 
     pub(crate) fn mark_corrupt(&self) {

@@ -1,0 +1,167 @@
+//! Replicas that are out of service after a failed read, and whose data may still be intact.
+//!
+//! A suspended replica counts as failed. Its owner either confirms the damage, so that it is
+//! rebuilt, or resumes it, which is to Raft the same as a restart of the node.
+
+use std::collections::BTreeMap;
+use std::sync::MutexGuard;
+use std::time::Duration;
+
+use kontiki_storage::id::{ReplicaId, ShardId};
+use kontiki_storage::{Error, WriteBatch};
+use tokio::time::Instant;
+
+use super::{RaftNode, stop};
+use crate::error::{ControlError, StartError};
+use crate::log::ShardLog;
+use crate::shard::Progress;
+
+/// A replica that is out of service after a failed read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Suspension {
+    /// Its shard.
+    pub shard: ShardId,
+    /// Its id.
+    pub replica: ReplicaId,
+    /// The time of the failure, or of the last attempt to resume it.
+    pub since: Instant,
+}
+
+impl RaftNode {
+    /// Those of the [failed](Self::failed) replicas that are only suspended.
+    #[must_use]
+    pub fn suspended(&self) -> Vec<Suspension> {
+        let suspension = |(shard, replica): (ShardId, ReplicaId)| {
+            let since = match self.shard(shard) {
+                Some(present) => present.0.progress.suspended_since(),
+                None => self.unopened().get(&shard).copied(),
+            };
+            Some(Suspension { shard, replica, since: since? })
+        };
+        self.failed().into_iter().filter_map(suspension).collect()
+    }
+
+    /// Gives up a suspended replica: it stays failed until it is dropped.
+    pub fn confirm_damage(&self, shard: ShardId) {
+        self.set_suspended(shard, None);
+    }
+
+    /// Opens a suspended replica again, under its id. Does nothing if it isn't suspended.
+    ///
+    /// # Errors
+    /// It can't be opened. It stays suspended, unless its data has turned out to be corrupt.
+    pub async fn resume_replica(&self, shard: ShardId) -> Result<(), ControlError> {
+        let _turn = self.turn().await.ok_or(ControlError::Stopped)?;
+        let found = self.suspended().into_iter().find(|it| it.shard == shard);
+        let Some(Suspension { replica, .. }) = found else { return Ok(()) };
+        // The old handle stays registered until it is replaced: its log protects segments.
+        if let Some(old) = self.shard(shard) {
+            stop(&old).await;
+            let mut closed = old.0.progress.machine_closed.subscribe();
+            let _ = closed.wait_for(|closed| *closed).await;
+        }
+        // Its last votes and entries may still be queued.
+        self.commits().write(WriteBatch::new(), true).await.map_err(ControlError::Storage)?;
+        let bound_until = Instant::now() + Duration::from_millis(self.0.options.promise_ms());
+        match self.open(shard, replica, bound_until).await {
+            Ok(_) => {
+                self.broken().remove(&shard);
+                self.unopened().remove(&shard);
+                Ok(())
+            }
+            Err(error) => {
+                let is_final = matches!(&error,
+                    StartError::Storage(error) if error.is_corrupt() && !error.is_unreadable());
+                self.set_suspended(shard, (!is_final).then(Instant::now));
+                Err(ControlError::Refused(error.to_string()))
+            }
+        }
+    }
+
+    /// Whether a replica may be resumed whose log is not open. The segments that it refers to are
+    /// not known, so none may be removed.
+    pub(crate) fn has_unopened_log(&self) -> bool {
+        let shards: Vec<ShardId> = self.unopened().keys().copied().collect();
+        shards.iter().any(|shard| self.broken().contains_key(shard))
+    }
+
+    pub(super) fn set_suspended(&self, shard: ShardId, since: Option<Instant>) {
+        if let Some(present) = self.shard(shard) {
+            present.0.progress.set_suspended(since);
+        } else if let Some(since) = since {
+            self.unopened().insert(shard, since);
+        } else {
+            self.unopened().remove(&shard);
+        }
+    }
+
+    fn unopened(&self) -> MutexGuard<'_, BTreeMap<ShardId, Instant>> {
+        self.0.unopened.lock().expect("nothing panics under this lock")
+    }
+}
+
+/// Restores the cause of a failed start, of which openraft returns only the text.
+pub(super) fn start_error(
+    shard: ShardId,
+    log: &ShardLog,
+    progress: &Progress,
+    why: String,
+) -> StartError {
+    if log.is_unreadable() || progress.suspended_since().is_some() {
+        Error::unreadable(format!("shard {shard}"), std::io::Error::other(why)).into()
+    } else if log.is_corrupt() || progress.is_corrupt() {
+        Error::corrupt(format!("shard {shard}"), why).into()
+    } else {
+        StartError::Raft { shard, why }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_storage::id::NodeId;
+    use kontiki_storage::memory::Disk;
+
+    use super::*;
+    use crate::shard::Shard;
+    use crate::testing;
+
+    const SHARD: ShardId = ShardId(1);
+
+    async fn leader() -> (RaftNode, Shard) {
+        let (node, committer) = RaftNode::start(testing::parts(NodeId(1), &Disk::new())).unwrap();
+        tokio::spawn(committer.run());
+        let shard = node.create_replica(SHARD, ReplicaId::new(NodeId(1), 1)).await.unwrap();
+        node.initialize(SHARD, &[shard.replica()]).await.unwrap();
+        shard.watch().wait_for(|role| role.ready).await.unwrap();
+        (node, shard)
+    }
+
+    fn unreadable() -> Error {
+        Error::unreadable("a segment", std::io::Error::other("I/O error"))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_resumes_with_its_data_after_a_failed_read() {
+        let (node, old) = leader().await;
+        old.condemn_for(&unreadable()).await;
+        assert!(!old.role().leads);
+        assert_eq!((node.failed().len(), node.suspended().len()), (1, 1));
+
+        node.resume_replica(SHARD).await.unwrap();
+        let resumed = node.shard(SHARD).unwrap();
+        resumed.watch().wait_for(|role| role.ready).await.unwrap();
+        assert!(node.failed().is_empty());
+        assert_eq!(resumed.replica(), old.replica());
+        assert!(resumed.applied() >= old.applied());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_does_not_resume_once_its_damage_is_confirmed() {
+        let (node, shard) = leader().await;
+        shard.condemn_for(&unreadable()).await;
+        node.confirm_damage(SHARD);
+        shard.condemn_for(&unreadable()).await;
+        node.resume_replica(SHARD).await.unwrap();
+        assert_eq!((node.failed().len(), node.suspended().len()), (1, 0));
+    }
+}
