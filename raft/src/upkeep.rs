@@ -94,7 +94,7 @@ async fn purge(node: &RaftNode, shard: &Shard) {
 async fn compact(node: &RaftNode, shards: &[Shard], compactor: &mut Compactor) {
     // The list first: what is appended from here on is in later segments.
     let sealed = node.0.staging.payloads.segments();
-    if sealed.iter().all(|segment| !segment.sealed) {
+    if sealed.iter().all(|segment| !segment.sealed) || node.has_unopened_log() {
         return;
     }
     let mut floor: Option<SegmentId> = None;
@@ -106,6 +106,10 @@ async fn compact(node: &RaftNode, shards: &[Shard], compactor: &mut Compactor) {
             Ok(None) => {}
             Err(error) => {
                 tracing::error!(shard = %shard.id(), %error, "a log can't be read");
+                // Otherwise it would block compaction for ever.
+                if shard.0.log.is_corrupt() && !shard.has_failed() {
+                    shard.suspend("its log is damaged or unreadable").await;
+                }
                 return;
             }
         }
@@ -129,7 +133,7 @@ async fn compact(node: &RaftNode, shards: &[Shard], compactor: &mut Compactor) {
             node.0.metrics.compacted_bytes.inc_by(progress.moved_bytes);
             for shard in progress.damaged {
                 if let Some(shard) = node.shard(shard) {
-                    shard.condemn("a payload is damaged").await;
+                    shard.suspend("a payload is damaged or unreadable").await;
                 }
             }
         }

@@ -280,7 +280,10 @@ impl Accounting {
         at: PayloadLocation,
         owner: &Bytes,
     ) -> Result<bool, Error> {
-        let found = engine.get(Family::State, &key::payload_ref(at.segment, at.offset))?;
-        Ok(found.as_ref() == Some(owner))
+        match engine.get(Family::State, &key::payload_ref(at.segment, at.offset)) {
+            // Damage must not prevent the deletion that precedes a rebuild.
+            Err(error) if error.is_corrupt() => Ok(false),
+            found => Ok(found?.as_ref() == Some(owner)),
+        }
     }
 }
