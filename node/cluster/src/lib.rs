@@ -24,6 +24,7 @@ mod lead;
 mod peers;
 mod replicas;
 mod standing;
+mod suspended;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -269,6 +270,7 @@ impl Cluster {
         self.update_peers(peers);
         self.remember_members().await;
         self.check_catalog_replica().await;
+        Box::pin(self.check_suspended()).await;
         self.check_replicas().await;
         peers.look(&self.0.raft, &self.known_nodes());
         self.check_groups();

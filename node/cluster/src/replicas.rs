@@ -57,7 +57,8 @@ fn step(
             (!placement.founded).then(|| Step::Initialize(placement.voters.clone()))
         }
         (Some((here, false)), Some(wanted)) if is_later(here, wanted) => None,
-        (Some((here, true)), None) if placement.is_some_and(|it| is_last_resort(it, here)) => None,
+        // Also one that has not failed: after a restart, its damage has yet to be found again.
+        (Some((here, _)), None) if placement.is_some_and(|it| is_last_resort(it, here)) => None,
         (Some((here, _)), _) => Some(Step::Drop(here)),
     }
 }
@@ -259,11 +260,15 @@ impl Cluster {
             raft.shards().iter().map(|shard| (shard.id(), (shard.replica(), false))).collect();
         here.extend(raft.failed().into_iter().map(|(shard, replica)| (shard, (replica, true))));
         here.remove(&ShardId::CATALOG);
+        // After `failed`, so that none is missed that fails in between.
+        let suspended = raft.suspended();
         self.with_catalog(|catalog| {
             let mut steps = Vec::new();
             for placement in catalog.placements().filter(|p| p.shard != ShardId::CATALOG) {
                 let present = here.remove(&placement.shard);
-                if let Some(step) = step(Some(placement), node, present) {
+                let is_suspended = suspended.iter().any(|it| it.shard == placement.shard);
+                let is_due = |step: &Step| !is_suspended || !matches!(step, Step::Report(_));
+                if let Some(step) = step(Some(placement), node, present).filter(is_due) {
                     steps.push((placement.shard, step));
                 }
             }

@@ -108,6 +108,9 @@ fn the_dangerous_rows() {
     assert_eq!(step(Some(&most), NODE, Some((mine, true))), None);
     let alone = Placement { voters: vec![mine], lost: vec![mine], ..old.clone() };
     assert_eq!(step(Some(&alone), NODE, Some((mine, true))), None);
+    // A restart forgets the damage, and must not drop the only copy.
+    assert_eq!(step(Some(&alone), NODE, Some((mine, false))), None);
+    assert_eq!(step(Some(&most), NODE, Some((mine, false))), None);
     // The former goes first; the new one is made in the next round.
     assert_eq!(step(Some(&old), NODE, Some((former, false))), Some(Step::Drop(former)));
     assert_eq!(step(Some(&old), NODE, Some((former, true))), Some(Step::Drop(former)));

@@ -1,0 +1,98 @@
+//! Decides whether a replica that was suspended after a failed read is rebuilt or resumed.
+//!
+//! Read errors may pass, and a shared disk array causes them on all nodes at once. So a replica is
+//! given up only if the shard works without it. The others are asked after the failure: of two
+//! replicas that fail at the same time, at least one sees the failure of the other.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kontiki_proto::node::StatusRequest;
+use kontiki_proto::node::status_response::{self, shard::Role};
+use kontiki_raft::Suspension;
+use kontiki_storage::id::{ReplicaId, ShardId};
+
+use crate::Cluster;
+
+/// The time that the other replicas have to elect a leader, and between attempts to resume.
+const RESUME_AFTER: Duration = Duration::from_secs(5);
+
+impl Cluster {
+    pub(super) async fn check_suspended(&self) {
+        let raft = &self.0.raft;
+        let suspended = raft.suspended();
+        if suspended.is_empty() {
+            return;
+        }
+        let others = self.replicas_elsewhere().await;
+        for Suspension { shard, replica, since } in suspended {
+            let lost = self.with_catalog(|it| it.placement(shard).map(|it| it.lost.clone()));
+            // The catalog's replica is replaced only by a commit of the others anyway.
+            let is_replaceable = shard != ShardId::CATALOG
+                && self.catalog_is_current()
+                && lost.is_some_and(|lost| works_without(shard, &lost, &others));
+            if is_replaceable {
+                tracing::warn!(%shard, %replica, "rebuilding an unreadable replica from its peers");
+                raft.confirm_damage(shard);
+            } else if since.elapsed() >= RESUME_AFTER {
+                tracing::error!(%shard, %replica, "an unreadable replica can't be rebuilt, as the \
+                    shard has no quorum without it; keeping its data and retrying. Check the disk");
+                if let Err(error) = Box::pin(raft.resume_replica(shard)).await {
+                    tracing::error!(%shard, %error, "resuming the replica failed");
+                }
+            }
+        }
+    }
+
+    /// Asks anew: the reports that health keeps may be older than the failure.
+    async fn replicas_elsewhere(&self) -> Vec<status_response::Shard> {
+        let disk = self.disk().0.to_vec().into();
+        let request = StatusRequest { from_node: self.0.node.0, disk };
+        let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
+        let asked = others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(_, address)| {
+            let (mut peer, request) = (self.peer(&address), request.clone());
+            async move { self.within(peer.status(self.request(request))).await.ok() }
+        });
+        let asked: Vec<_> = asked.collect();
+        join_all(asked).await.into_iter().flatten().flat_map(|report| report.shards).collect()
+    }
+}
+
+/// Whether one of the `others` leads the shard, and a majority of its voters are sound ones among
+/// them.
+fn works_without(shard: ShardId, lost: &[ReplicaId], others: &[status_response::Shard]) -> bool {
+    let is_sound = |it: &&status_response::Shard| {
+        it.shard == shard.0 && !it.failed && !lost.contains(&ReplicaId(it.replica))
+    };
+    let sound: Vec<&status_response::Shard> = others.iter().filter(is_sound).collect();
+    let leaders = sound.iter().filter(|it| it.role == i32::from(Role::Leader));
+    leaders.max_by_key(|leader| leader.term).is_some_and(|leader| {
+        let votes = leader.voters.iter().filter(|id| sound.iter().any(|it| it.replica == **id));
+        votes.count() * 2 > leader.voters.len()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(replica: u64, role: Role, failed: bool) -> status_response::Shard {
+        let (voters, role) = (vec![1, 2, 3], role.into());
+        status_response::Shard { shard: 1, replica, voters, role, failed, ..Default::default() }
+    }
+
+    #[test]
+    fn a_replica_is_given_up_only_if_a_sound_majority_has_a_leader() {
+        let works = |others: &[status_response::Shard]| works_without(ShardId(1), &[], others);
+        let leader = || report(2, Role::Leader, false);
+        let follower = |replica| report(replica, Role::Follower, false);
+        assert!(works(&[leader(), follower(3)]));
+        assert!(!works(&[]), "a single node");
+        assert!(!works(&[leader()]), "a node is down");
+        assert!(!works(&[follower(2), follower(3)]), "no leader");
+        assert!(!works(&[leader(), report(3, Role::Follower, true)]), "two fail at once");
+        assert!(!works(&[leader(), follower(4)]), "the other is still being rebuilt");
+        assert!(!works_without(ShardId(1), &[ReplicaId(3)], &[leader(), follower(3)]));
+        assert!(!works_without(ShardId(2), &[], &[leader(), follower(3)]));
+    }
+}
