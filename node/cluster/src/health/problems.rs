@@ -216,9 +216,11 @@ fn of_node(node: &NodeDescription, seen: &ClusterDescription, problems: &mut Vec
 /// Replicas on a node that can be reached, and don't have what they should.
 fn of_replicas(node: NodeId, seen: &ClusterDescription, problems: &mut Vec<Problem>) {
     let (mut lost, mut late, mut most) = (Vec::new(), Vec::new(), 0);
+    let mut stuck = Vec::new();
     for shard in &seen.shards {
         let here = shard.replicas.iter().find(|replica| replica.node == node);
         match here.map(|replica| replica.state) {
+            Some(ReplicaState::Rebuilding) if !can_rebuild(shard) => stuck.push(shard.shard),
             Some(ReplicaState::Rebuilding) => lost.push(shard.shard),
             Some(ReplicaState::Behind(lag)) => {
                 late.push(shard.shard);
@@ -228,6 +230,17 @@ fn of_replicas(node: NodeId, seen: &ClusterDescription, problems: &mut Vec<Probl
         }
     }
     let nodes = vec![node];
+    if !stuck.is_empty() {
+        let text = format!(
+            "the data of {} on node {node} is damaged, unreadable or missing, and too few other \
+             replicas are sound to rebuild it",
+            listed("shard", &stuck)
+        );
+        let advice = "delete no data directory. Start nodes that are down, and check the disks: \
+                      unreadable data is retried. If it is lost for good, restore a backup";
+        let problem = problem(ProblemKind::Rebuilding, text, advice);
+        problems.push(Problem { nodes: nodes.clone(), shards: stuck, ..problem });
+    }
     if !lost.is_empty() {
         let text = format!("node {node} has no data of {} yet", listed("shard", &lost));
         let advice = "wait: it copies them from the other nodes. If that doesn't end, look for \
@@ -244,6 +257,13 @@ fn of_replicas(node: NodeId, seen: &ClusterDescription, problems: &mut Vec<Probl
         let problem = problem(ProblemKind::Behind, text, advice);
         problems.push(Problem { nodes, shards: late, ..problem });
     }
+}
+
+/// A rebuild changes the shard's members, which takes a majority of them.
+fn can_rebuild(shard: &ShardDescription) -> bool {
+    let states = shard.replicas.iter().map(|replica| replica.state);
+    let sound = states.filter(|it| matches!(it, ReplicaState::CaughtUp | ReplicaState::Behind(_)));
+    sound.count() * 2 > shard.replicas.len()
 }
 
 /// So many are named one by one.

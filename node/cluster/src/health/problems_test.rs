@@ -119,3 +119,14 @@ fn long_lists_are_cut_off() {
     let many: Vec<u32> = (0..20).collect();
     assert_eq!(listed("shard", &many), "shards 0, 1, 2, 3, 4, 5, 6, 7 and 12 more");
 }
+
+#[test]
+fn damage_that_cannot_be_repaired_is_named() {
+    let mut seen = cluster();
+    seen.shards[1].replicas[0].state = ReplicaState::Rebuilding;
+    assert_eq!(said(&seen), ["node 1 has no data of shard 1 yet"]);
+    seen.shards[1].replicas[1].state = ReplicaState::Rebuilding;
+    let said = said(&seen);
+    assert_eq!(said.len(), 2);
+    assert!(said.iter().all(|text| text.contains("too few other replicas")), "{said:?}");
+}
