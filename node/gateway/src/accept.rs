@@ -15,7 +15,9 @@ use futures_util::stream::{self, Stream, StreamExt as _};
 use kontiki_broker::memory::{Memory, Purpose as Held, Share};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::time::Instant;
 
+use crate::budget::ConnectionBudget;
 use crate::closing::{ClosableListener, CloseSignal};
 use crate::connection::{Connection, Wire};
 use crate::connections::{Connections, Counted};
@@ -25,6 +27,9 @@ use crate::tls::{PlainText, Purpose, Tls};
 
 /// How long to wait when the system has no more files or memory for a connection.
 const BREATHER: Duration = Duration::from_millis(100);
+
+/// A listener warns at most this often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What a connection takes in memory before it has any calls.
 const CONNECTION_BYTES: usize = 16 << 10;
@@ -51,6 +56,8 @@ pub struct Acceptor {
     name: Arc<str>,
     options: AcceptOptions,
     room: Arc<Semaphore>,
+    budget: ConnectionBudget,
+    warned_at: Option<Instant>,
     connections: Connections,
     memory: Option<Arc<Memory>>,
     guard: Guard,
@@ -100,6 +107,8 @@ impl Acceptor {
             name: name.into(),
             options,
             room,
+            budget: ConnectionBudget::new(usize::MAX),
+            warned_at: None,
             connections,
             memory: None,
             guard: Guard::default(),
@@ -110,6 +119,19 @@ impl Acceptor {
     /// short.
     pub fn counted(self, memory: Arc<Memory>) -> Self {
         Self { memory: Some(memory), ..self }
+    }
+
+    /// Its connections count against `budget` from the moment that they are accepted.
+    #[must_use]
+    pub fn within(self, budget: ConnectionBudget) -> Self {
+        Self { budget, ..self }
+    }
+
+    fn warn(&mut self, message: &str) {
+        if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            self.warned_at = Some(Instant::now());
+            tracing::warn!(listener = &*self.name, "{message}");
+        }
     }
 
     /// Whoever connects has to prove this.
@@ -155,13 +177,24 @@ impl Acceptor {
             let (stream, from, close) = match self.listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    tracing::warn!(listener = &*self.name, %error, "a connection was not taken");
+                    self.warn(&format!("accept failed: {error}; retrying"));
                     tokio::time::sleep(BREATHER).await;
                     continue;
                 }
             };
             let Ok(room) = Arc::clone(&self.room).try_acquire_owned() else {
                 self.connections.refused(&self.name);
+                let limit = self.options.connections_max;
+                self.warn(&format!("refusing connections: connections_max is {limit}"));
+                continue;
+            };
+            let Some(descriptor) = self.budget.take() else {
+                self.connections.refused(&self.name);
+                let limit = self.budget.connections_max();
+                self.warn(&format!(
+                    "refusing connections: the limit of open files (RLIMIT_NOFILE) allows {limit}; \
+                     raise it with `ulimit -n` or LimitNOFILE"
+                ));
                 continue;
             };
             let memory = match self.memory() {
@@ -186,6 +219,7 @@ impl Acceptor {
                 place: Place {
                     _counted: self.connections.opened(&self.name),
                     _room: room,
+                    _descriptor: descriptor,
                     _memory: memory,
                     close: Some(close),
                 },
@@ -232,6 +266,7 @@ impl Acceptor {
 pub(crate) struct Place {
     _counted: Counted,
     _room: OwnedSemaphorePermit,
+    _descriptor: OwnedSemaphorePermit,
     _memory: Option<Share>,
     /// `None` once the listener has ended without closing its connections.
     pub(crate) close: Option<CloseSignal>,

@@ -116,3 +116,26 @@ async fn a_closed_listener_ends_its_connections_and_listens_again_later() {
     let (arrival, client) = tokio::join!(acceptor.accept(), connect);
     assert_eq!(arrival.from, client.local_addr().unwrap());
 }
+
+#[tokio::test]
+async fn listeners_share_a_budget_from_before_the_handshake() {
+    let budget = ConnectionBudget::new(1);
+    let mut first = acceptor(10, 60_000).await.0.within(budget.clone());
+    let (second, registry) = acceptor(10, 60_000).await;
+    let mut second = second.within(budget);
+    let address = second.address().unwrap();
+    let _idle = TcpStream::connect(first.address().unwrap()).await.unwrap();
+    let arrival = first.accept().await;
+    let mut excess = TcpStream::connect(address).await.unwrap();
+    let mut byte = [0];
+    let refused = tokio::select! {
+        _ = second.accept() => panic!("the budget is used up"),
+        read = excess.read(&mut byte) => read,
+    };
+    assert!(matches!(refused, Ok(0) | Err(_)), "{refused:?}");
+    assert_eq!(value(&registry, "connections_refused_total"), 1);
+
+    drop(arrival);
+    let _next = TcpStream::connect(address).await.unwrap();
+    let _taken = second.accept().await;
+}

@@ -22,7 +22,7 @@ impl Connections {
         registry.register("connections", help, self.open.clone());
         let help = "Connections that a listener has taken";
         registry.register("connections_accepted", help, self.accepted.clone());
-        let help = "Connections closed at once: there were connections_max, or memory was short";
+        let help = "Connections closed at once: at connections_max, or short of files or memory";
         registry.register("connections_refused", help, self.refused.clone());
     }
 

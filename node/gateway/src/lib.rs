@@ -3,6 +3,7 @@
 //! decides nothing: it routes nothing, retries nothing and touches no storage.
 //!
 //! * [`accept`]: a listener with limits, whose [`connections`] are counted
+//! * [`budget`]: the file descriptors that listeners share
 //! * [`tls`], [`secret`]: what the other side of a [`connection`] has to prove
 //! * [`line`]: what is known of a connection
 //! * [`authorization`]: what a request says of who makes it
@@ -13,6 +14,7 @@
 pub mod accept;
 pub mod answers;
 pub mod authorization;
+pub mod budget;
 mod closing;
 pub mod connection;
 pub mod connections;

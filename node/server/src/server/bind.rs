@@ -2,9 +2,11 @@
 
 use anyhow::Context as _;
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
+use kontiki_gateway::budget::ConnectionBudget;
 use kontiki_gateway::connections::Connections;
 use kontiki_gateway::tls::Purpose;
 
+use super::descriptors::{self, Shares};
 use crate::config::{Config, GATEWAYS, Gateway, ListenProtocol};
 use crate::exit::{Exit, Failure};
 use crate::net::Guards;
@@ -32,8 +34,8 @@ pub struct ForClients {
     pub acceptor: Acceptor,
 }
 
-/// Binds listeners, whose connections are counted together.
-struct Binder(Connections);
+/// Binds listeners, whose connections are counted together, within the budget for clients.
+struct Binder(Connections, ConnectionBudget);
 
 impl Binder {
     async fn bind(
@@ -45,6 +47,7 @@ impl Binder {
     ) -> Result<Acceptor, Failure> {
         let bound = Acceptor::bind(name, address, options, self.0.clone()).await;
         bound
+            .map(|acceptor| acceptor.within(self.1.clone()))
             .with_context(|| format!("{key} = {address} can't be listened on"))
             .map_err(|error| Failure::new(Exit::Address, error))
     }
@@ -89,7 +92,10 @@ impl Listeners {
     ) -> Result<Self, Failure> {
         let connections = Connections::default();
         metrics.register(|registry| connections.register(registry));
-        let binder = Binder(connections);
+        let limit = descriptors::limit();
+        let shares = Shares::of(config, limit);
+        tracing::info!(limit, ?shares, "dividing the limit of open files");
+        let binder = Binder(connections, ConnectionBudget::new(shares.clients));
         let (node, server) = (&config.node, &config.server);
         let (client, peer, http) = (&server.client, &server.peer, &server.http);
         let http = binder.bind("http", "node.http_listen", &node.http_listen, http.into()).await?;
@@ -125,8 +131,13 @@ impl Listeners {
         Ok(Self {
             clients,
             kafka,
-            peer: peer.guarded(guards.own(Purpose::Nodes)),
-            http: http.guarded(guards.own(Purpose::Pages)),
+            // Budgets of their own, which clients can't use up.
+            peer: peer
+                .within(ConnectionBudget::new(shares.peers))
+                .guarded(guards.own(Purpose::Nodes)),
+            http: http
+                .within(ConnectionBudget::new(shares.pages))
+                .guarded(guards.own(Purpose::Pages)),
         })
     }
 }

@@ -4,6 +4,7 @@
 //! the node until it has stopped, `standby` how many of its threads work.
 
 mod bind;
+mod descriptors;
 mod folder;
 mod limit;
 mod listeners;
@@ -43,6 +44,9 @@ pub fn run(args: Args) -> Result<(), Failure> {
     let mut config = load(&args)?;
     limit::fit(&mut config);
     raise_open_files();
+    let shares = descriptors::Shares::of(&config, descriptors::limit());
+    config.storage.open_files_max = shares.rows;
+    config.segments.open_files_max = shares.segments;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.enable_all().thread_name("kontiki");
     if config.server.worker_threads > 0 {
