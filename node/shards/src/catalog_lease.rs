@@ -118,7 +118,7 @@ impl Node {
 
     /// Renews the lease, and waits until the next renewal is due.
     async fn renew_once(&self) -> Option<()> {
-        let replica = self.raft.shard(ShardId::CATALOG)?;
+        let replica = self.raft.shard(ShardId::CATALOG).filter(|it| !it.has_failed())?;
         let (applied_index, sent) = (replica.applied().0, Instant::now());
         let lease = Some(CatalogLease { node: self.id.0, applied_index });
         let request = BarrierRequest { lease, ..BarrierRequest::default() };
@@ -139,7 +139,12 @@ impl Node {
     }
 
     fn is_catalog_replica(&self, replica: &Shard) -> bool {
-        self.raft.shard(ShardId::CATALOG).is_some_and(|now| now.replica() == replica.replica())
+        // A replica that is resumed keeps its id, but has a new handle.
+        !replica.has_failed()
+            && self
+                .raft
+                .shard(ShardId::CATALOG)
+                .is_some_and(|now| now.replica() == replica.replica())
     }
 }
 
