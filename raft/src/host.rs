@@ -2,6 +2,7 @@
 //! would be wrong.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tonic::transport::Channel;
 
@@ -13,6 +14,10 @@ pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 /// Called when the process must end: going on would risk what has been promised.
 pub type FatalHook = Arc<dyn Fn(FatalError) + Send + Sync>;
 
+/// How long a [`Dialer`] waits for a DNS answer: resolvers retry after 5 s. It is not part of the
+/// connect timeout.
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Connects to other nodes.
 pub trait Dialer: Send + Sync {
     /// A channel to `host:port` that connects when it is used.
@@ -23,4 +28,8 @@ pub trait Dialer: Send + Sync {
     fn dial_dedicated(&self, address: &str) -> Channel {
         self.dial(address)
     }
+
+    /// Drops every cached channel to `address`, which may lead to the wrong node: the next
+    /// [`dial`](Self::dial) resolves the name and connects again. Calls in progress continue.
+    fn forget(&self, _address: &str) {}
 }

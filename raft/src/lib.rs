@@ -47,8 +47,10 @@ pub use self::committer::{Answers, Committer};
 pub use self::copy::{CopyRows, Held, HoldError, ShardCopy, checksum};
 pub use self::disk::Disk;
 pub use self::error::{ControlError, FatalError, ProposeError, ReadError, StartError};
-pub use self::host::{Clock, Dialer, FatalHook};
-pub use self::link::{ForeignCaller, ForeignCallers, RaftService};
+pub use self::host::{Clock, Dialer, FatalHook, LOOKUP_TIMEOUT};
+pub use self::link::{
+    ForeignCaller, ForeignCallers, PeerChannel, RaftService, RecipientCheck, is_misdirected,
+};
 pub use self::machine::{Machine, MachineFactory, Stamp};
 pub use self::metrics::Metrics;
 pub use self::node::{RaftNode, Start, Suspension};

@@ -24,7 +24,7 @@ use crate::disk::{self, DiskMonitor};
 use crate::error::{ControlError, StartError};
 use crate::host::{Clock, Dialer, FatalHook};
 use crate::lease::{self, Promise};
-use crate::link::{ForeignCallers, Links, NetworkFactory, RaftService};
+use crate::link::{ForeignCallers, Links, NetworkFactory, QuorumProbe, RaftService};
 use crate::log::{LogContext, LogStore, ShardLog, TailBudget};
 use crate::machine::MachineFactory;
 use crate::metrics::Metrics;
@@ -125,6 +125,7 @@ impl Inner {
             log: log.clone(),
             progress: progress.clone(),
             followers: Followers::default(),
+            quorum_probe: Arc::new(QuorumProbe::new(options)),
         }
     }
 }
@@ -137,6 +138,7 @@ impl RaftNode {
     pub fn start(start: Start) -> Result<(Self, Committer), StartError> {
         start.options.validate()?;
         let Start { node, options, engine, payloads, accounting, dialer, .. } = start;
+        let options = options.effective();
         let (committer, queue) = Committer::new(
             engine.clone(),
             payloads.clone(),
@@ -320,13 +322,14 @@ impl RaftNode {
         let config = openraft::Config { enable_elect: promise.is_none(), ..options.raft(shard) };
         let config = config.validate().map_err(|error| refused(error.to_string()))?;
         let network = inner.network(shard, replica, &log, &progress);
-        let store = LogStore(log.clone());
+        let (store, quorum_probe) = (LogStore(log.clone()), network.quorum_probe.clone());
         // Entries that were committed and not applied are read, and applied, before it returns.
         let started = Raft::new(replica.0, Arc::new(config), network, store, machine);
         let raft = supervisor
             .scope(started)
             .await
             .map_err(|error| suspension::start_error(shard, &log, &progress, error.to_string()))?;
+        quorum_probe.attach(&raft);
         let submitter = Submitter::new(shard, inner.intake.clone(), options);
         let clock = Arc::new(ShardClock::new(inner.clocks.clone(), progress.clone()));
         crate::mutant_learners::register(replica, shard, &raft);

@@ -5,11 +5,18 @@ use std::time::Duration;
 use kontiki_storage::id::ShardId;
 use serde::{Deserialize, Serialize};
 
+use crate::mutant::{self, Mutant};
+
 /// Settings of one node's Raft. Milliseconds and bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// How often a leader says that it is there.
+    /// The longest round trip between two nodes; set it on all nodes if they are more than 100 ms
+    /// apart. Heartbeat, election and other peer timeouts, and HTTP/2 windows, are raised to fit
+    /// it. A failover then takes up to 17 round trips. 0 ..= 800; default 0, which raises nothing.
+    pub round_trip_ms_max: u64,
+    /// The interval of a leader's heartbeats, and their timeout. At least a third of
+    /// `election_timeout_ms_min` is used.
     pub heartbeat_ms: u64,
     /// A heartbeat waits this long, but no more than a third of `heartbeat_ms`, for those of other
     /// shards to the same node, to share a message with them; 0: it doesn't.
@@ -75,6 +82,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
+            round_trip_ms_max: 0,
             heartbeat_ms: 160,
             heartbeat_gather_ms: 40,
             commit_gather_ms: 20,
@@ -125,6 +133,12 @@ impl Options {
         let rule = |ok: bool, field, value, why| {
             if ok { Ok(()) } else { Err(InvalidOption { field, value, why }) }
         };
+        rule(
+            self.round_trip_ms_max <= 800,
+            "round_trip_ms_max",
+            self.round_trip_ms_max,
+            "at most 800: a catalog lease must outlast two round trips",
+        )?;
         rule(self.heartbeat_ms >= 10, "heartbeat_ms", self.heartbeat_ms, "at least 10")?;
         rule(
             self.commit_gather_ms <= 1_000,
@@ -177,6 +191,41 @@ impl Options {
         )
     }
 
+    /// The time of `count` round trips of `round_trip_ms_max`: a lower bound for a peer timeout.
+    #[must_use]
+    pub fn round_trips_ms(&self, count: u64) -> u64 {
+        self.round_trip_ms_max.saturating_mul(count)
+    }
+
+    /// The settings in force: timeouts raised to fit the round trip and each other. Promises and
+    /// leases derive from the result, so nodes with different settings stay safe.
+    pub(crate) fn effective(mut self) -> Self {
+        self.election_timeout_ms_min = self.election_timeout_ms_min.max(self.round_trips_ms(5));
+        // Candidates must start more than a round trip apart, or they split the vote.
+        self.election_timeout_ms_max = self.election_timeout_ms_max.max(self.round_trips_ms(7));
+        self.append_timeout_ms = self.append_timeout_ms.max(self.round_trips_ms(10));
+        if !mutant::is(Mutant::ShortHeartbeatTimeout) {
+            // openraft discards a response that takes longer than the interval, and a leader
+            // without responses refuses writes, however long its lease is.
+            let floor = self.round_trips_ms(2).max(self.election_timeout_ms_min / 3);
+            self.heartbeat_ms = self.heartbeat_ms.max(floor);
+        }
+        self
+    }
+
+    /// How long a heartbeat waits for those of other shards.
+    pub(crate) fn gather_ms(&self) -> u64 {
+        self.heartbeat_gather_ms.min(self.heartbeat_ms / 3)
+    }
+
+    /// The longest round trip at which heartbeats neither time out nor let the lease lapse.
+    pub(crate) fn round_trip_limit_ms(&self) -> u64 {
+        // A heartbeat leaves at openraft's next tick, up to 13/64 of the interval late.
+        let gap = self.heartbeat_ms.saturating_mul(77) / 64;
+        let limit = self.heartbeat_ms.min(self.election_timeout_ms_max.saturating_sub(gap));
+        limit.saturating_sub(self.gather_ms())
+    }
+
     /// Below this much free disk, commands without records are refused as well.
     pub(crate) fn free_bytes_rows_min(&self) -> u64 {
         self.free_bytes_append_min / 2
@@ -217,5 +266,38 @@ impl Options {
             backoff: "100ms".to_owned(),
             ..openraft::Config::default()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_defaults_are_in_force_unchanged() {
+        assert_eq!(Options::default().effective(), Options::default());
+        assert_eq!(Options::default().round_trip_limit_ms(), 108);
+    }
+
+    #[test]
+    fn longer_election_timeouts_give_heartbeats_more_time() {
+        let options = Options {
+            election_timeout_ms_min: 2_000,
+            election_timeout_ms_max: 3_000,
+            ..Options::default()
+        };
+        assert_eq!(options.effective().raft(ShardId(1)).heartbeat_interval, 666);
+    }
+
+    #[test]
+    fn every_valid_round_trip_fits_the_timeouts_that_follow_from_it() {
+        for round_trip_ms_max in 0..=800 {
+            let options = Options { round_trip_ms_max, ..Options::default() }.effective();
+            options.validate().unwrap();
+            options.raft(ShardId(1)).validate().unwrap();
+            assert!(options.round_trip_limit_ms() >= round_trip_ms_max, "{options:?}");
+        }
+        let too_long = Options { round_trip_ms_max: 801, ..Options::default() };
+        assert_eq!(too_long.validate().unwrap_err().field, "round_trip_ms_max");
     }
 }

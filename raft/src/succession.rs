@@ -49,7 +49,7 @@ async fn succeed(node: RaftNode, lost: NodeId) {
                 shard.stand().await;
             }
         }
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(STEP + node.round_trips(2)).await;
     }
 }
 

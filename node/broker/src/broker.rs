@@ -62,6 +62,23 @@ pub struct Start {
     pub access: kontiki_access::Options,
 }
 
+impl Start {
+    /// Raises the timeouts of calls between nodes to fit `raft.round_trip_ms_max`.
+    fn fit_round_trip(&mut self) {
+        let route = &mut self.options.route;
+        for (timeout_ms, round_trips) in [
+            (&mut route.settle_ms, 3),
+            (&mut route.open_timeout_ms, 10),
+            (&mut route.quorum_wait_ms, 10),
+            (&mut self.options.topics.visible_ms, 5),
+            (&mut self.cluster.call_timeout_ms, 15),
+            (&mut self.cluster.founding_wait_ms, 10),
+        ] {
+            *timeout_ms = self.raft.round_trips_ms(round_trips).max(*timeout_ms);
+        }
+    }
+}
+
 /// Why a broker can't start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -113,8 +130,9 @@ impl Broker {
         Box::pin(Self::start_here(start))
     }
 
-    async fn start_here(start: Start) -> Result<(Self, Committer), StartError> {
+    async fn start_here(mut start: Start) -> Result<(Self, Committer), StartError> {
         start.options.validate()?;
+        start.fit_round_trip();
         let (engine, random) = (start.engine, start.random);
         let identity = Identity::open(engine.as_ref(), start.spec.node, || random()).await?;
         let seed = random()[..8].try_into().expect("eight of sixteen bytes");

@@ -1,6 +1,6 @@
 //! The dialling side of a link: keeps one stream to a peer, and matches answers to calls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
@@ -13,8 +13,9 @@ use tokio::time::Instant;
 use tonic::Streaming;
 
 use crate::clocks::{self, Clocks};
-use crate::host::Dialer;
+use crate::host::{Dialer, LOOKUP_TIMEOUT};
 use crate::lease;
+use crate::mutant::{self, Mutant};
 use crate::supervisor::Supervisor;
 
 /// Waits between attempts to connect.
@@ -27,6 +28,8 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 const UNSAID_PROMISE_MS: u32 = 300;
 /// How long a peer may take to accept a link.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A round trip is the shortest of this many, so that a pause or a burst of data does not count.
+const ROUND_TRIP_SAMPLES: usize = 4;
 
 /// The peer can't be reached now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +50,7 @@ pub(crate) struct Links {
     frames_max: usize,
     message_bytes_max: usize,
     gather: Duration,
+    connect_timeout: Duration,
     /// How long this node's own promises to leaders last.
     promise_ms: u32,
     /// The shortest promise of this node and of those that it has a link to.
@@ -60,6 +64,8 @@ pub(crate) struct Links {
 pub(crate) struct Link {
     pub(crate) node: NodeId,
     address: watch::Sender<String>,
+    /// The address that the peer gave when it last dialled this node.
+    advertised: Mutex<Option<String>>,
     connection: Mutex<Option<Connection>>,
     sessions: AtomicU64,
     /// How long its promises to leaders last; the longest time until it has said so.
@@ -75,6 +81,7 @@ struct Connection {
     frames: mpsc::Sender<Frame>,
     calls: BTreeMap<u64, oneshot::Sender<Frame>>,
     streams: BTreeMap<u64, mpsc::Sender<Frame>>,
+    round_trips: VecDeque<Duration>,
 }
 
 /// A stream of appends over a link.
@@ -103,9 +110,8 @@ impl Links {
             clocks,
             frames_max: options.link_frames_max,
             message_bytes_max: options.link_message_bytes_max,
-            gather: Duration::from_millis(
-                options.heartbeat_gather_ms.min(options.heartbeat_ms / 3),
-            ),
+            gather: Duration::from_millis(options.gather_ms()),
+            connect_timeout: CONNECT_TIMEOUT.max(Duration::from_millis(options.round_trips_ms(10))),
             promise_ms: u32::try_from(options.promise_ms()).unwrap_or(u32::MAX),
             shortest_ms: AtomicU64::new(options.promise_ms()),
             links: RwLock::default(),
@@ -149,8 +155,26 @@ impl Links {
         self.shortest_ms.store(u64::from(shortest), Ordering::SeqCst);
     }
 
+    /// The longest promise of a connected peer.
+    pub(super) fn longest_promise(&self) -> Duration {
+        let connected = self.all().into_iter().filter(|link| link.is_up());
+        let longest = connected.map(|link| link.promise_ms.load(Ordering::SeqCst)).max();
+        Duration::from_millis(longest.unwrap_or_default().into())
+    }
+
     pub(crate) fn dialer(&self) -> &Arc<dyn Dialer> {
         &self.dialer
+    }
+
+    /// Makes the next call to `address` use a new DNS lookup and connection.
+    pub(super) fn redial(&self, address: &str) {
+        if !mutant::is(Mutant::KeepWrongConnection) {
+            self.dialer.forget(address);
+        }
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Link>> {
+        self.links.read().expect("nothing panics under this lock").values().cloned().collect()
     }
 
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Link>> {
@@ -184,6 +208,7 @@ impl Links {
                     let link = Arc::new(Link {
                         node: *node,
                         address: watch::channel(address.clone()).0,
+                        advertised: Mutex::default(),
                         connection: Mutex::new(None),
                         sessions: AtomicU64::new(1),
                         promise_ms: AtomicU32::new(u32::MAX),
@@ -235,6 +260,8 @@ async fn keep(
                     }
                     Err(why) => {
                         tracing::debug!(peer = %link.node, %target, %why, "peer doesn't answer");
+                        // A channel stays connected to whatever refused the link.
+                        links.redial(&target);
                     }
                 }
                 link.disconnect();
@@ -267,13 +294,13 @@ async fn connect(
         .max_decoding_message_size(link.message_bytes_max)
         .max_encoding_message_size(link.message_bytes_max);
     let call = client.link(super::outgoing(Some(hello), frames));
-    let response = tokio::time::timeout(CONNECT_TIMEOUT, call)
+    let response = tokio::time::timeout(LOOKUP_TIMEOUT + links.connect_timeout, call)
         .await
         .map_err(|_| "no answer in time".to_owned())?
         .map_err(|status| status.message().to_owned())?;
     let mut answers = response.into_inner();
     // The peer greets back: only then is it known to be the right one.
-    let greeted = tokio::time::timeout(CONNECT_TIMEOUT, answers.message())
+    let greeted = tokio::time::timeout(links.connect_timeout, answers.message())
         .await
         .map_err(|_| "no greeting in time".to_owned())?
         .map_err(|status| status.message().to_owned())?;
@@ -283,8 +310,12 @@ async fn connect(
     if let Some(clock) = greeting.clock {
         links.clocks.heard(link.node, asked, clock);
     }
-    let connection =
-        Connection { frames: sender, calls: BTreeMap::new(), streams: BTreeMap::new() };
+    let connection = Connection {
+        frames: sender,
+        calls: BTreeMap::new(),
+        streams: BTreeMap::new(),
+        round_trips: VecDeque::new(),
+    };
     *link.lock() = Some(connection);
     tracing::info!(peer = %link.node, address, "link to a peer is up");
     Ok((answers, greeting.clock.is_some()))
@@ -301,6 +332,7 @@ async fn ask_clock(links: &Links, link: &Link) {
         };
         let asked = Instant::now();
         if let Ok(Frame { clock: Some(clock), .. }) = link.call(frame).await {
+            link.record_round_trip(asked.elapsed());
             links.clocks.heard(link.node, asked, clock);
         }
     }
@@ -339,6 +371,24 @@ impl Link {
 
     pub(crate) fn is_up(&self) -> bool {
         self.lock().is_some()
+    }
+
+    pub(super) fn advertised(&self) -> std::sync::MutexGuard<'_, Option<String>> {
+        self.advertised.lock().expect("nothing panics under this lock")
+    }
+
+    /// `None` until the connection has enough samples.
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        let guard = self.lock();
+        let samples = &guard.as_ref()?.round_trips;
+        samples.iter().min().copied().filter(|_| samples.len() == ROUND_TRIP_SAMPLES)
+    }
+
+    fn record_round_trip(&self, time: Duration) {
+        if let Some(connection) = self.lock().as_mut() {
+            connection.round_trips.truncate(ROUND_TRIP_SAMPLES - 1);
+            connection.round_trips.push_front(time);
+        }
     }
 
     fn disconnect(&self) {

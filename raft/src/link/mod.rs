@@ -7,8 +7,14 @@
 mod client;
 mod foreign;
 mod network;
+mod peers;
+mod quorum_probe;
+mod recipient;
 mod server;
 mod snapshot;
+#[cfg(test)]
+#[path = "link_test.rs"]
+mod tests;
 
 use bytes::Bytes;
 use futures_util::stream::{self, Stream};
@@ -18,6 +24,8 @@ use tokio::sync::mpsc;
 pub(crate) use self::client::Links;
 pub use self::foreign::{ForeignCaller, ForeignCallers};
 pub(crate) use self::network::NetworkFactory;
+pub(crate) use self::quorum_probe::QuorumProbe;
+pub use self::recipient::{PeerChannel, RecipientCheck, is_misdirected};
 pub use self::server::RaftService;
 
 /// Of the messages on a link.

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use super::client::{AppendSession, Link, Links};
-use super::snapshot;
+use super::{QuorumProbe, snapshot};
 use crate::codec;
 use crate::log::ShardLog;
 use crate::mutant::{self, Mutant};
@@ -54,12 +54,13 @@ pub(crate) struct NetworkFactory {
     pub(crate) log: Arc<ShardLog>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) followers: Followers,
+    pub(crate) quorum_probe: Arc<QuorumProbe>,
 }
 
 impl NetworkFactory {
     fn network(&self, target: ReplicaId, heartbeat: bool) -> Network {
         let acknowledged = self.followers.get(target);
-        Network { factory: self.clone(), target, acknowledged, heartbeat }
+        Network { factory: self.clone(), target, acknowledged, heartbeat, created: Instant::now() }
     }
 }
 
@@ -70,6 +71,8 @@ pub(crate) struct Network {
     acknowledged: Arc<Acknowledged>,
     /// Heartbeats are single calls: they don't wait behind entries.
     heartbeat: bool,
+    /// For heartbeats: when this replica began to lead the target.
+    created: Instant,
 }
 
 impl RaftNetworkFactory<Types> for NetworkFactory {
@@ -392,6 +395,12 @@ impl RaftNetworkV2<Types> for Network {
                 let Some(request) = input.next().await else {
                     return Ok(stream::empty().boxed() as Answers<'s>);
                 };
+                let factory = &self.factory;
+                if factory.quorum_probe.is_paused(self.created.elapsed(), &factory.links) {
+                    let why = "heartbeats are paused, as no quorum responds".to_owned();
+                    let node = self.target.node();
+                    return Err(rpc_error(&super::client::Unreachable { node, why }));
+                }
                 let result = self.append_once(request, option.hard_ttl()).await;
                 return Ok(stream::once(std::future::ready(result)).boxed() as Answers<'s>);
             }

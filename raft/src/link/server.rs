@@ -63,6 +63,10 @@ impl RaftService {
                 self.node.0.foreign_callers.record(hello, is_member);
             }
         })?;
+        // Also from a link for another node: after a rotation of addresses there are no others.
+        if let Some(link) = self.node.0.links.get(NodeId(hello.from_node)) {
+            *link.advertised() = Some(hello.peer_address.clone()).filter(|at| !at.is_empty());
+        }
         if hello.to_node != self.node.node().0 {
             let (theirs, ours) = (hello.to_node, self.node.node());
             return Err(Status::failed_precondition(format!(
@@ -143,6 +147,7 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<Streaming<SnapshotPart>>,
     ) -> Result<Response<SnapshotDone>, Status> {
+        self.node.recipient_check().check(request.metadata())?;
         let mut parts = request.into_inner();
         let head = parts.message().await?.and_then(|part| part.head);
         let head = head.ok_or_else(|| Status::invalid_argument("the first part has no head"))?;

@@ -6,7 +6,7 @@ use kontiki_proto::node::raft_client::RaftClient;
 use kontiki_proto::node::snapshot_part::Head;
 use kontiki_storage::id::{NodeId, ReplicaId};
 
-use super::NetworkFactory;
+use super::{NetworkFactory, PeerChannel};
 use crate::codec;
 use crate::snapshot::{Rows, Snapshot, SnapshotData, checksum};
 use crate::types::Vote;
@@ -94,7 +94,7 @@ pub(crate) async fn send(
         let part = parts.next()?;
         Some((part, parts))
     });
-    let mut client = RaftClient::new(factory.links.dialer().dial(&link.address()))
+    let mut client = RaftClient::new(PeerChannel::new(&factory.links, node, link.address()))
         .max_encoding_message_size(link.message_bytes_max)
         .max_decoding_message_size(link.message_bytes_max);
     tracing::info!(shard = %factory.shard, to = %target, at = ?snapshot.meta.last_log_id,

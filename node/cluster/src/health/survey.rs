@@ -58,7 +58,7 @@ impl Cluster {
         let mut patience = self.0.options.call_timeout();
         while let Ok(Some(answer)) = tokio::time::timeout(patience, asked.next()).await {
             let Some(answer) = answer else { continue };
-            patience = patience.min(PATIENCE);
+            patience = patience.min(PATIENCE.max(self.0.raft.round_trips(2)));
             let survey = &self.0.health.survey;
             if answer.removed {
                 *survey.removed.lock().unwrap_or_else(PoisonError::into_inner) = Some(disk);

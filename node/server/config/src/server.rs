@@ -132,7 +132,8 @@ impl Default for PageOptions {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DialOptions {
-    /// How long a connection may take to come about. At least 10; default 2,000.
+    /// The timeout of a connection attempt to one IP address, with its handshakes and without the
+    /// DNS lookup. At least 10; default 2,000.
     pub connect_timeout_ms: u64,
     /// A connection is asked for a sign of life this often. At least 100; default 2,000.
     pub keepalive_ms: u64,
@@ -212,7 +213,36 @@ impl ServerOptions {
     }
 }
 
+/// Raises a stream's and a connection's window so that they carry 64 and 256 MB/s.
+fn fit_windows(raft: &kontiki_raft::Options, stream: &mut u32, connection: &mut u32) {
+    for (window, bytes_per_ms) in [(stream, 64_000), (connection, 256_000)] {
+        let bytes = raft.round_trip_ms_max.saturating_mul(bytes_per_ms).min(WINDOW_MAX);
+        *window = u32::try_from(bytes).unwrap_or(u32::MAX).max(*window);
+    }
+}
+
+impl DialOptions {
+    /// These settings with timeouts and windows raised to fit `raft.round_trip_ms_max`.
+    #[must_use]
+    pub fn fit_round_trip(&self, raft: &kontiki_raft::Options) -> Self {
+        let mut fitted = self.clone();
+        fitted.connect_timeout_ms = self.connect_timeout_ms.max(raft.round_trips_ms(10));
+        fitted.keepalive_timeout_ms = self.keepalive_timeout_ms.max(raft.round_trips_ms(10));
+        fit_windows(raft, &mut fitted.stream_window_bytes, &mut fitted.connection_window_bytes);
+        fitted
+    }
+}
+
 impl PeerOptions {
+    /// These settings with timeouts and windows raised to fit `raft.round_trip_ms_max`.
+    #[must_use]
+    pub fn fit_round_trip(&self, raft: &kontiki_raft::Options) -> Self {
+        let mut fitted = self.clone();
+        fitted.keepalive_timeout_ms = self.keepalive_timeout_ms.max(raft.round_trips_ms(10));
+        fit_windows(raft, &mut fitted.stream_window_bytes, &mut fitted.connection_window_bytes);
+        fitted
+    }
+
     fn rows(&self) -> [Row; 9] {
         [
             ("connections_max", self.connections_max as u64, 1, ANY),

@@ -153,11 +153,12 @@ pub async fn broker(
     let streams_max = config.server.peer.streams_max as usize;
     options.route.connection_reads_max = options.route.connection_reads_max.min(streams_max);
     let rocks = Weak::clone(&storage.rocks);
+    let dial = config.server.dial.fit_round_trip(&config.raft);
     let started = Broker::start(kontiki_broker::Start {
         spec: spec(config, kafka_listen),
         engine: Arc::clone(&storage.engine),
         payloads: Arc::clone(&storage.payloads),
-        dialer: Arc::new(Peers::new(config.server.dial.clone(), guards.own(Purpose::Nodes))),
+        dialer: Arc::new(Peers::new(dial, guards.own(Purpose::Nodes))),
         clock: Arc::new(now_ms),
         random: Arc::new(random),
         fatal: Arc::new(move |error| fatal(&error, &rocks)),

@@ -109,7 +109,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
 
     let peer_routes = kontiki_grpc::peer_routes(&broker);
     let server = &config.server;
-    let peers = listeners::for_peers(&server.peer);
+    let peers = listeners::for_peers(&server.peer.fit_round_trip(&config.raft));
     let peers = kontiki_grpc::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
     background.spawn(spawn_clients(&mut tasks, &config, &broker, listeners.clients, &stopped));

@@ -1,0 +1,134 @@
+//! Links between real nodes: stale names and partial partitions.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::stream;
+use kontiki_proto::node::SnapshotPart;
+use kontiki_proto::node::raft_client::RaftClient;
+use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use kontiki_storage::memory::Disk;
+use tokio::net::TcpListener;
+use tonic::transport::{Channel, Endpoint};
+
+use super::is_misdirected;
+use crate::{Dialer, RaftNode, Start, testing};
+
+/// Like a real dialer, it resolves a name once for each channel.
+#[derive(Default)]
+struct Resolver {
+    names: Mutex<BTreeMap<String, String>>,
+    channels: Mutex<BTreeMap<String, Channel>>,
+}
+
+impl Resolver {
+    fn point(&self, name: &str, address: &str) {
+        self.names.lock().unwrap().insert(name.to_owned(), format!("http://{address}"));
+    }
+}
+
+impl Dialer for Resolver {
+    fn dial(&self, name: &str) -> Channel {
+        let uri = self.names.lock().unwrap()[name].clone();
+        let connect = || Endpoint::from_shared(uri).unwrap().connect_lazy();
+        self.channels.lock().unwrap().entry(name.to_owned()).or_insert_with(connect).clone()
+    }
+
+    fn forget(&self, name: &str) {
+        self.channels.lock().unwrap().remove(name);
+    }
+}
+
+async fn eventually(condition: impl Fn() -> bool) {
+    let wait = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
+}
+
+fn parts(node: u32) -> Start {
+    testing::parts(NodeId(node), &Disk::new())
+}
+
+/// A node without peers, and its address.
+async fn start(parts: Start) -> (RaftNode, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let node = testing::serve(parts, listener, &BTreeMap::new());
+    node.open_replicas().await.unwrap();
+    (node, address)
+}
+
+#[tokio::test]
+async fn a_link_that_reached_the_wrong_node_is_dialled_again() {
+    let resolver = Arc::new(Resolver::default());
+    let (one, _) = start(Start { dialer: resolver.clone(), ..parts(1) }).await;
+    let ((_two, right), (_three, wrong)) = (start(parts(2)).await, start(parts(3)).await);
+    resolver.point("two", &wrong);
+    resolver.dial("two");
+    resolver.point("two", &right);
+    one.set_peers(&BTreeMap::from([(NodeId(2), "two".to_owned())]));
+    eventually(|| one.reachable(NodeId(2))).await;
+}
+
+#[tokio::test]
+async fn another_node_or_cluster_refuses_a_call_and_the_next_call_is_dialled_again() {
+    let resolver = Arc::new(Resolver::default());
+    let (one, _) = start(Start { dialer: resolver.clone(), ..parts(1) }).await;
+    let ((_two, right), (_three, other_node)) = (start(parts(2)).await, start(parts(3)).await);
+    let (foreign, other_cluster) = start(parts(2)).await;
+    foreign.set_cluster("other");
+    for (address, is_wrong) in [(other_node, true), (other_cluster, true), (right, false)] {
+        resolver.point("two", &address);
+        let mut client = RaftClient::new(one.peer_channel(NodeId(2), "two"));
+        let status = client.snapshot(stream::iter([SnapshotPart::default()])).await.unwrap_err();
+        assert_eq!(is_misdirected(&status), is_wrong, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_learns_the_address_of_a_peer_that_dials_it() {
+    let ((one, first), (two, second)) = (start(parts(1)).await, start(parts(2)).await);
+    // The old address of node 2 is now that of node 1.
+    one.set_peers(&BTreeMap::from([(NodeId(2), first.clone())]));
+    two.set_peers(&BTreeMap::from([(NodeId(1), first), (NodeId(2), second.clone())]));
+    eventually(|| one.advertised_addresses().get(&NodeId(2)) == Some(&second)).await;
+}
+
+#[tokio::test]
+async fn three_of_five_replace_a_leader_that_reaches_only_one_of_them() {
+    const SHARD: ShardId = ShardId(1);
+    let voters = [1, 2, 3, 4, 5].map(|node| ReplicaId::new(NodeId(node), 1));
+    let mut nodes = Vec::new();
+    for voter in voters {
+        let (node, address) = start(parts(voter.node().0)).await;
+        let shard = node.create_replica(SHARD, voter).await.unwrap();
+        nodes.push((node, address, shard));
+    }
+    let peers = |of: &[usize]| -> BTreeMap<NodeId, String> {
+        of.iter().map(|at| (voters[at % 5].node(), nodes[at % 5].1.clone())).collect()
+    };
+    for (node, ..) in &nodes {
+        node.set_peers(&peers(&[0, 1, 2, 3, 4]));
+    }
+    nodes[0].0.initialize(SHARD, &voters).await.unwrap();
+    let leads = |at: usize| nodes[at % 5].2.lease_holds();
+    let old = loop {
+        eventually(|| (0..5).any(leads)).await;
+        if let Some(old) = (0..5).find(|at| leads(*at)) {
+            break old;
+        }
+    };
+
+    let [bridge, third, fourth, isolated] = [1, 2, 3, 4].map(|offset| old + offset);
+    let connect = |at: usize, to: &[usize]| nodes[at % 5].0.set_peers(&peers(to));
+    connect(old, &[bridge]);
+    connect(bridge, &[old, third, fourth]);
+    connect(third, &[bridge, fourth]);
+    connect(fourth, &[bridge, third]);
+    connect(isolated, &[]);
+    eventually(|| [bridge, third, fourth].into_iter().any(leads)).await;
+}

@@ -1,0 +1,78 @@
+//! A leader without a quorum pauses its heartbeats, so that the others can replace it.
+//!
+//! A follower that receives heartbeats votes for nobody else. With four or more voters, a leader
+//! that reaches only a minority could thus withhold the deciding vote from a connected majority
+//! forever. Pauses alternate with probes, which find a quorum that has returned. Promises and
+//! leases are not affected: a pause is like lost messages.
+//!
+//! openraft's `quorum_loss_probe_interval` does the same, but pauses as soon as the lease ends.
+//! Our lease lasts two heartbeats, so one late response would depose a sound leader, also in a
+//! group of three, which needs no pause.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use openraft::async_runtime::Instant as _;
+use openraft::async_runtime::watch::WatchReceiver as _;
+
+use super::Links;
+use crate::mutant::{self, Mutant};
+use crate::replica::Raft;
+
+/// Leases without a quorum before the first pause, and between pauses.
+const PROBE_LEASES: u128 = 3;
+/// Leases of a pause: the followers' lease, their election timeout, and further rounds of votes.
+const PAUSE_LEASES: u128 = 6;
+
+/// The time since a quorum last responded; zero in a group that needs no pauses.
+type QuorumAge = Box<dyn Fn() -> Duration + Send + Sync>;
+
+/// Decides when the leader of one shard pauses.
+pub(crate) struct QuorumProbe {
+    lease: Duration,
+    quorum_age: OnceLock<QuorumAge>,
+}
+
+impl QuorumProbe {
+    pub(crate) fn new(options: &crate::Options) -> Self {
+        let lease = Duration::from_millis(options.election_timeout_ms_max);
+        Self { lease, quorum_age: OnceLock::new() }
+    }
+
+    /// Attaches the replica, which is created after its network.
+    pub(crate) fn attach(&self, raft: &Raft) {
+        let receiver = raft.metrics();
+        let _ = self.quorum_age.set(Box::new(move || {
+            let metrics = receiver.borrow_watched();
+            if metrics.membership_config.membership().voter_ids().count() <= 3 {
+                return Duration::ZERO;
+            }
+            metrics.last_quorum_acked.map_or(Duration::MAX, |acked| acked.elapsed())
+        }));
+    }
+
+    /// Whether a replica that has led for `leading` must not send a heartbeat now.
+    pub(super) fn is_paused(&self, leading: Duration, links: &Links) -> bool {
+        let age = self.quorum_age.get().map_or(Duration::ZERO, |age| age()).min(leading);
+        // Followers with longer timeouts need a longer pause.
+        age > self.lease
+            && is_pause(age, self.lease.max(links.longest_promise()))
+            && !mutant::is(Mutant::NoQuorumProbe)
+    }
+}
+
+fn is_pause(age: Duration, lease: Duration) -> bool {
+    (age.as_millis() / lease.as_millis()) % (PROBE_LEASES + PAUSE_LEASES) >= PROBE_LEASES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_loss_causes_no_pause_and_every_pause_ends() {
+        let lease = Duration::from_millis(340);
+        let paused: Vec<u32> = (0..14).filter(|leases| is_pause(lease * *leases, lease)).collect();
+        assert_eq!(paused, [3, 4, 5, 6, 7, 8, 12, 13]);
+    }
+}

@@ -1,0 +1,112 @@
+//! Calls between nodes name their recipient, and any other node refuses them.
+//!
+//! An address can lead to another node or cluster for a while (stale DNS, reused IP addresses),
+//! and a channel keeps its connection for as long as it works. A refused caller therefore drops
+//! the channel. Earlier releases ignore the headers; only their Raft link checks the recipient.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use kontiki_storage::id::NodeId;
+use tonic::body::Body;
+use tonic::codegen::http::{self, HeaderValue};
+use tonic::codegen::{BoxFuture, Service};
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+use super::Links;
+
+const TO_NODE: &str = "kontiki-to-node";
+const TO_CLUSTER: &str = "kontiki-to-cluster";
+/// Marks the refusal of a call that was meant for another node.
+const MISDIRECTED: &str = "kontiki-misdirected";
+
+/// Whether a call reached the wrong node, which did not execute it.
+#[must_use]
+pub fn is_misdirected(status: &Status) -> bool {
+    status.metadata().contains_key(MISDIRECTED)
+}
+
+/// A channel for calls to one node of this cluster. Get a new one after an error.
+#[derive(Clone)]
+pub struct PeerChannel {
+    channel: Channel,
+    links: Arc<Links>,
+    address: Arc<str>,
+    node: HeaderValue,
+    cluster: Option<HeaderValue>,
+}
+
+impl PeerChannel {
+    pub(super) fn new(links: &Arc<Links>, node: NodeId, address: String) -> Self {
+        Self {
+            channel: links.dialer().dial(&address),
+            links: Arc::clone(links),
+            address: address.into(),
+            node: HeaderValue::from(node.0),
+            cluster: HeaderValue::try_from(links.cluster()).ok().filter(|id| !id.is_empty()),
+        }
+    }
+}
+
+impl Service<http::Request<Body>> for PeerChannel {
+    type Response = http::Response<Body>;
+    type Error = tonic::transport::Error;
+    type Future = BoxFuture<Self::Response, Self::Error>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.channel.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        request.headers_mut().insert(TO_NODE, self.node.clone());
+        if let Some(cluster) = &self.cluster {
+            request.headers_mut().insert(TO_CLUSTER, cluster.clone());
+        }
+        let response = self.channel.call(request);
+        let (links, address) = (Arc::clone(&self.links), Arc::clone(&self.address));
+        Box::pin(async move {
+            let response = response.await?;
+            if response.headers().contains_key(MISDIRECTED) {
+                links.redial(&address);
+            }
+            Ok(response)
+        })
+    }
+}
+
+/// Refuses calls that name another node or cluster as their recipient.
+#[derive(Clone)]
+pub struct RecipientCheck {
+    pub(super) node: NodeId,
+    pub(super) links: Arc<Links>,
+}
+
+impl RecipientCheck {
+    pub(super) fn check(&self, metadata: &MetadataMap) -> Result<(), Status> {
+        let header = |name: &'static str| metadata.get(name).and_then(|value| value.to_str().ok());
+        let Some(to_node) = header(TO_NODE) else { return Ok(()) };
+        let (node, cluster) = (self.node, self.links.cluster());
+        let to_cluster = header(TO_CLUSTER).unwrap_or(&cluster);
+        // A node that has not joined yet has no data to answer from.
+        let is_own_cluster = cluster.is_empty() || to_cluster == cluster;
+        if is_own_cluster && to_node.parse::<u32>() == Ok(node.0) {
+            return Ok(());
+        }
+        let mut status = Status::unavailable(format!(
+            "the address of node {to_node} of cluster {to_cluster} leads to node {node} of \
+             cluster {cluster}; check DNS and the advertised addresses"
+        ));
+        status.metadata_mut().insert(MISDIRECTED, MetadataValue::from_static("1"));
+        Err(status)
+    }
+}
+
+impl Interceptor for RecipientCheck {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        self.check(request.metadata())?;
+        Ok(request)
+    }
+}
