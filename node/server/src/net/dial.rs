@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 
+use super::resolve::connect_any;
 use crate::config::DialOptions;
 
 /// The other nodes.
@@ -40,12 +42,14 @@ impl Peers {
         let secret = self.guard.secret.clone();
         // While a cluster is changed over, nodes may still know of neither.
         let is_early = tls.as_ref().is_some_and(|tls| tls.plain_text() == PlainText::Preferred);
-        if is_early || (tls.is_none() && secret.is_none()) {
-            return endpoint.connect_lazy();
-        }
+        let (tls, secret) = if is_early { (None, None) } else { (tls, secret) };
+        let timeout = Duration::from_millis(self.options.connect_timeout_ms);
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
             let (tls, secret) = (tls.clone(), secret.clone());
-            async move { protected(&uri, tls, secret).await.map(TokioIo::new) }
+            // In a task, as a channel polls its connector only while a call waits, and a lookup may
+            // outlast the call that began it.
+            let task = tokio::spawn(open(uri, tls, secret, timeout));
+            async move { task.await.map_err(io::Error::other)?.map(TokioIo::new) }
         }))
     }
 
@@ -58,8 +62,6 @@ impl Peers {
             Endpoint::from_static("http://127.0.0.1:0")
         });
         endpoint
-            .connect_timeout(Duration::from_millis(options.connect_timeout_ms))
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_millis(options.keepalive_ms))
             .keep_alive_timeout(Duration::from_millis(options.keepalive_timeout_ms))
             .keep_alive_while_idle(true)
@@ -68,20 +70,34 @@ impl Peers {
     }
 }
 
+/// Resolves the host, and connects to any of its addresses.
+async fn open(
+    uri: http::Uri,
+    tls: Option<Arc<Tls>>,
+    secret: Option<Secret>,
+    timeout: Duration,
+) -> io::Result<Box<dyn Stream>> {
+    let host = uri.host().unwrap_or_default();
+    let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+    let target = (host.clone(), uri.port_u16().unwrap_or_default());
+    let lookup = async move { tokio::net::lookup_host(target).await.map(Vec::from_iter) };
+    let connect = move |address| protected(address, host.clone(), tls.clone(), secret.clone());
+    connect_any(lookup, timeout, connect).await
+}
+
 /// Connects, encrypts, and proves the secret.
 async fn protected(
-    uri: &http::Uri,
+    address: SocketAddr,
+    host: String,
     tls: Option<Arc<Tls>>,
     secret: Option<Secret>,
 ) -> io::Result<Box<dyn Stream>> {
-    let host = uri.host().unwrap_or_default();
-    let bare = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-    let stream = TcpStream::connect((bare.as_str(), uri.port_u16().unwrap_or_default())).await?;
+    let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let mut stream: Box<dyn Stream> = match tls {
         None => Box::new(stream),
         Some(tls) => {
-            let name = ServerName::try_from(bare).map_err(io::Error::other)?;
+            let name = ServerName::try_from(host).map_err(io::Error::other)?;
             Box::new(tls.connector().connect(name, stream).await?)
         }
     };
@@ -114,6 +130,10 @@ impl Dialer for Peers {
         channels.insert(address.to_owned(), channel.clone());
         channel
     }
+
+    fn forget(&self, address: &str) {
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
+    }
 }
 
 #[cfg(test)]
@@ -132,6 +152,9 @@ mod tests {
             peers.dial(address);
         }
         assert_eq!(known(&peers), ["a:1", "b:2"]);
+        peers.forget("a:1");
+        assert_eq!(known(&peers), ["b:2"]);
+        peers.dial("a:1");
         peers.dial("c:3");
         assert_eq!(known(&peers), ["c:3"]);
     }

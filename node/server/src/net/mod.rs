@@ -2,6 +2,7 @@
 
 mod dial;
 mod guards;
+mod resolve;
 
 pub use self::dial::Peers;
 pub use self::guards::Guards;
