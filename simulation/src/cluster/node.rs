@@ -285,6 +285,10 @@ impl Dialer for Peers {
         let mut channels = lock(&self.channels);
         channels.entry(address.to_owned()).or_insert_with(|| self.channel(address)).clone()
     }
+
+    fn forget(&self, address: &str) {
+        lock(&self.channels).remove(address);
+    }
 }
 
 /// Takes down what the replicas of a node do.
