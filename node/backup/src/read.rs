@@ -5,12 +5,11 @@ use kontiki_domain::restore::BackupId;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, ReadCopyRequest};
-use kontiki_raft::{ShardCopy, checksum};
+use kontiki_raft::{PeerChannel, ShardCopy, checksum};
 use kontiki_shards::{Error, sound};
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
-use tonic::transport::Channel;
 
 use crate::Backups;
 use crate::begin::{backup_id, refused};
@@ -33,7 +32,7 @@ pub struct Part {
 pub type Parts = mpsc::Receiver<Result<Part, Error>>;
 
 impl Backups {
-    pub(crate) fn peer(&self, node: NodeId) -> Result<PeerClient<Channel>, Error> {
+    pub(crate) fn peer(&self, node: NodeId) -> Result<PeerClient<PeerChannel>, Error> {
         let peer = self.node.router.peer(node);
         peer.ok_or_else(|| Error::unreachable(node, "its address is unknown"))
     }

@@ -14,7 +14,7 @@ use kontiki_log::Log;
 use kontiki_proto::node::peer_server::PeerServer;
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_queues::{Events, Queues};
-use kontiki_raft::{Clock, Committer, Dialer, FatalHook, RaftService};
+use kontiki_raft::{Clock, Committer, Dialer, FatalHook, RaftService, RecipientCheck};
 use kontiki_shards::memory::Memory;
 use kontiki_shards::{Error, InvalidOption, Node, Options};
 use kontiki_storage::engine::Engine;
@@ -22,6 +22,7 @@ use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
 use kontiki_topics::Topics;
 use prometheus_client::registry::Registry;
+use tonic::service::interceptor::InterceptedService;
 
 use crate::activity::Watch;
 use crate::counts::{Counts, ShowCounts};
@@ -229,11 +230,12 @@ impl Broker {
 
     /// Everything else between nodes, for the listener for peers.
     #[must_use]
-    pub fn peer_service(&self) -> PeerServer<PeerService> {
+    pub fn peer_service(&self) -> InterceptedService<PeerServer<PeerService>, RecipientCheck> {
         let limit = self.node().options.route.message_bytes_max;
-        PeerServer::new(PeerService::new(self.clone()))
+        let server = PeerServer::new(PeerService::new(self.clone()))
             .max_decoding_message_size(limit)
-            .max_encoding_message_size(limit)
+            .max_encoding_message_size(limit);
+        InterceptedService::new(server, self.node().raft.recipient_check())
     }
 
     /// Whether clients can be served: this node's replicas have caught up since it started, and the

@@ -55,6 +55,10 @@ impl Cluster {
         let members = self.known_nodes().into_values().collect();
         let request = InviteRequest { cluster_id, node_id: node.0, members };
         let asked = self.within(self.peer(peer_address).invite(self.request(request))).await;
+        if asked.as_ref().is_ok_and(|answer| answer.failure.is_some()) {
+            // The next attempt must not reuse a connection to the wrong node.
+            self.0.dialer.forget(peer_address);
+        }
         let answer = asked.map_err(|why| {
             let detail = format!(
                 "no node answers at peer address {peer_address} ({}): start it first",
@@ -164,7 +168,9 @@ impl Cluster {
         }
         let address = self.known_nodes().remove(&leader);
         let address = address.ok_or_else(|| Error::not_leader(&format!("shard {shard}"), None))?;
-        let asked = self.within(self.peer(&address).control_shard(self.request(request))).await;
+        let asked = self
+            .within(self.member_peer(leader, &address).control_shard(self.request(request)))
+            .await;
         match asked.map(|answer| answer.failure) {
             Ok(None) => Ok(()),
             Ok(Some(failure)) => Err(Error::new(

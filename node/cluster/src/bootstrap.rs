@@ -170,7 +170,14 @@ impl Cluster {
 
     pub(super) async fn identify(&self, address: &str) -> Result<IdentifyResponse, Status> {
         let request = self.request(IdentifyRequest { from_node: self.0.node.0 });
-        self.within(self.peer(address).identify(request)).await
+        let answer = self.within(self.peer(address).identify(request)).await?;
+        let expected = self.0.initial_members.get(&NodeId(answer.node_id));
+        let is_founder = expected.is_some_and(|at| at == address);
+        if !answer.founded && (!is_founder || answer.founding != self.founding()) {
+            // The name may have led to the wrong node.
+            self.0.dialer.forget(address);
+        }
+        Ok(answer)
     }
 
     /// What all founders must agree on.
@@ -318,6 +325,8 @@ impl Cluster {
         let asked = self.within(self.peer(address).join(self.request(request))).await;
         let answer = asked.map_err(|why| format!("{address}: {}", why.message()))?;
         if let Some(failure) = answer.failure {
+            // The name may have led to another cluster.
+            self.0.dialer.forget(address);
             if invited && failure.code == Code::CHANGE_REFUSED.0 {
                 // The member is running: the invitation must not win at its next restart.
                 *self.0.invited_to.lock().expect("nothing panics under this lock") = None;
@@ -497,6 +506,7 @@ impl Cluster {
         if state == NodeState::Removed || known == spec || known.disk != spec.disk {
             return;
         }
+        let spec = self.release_addresses(&known).await.unwrap_or(spec);
         if let Err(error) = self.propose(Command::UpdateNode(spec)).await {
             tracing::debug!(%error, "the catalog doesn't know this node's new addresses yet");
         }

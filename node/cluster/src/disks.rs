@@ -76,8 +76,8 @@ impl Cluster {
     async fn report_disk_state(&self, own: DiskState) {
         let nodes = self.known_nodes().into_iter();
         let others = nodes.filter(|(node, _)| *node != self.0.node && self.0.raft.reachable(*node));
-        let requests = others.map(|(_, address)| {
-            let mut peer = self.peer(&address);
+        let requests = others.map(|(node, address)| {
+            let mut peer = self.member_peer(node, &address);
             async move {
                 let answer = peer.exchange_disk_state(self.request(own));
                 // Shorter than the usual limit, because the round waits for it.

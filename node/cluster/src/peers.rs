@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_domain::catalog::{NodeSpec, NodeState};
 use kontiki_proto::node::peer_client::PeerClient;
-use kontiki_raft::RaftNode;
+use kontiki_raft::{PeerChannel, RaftNode};
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -16,21 +17,26 @@ use super::Cluster;
 pub(super) struct Reachable {
     up: BTreeMap<NodeId, Instant>,
     led: BTreeMap<ShardId, (u64, Instant)>,
-    /// Nodes that are looked for where this node's settings say, not where the catalog does.
+    /// Nodes that are looked for at another address than the catalog's.
     moved: BTreeSet<NodeId>,
 }
 
 impl Reachable {
     /// Corrects where nodes are to be found. A node that moves tells the catalog; where all of them
     /// have moved while the cluster was down there is nobody to tell. So one that isn't reached is
-    /// looked for by turns where the catalog says and where the initial members are said to be.
+    /// looked for by turns where the catalog says and at the address that it gave when it
+    /// dialled this node or, failing that, the one in the initial members.
     pub(super) fn correct(
         &mut self,
         raft: &RaftNode,
         initial: &BTreeMap<NodeId, String>,
         nodes: &mut BTreeMap<NodeId, String>,
     ) {
-        for (node, address) in initial {
+        let mut candidates = initial.clone();
+        let advertised = raft.advertised_addresses().into_iter();
+        candidates.extend(advertised.filter(|(node, address)| nodes.get(node) != Some(address)));
+        self.moved.retain(|node| candidates.contains_key(node));
+        for (node, address) in &candidates {
             let Some(known) = nodes.get_mut(node) else { continue };
             if known == address {
                 self.moved.remove(node);
@@ -76,8 +82,45 @@ impl Reachable {
 }
 
 impl Cluster {
+    /// For calls to a member; any other node at its address refuses them.
+    pub(super) fn member_peer(&self, node: NodeId, address: &str) -> PeerClient<PeerChannel> {
+        let address = self.0.raft.peer_address(node, address);
+        PeerClient::new(self.0.raft.peer_channel(node, &address, self.0.dialer.dial(&address)))
+    }
+
+    /// For calls to whichever node is at an address, before both are in one cluster.
     pub(super) fn peer(&self, address: &str) -> PeerClient<Channel> {
         PeerClient::new(self.0.dialer.dial(address))
+    }
+
+    /// The catalog refuses an address that it lists for another node, so nodes that have swapped
+    /// addresses would wait for each other forever. If another member responds at this node's
+    /// `recorded` address, returns a record without the old addresses, to be stored first.
+    pub(super) async fn release_addresses(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
+        let mut spec = self.spec();
+        // The domain is reserved (RFC 2606): it never resolves.
+        let placeholder = |port: u16| format!("node-{}.moving.invalid:{port}", self.0.node);
+        let wanted = [&spec.peer_address, &spec.client_address];
+        let is_blocked = self.with_catalog(|catalog| {
+            let members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
+            members.filter(|node| node.spec.node != spec.node).any(|node| {
+                wanted.contains(&&node.spec.peer_address)
+                    || wanted.contains(&&node.spec.client_address)
+            })
+        });
+        let old = &recorded.peer_address;
+        if !is_blocked || *old == spec.peer_address || *old == placeholder(1) {
+            return None;
+        }
+        let occupant = self.identify(old).await.ok()?;
+        if occupant.node_id == spec.node.0 || Some(occupant.cluster_id) != self.cluster_id() {
+            return None;
+        }
+        spec.peer_address = placeholder(1);
+        if spec.client_address != recorded.client_address {
+            spec.client_address = placeholder(2);
+        }
+        Some(spec)
     }
 
     /// A request that may take as long as a question may.

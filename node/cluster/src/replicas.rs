@@ -124,6 +124,8 @@ impl Cluster {
             });
         }
         reachable.correct(&self.0.raft, &self.0.initial_members, &mut nodes);
+        // Links tell the peers this address, which may be newer than the catalog's.
+        nodes.entry(self.0.node).and_modify(|own| own.clone_from(&self.0.spec.peer_address));
         self.0.raft.set_peers(&nodes);
         if self.catalog_is_current() {
             self.0.raft.set_members(members.into_iter());
@@ -237,7 +239,9 @@ impl Cluster {
                 shard: ShardId::CATALOG.0,
                 replica: replica.0,
             };
-            let asked = self.within(self.peer(&address).control_shard(self.request(request))).await;
+            let asked = self
+                .within(self.member_peer(node, &address).control_shard(self.request(request)))
+                .await;
             match asked {
                 Ok(ControlShardResponse { failure: None }) => return true,
                 Ok(ControlShardResponse { failure: Some(why) }) => {

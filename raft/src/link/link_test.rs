@@ -83,7 +83,7 @@ async fn another_node_or_cluster_refuses_a_call_and_the_next_call_is_dialled_aga
     foreign.set_cluster("other");
     for (address, is_wrong) in [(other_node, true), (other_cluster, true), (right, false)] {
         resolver.point("two", &address);
-        let mut client = RaftClient::new(one.peer_channel(NodeId(2), "two"));
+        let mut client = RaftClient::new(one.peer_channel(NodeId(2), "two", resolver.dial("two")));
         let status = client.snapshot(stream::iter([SnapshotPart::default()])).await.unwrap_err();
         assert_eq!(is_misdirected(&status), is_wrong, "{status}");
     }

@@ -5,18 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_storage::id::NodeId;
+use tonic::transport::Channel;
 
 use super::{PeerChannel, RecipientCheck};
 use crate::node::RaftNode;
 
 impl RaftNode {
-    /// A channel to a member. `address` is used only while its link is down: a working link has a
-    /// verified address, which the catalog may not know yet.
+    /// The address of a member: that of its working link, which the catalog may not know yet, or
+    /// else the `recorded` one.
     #[must_use]
-    pub fn peer_channel(&self, node: NodeId, address: &str) -> PeerChannel {
+    pub fn peer_address(&self, node: NodeId, recorded: &str) -> String {
         let link = self.0.links.get(node).filter(|link| link.is_up());
-        let address = link.map_or_else(|| address.to_owned(), |link| link.address());
-        PeerChannel::new(&self.0.links, node, address)
+        link.map_or_else(|| recorded.to_owned(), |link| link.address())
+    }
+
+    /// Restricts `channel`, which was dialled to `address`, to calls that only `node` accepts.
+    #[must_use]
+    pub fn peer_channel(&self, node: NodeId, address: &str, channel: Channel) -> PeerChannel {
+        PeerChannel::new(&self.0.links, node, address, channel)
     }
 
     /// The interceptor for services that are called through a [`PeerChannel`].

@@ -5,6 +5,7 @@
 //! the channel. Earlier releases ignore the headers; only their Raft link checks the recipient.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use kontiki_storage::id::NodeId;
@@ -37,17 +38,25 @@ pub struct PeerChannel {
     address: Arc<str>,
     node: HeaderValue,
     cluster: Option<HeaderValue>,
+    is_misdirected: Option<Arc<AtomicBool>>,
 }
 
 impl PeerChannel {
-    pub(super) fn new(links: &Arc<Links>, node: NodeId, address: String) -> Self {
+    pub(super) fn new(links: &Arc<Links>, node: NodeId, address: &str, channel: Channel) -> Self {
         Self {
-            channel: links.dialer().dial(&address),
+            channel,
             links: Arc::clone(links),
             address: address.into(),
             node: HeaderValue::from(node.0),
             cluster: HeaderValue::try_from(links.cluster()).ok().filter(|id| !id.is_empty()),
+            is_misdirected: None,
         }
+    }
+
+    /// For a channel that the dialer does not cache: a refusal sets the flag instead.
+    #[must_use]
+    pub fn reporting_to(self, is_misdirected: Arc<AtomicBool>) -> Self {
+        Self { is_misdirected: Some(is_misdirected), ..self }
     }
 }
 
@@ -67,10 +76,14 @@ impl Service<http::Request<Body>> for PeerChannel {
         }
         let response = self.channel.call(request);
         let (links, address) = (Arc::clone(&self.links), Arc::clone(&self.address));
+        let is_misdirected = self.is_misdirected.clone();
         Box::pin(async move {
             let response = response.await?;
             if response.headers().contains_key(MISDIRECTED) {
-                links.redial(&address);
+                match is_misdirected {
+                    Some(flag) => flag.store(true, Ordering::Relaxed),
+                    None => links.redial(&address),
+                }
             }
             Ok(response)
         })

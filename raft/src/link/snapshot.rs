@@ -94,7 +94,9 @@ pub(crate) async fn send(
         let part = parts.next()?;
         Some((part, parts))
     });
-    let mut client = RaftClient::new(PeerChannel::new(&factory.links, node, link.address()))
+    let (links, address) = (&factory.links, link.address());
+    let channel = PeerChannel::new(links, node, &address, links.dialer().dial(&address));
+    let mut client = RaftClient::new(channel)
         .max_encoding_message_size(link.message_bytes_max)
         .max_decoding_message_size(link.message_bytes_max);
     tracing::info!(shard = %factory.shard, to = %target, at = ?snapshot.meta.last_log_id,

@@ -49,10 +49,11 @@ impl Cluster {
         let disk = self.disk();
         let request = StatusRequest { from_node: self.0.node.0, disk: disk.0.to_vec().into() };
         let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
-        let asked = others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(_, address)| {
-            let (mut peer, request) = (self.peer(&address), request.clone());
-            async move { self.within(peer.status(self.request(request))).await.ok() }
-        });
+        let asked =
+            others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(node, address)| {
+                let (mut peer, request) = (self.member_peer(node, &address), request.clone());
+                async move { self.within(peer.status(self.request(request))).await.ok() }
+            });
         let mut asked: FuturesUnordered<_> = asked.collect();
         // Those that answer know what a silent one would say.
         let mut patience = self.0.options.call_timeout();

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use kontiki_raft::Dialer;
 use kontiki_storage::id::NodeId;
@@ -16,18 +15,11 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use tokio::time::Instant;
 use tonic::transport::Channel;
 
-use crate::error::{Error, Kind};
+use crate::error::Error;
 use crate::options::RouteOptions;
 use crate::wire::Request;
-
-/// A younger connection is kept after a failure, so that retries do not each open a new one.
-const AGE_MIN: Duration = Duration::from_secs(2);
-/// The connection for other calls is replaced at this age: their failures are not seen here, and it
-/// may lead to a wrong node.
-const SHARED_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Kinds of reads, which share neither connections nor a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,12 +44,17 @@ impl Traffic {
     }
 }
 
-struct Connection {
-    address: String,
-    channel: Channel,
-    opened: Instant,
-    /// It takes no more calls, and closes after its last one.
-    is_retired: AtomicBool,
+pub(super) struct Connection {
+    pub(super) address: String,
+    pub(super) channel: Channel,
+    /// It leads to another node: it takes no more calls, and closes after its last one.
+    pub(super) is_misdirected: Arc<AtomicBool>,
+}
+
+impl Connection {
+    fn leads_to(&self, address: &str) -> bool {
+        self.address == address && !self.is_misdirected.load(Ordering::Relaxed)
+    }
 }
 
 /// The connections to one node for one kind of traffic. Each read holds a reference to its
@@ -69,7 +66,7 @@ pub(super) struct Connections {
     dialer: Arc<dyn Dialer>,
     options: RouteOptions,
     pools: Mutex<BTreeMap<(NodeId, Traffic), Pool>>,
-    shared: Mutex<BTreeMap<NodeId, Connection>>,
+    shared: Mutex<BTreeMap<NodeId, Arc<Connection>>>,
     reads: Family<Vec<(&'static str, &'static str)>, Gauge>,
     /// The members of `reads`, in the order of [`Traffic`].
     in_flight: [Gauge; 3],
@@ -109,12 +106,12 @@ impl Connections {
             return Err(Error::throttled("broker.route.forward_reads_max", limit, retry_ms));
         }
         let pool = pools.entry((node, traffic)).or_default();
-        pool.retain(|one| one.address == address && !one.is_retired.load(Ordering::Relaxed));
+        pool.retain(|one| one.leads_to(address));
         // One of the references is the pool's own.
         let streams = self.options.connection_reads_max;
         let free = pool.iter().find(|one| Arc::strong_count(one) <= streams).cloned();
         let connection = free.unwrap_or_else(|| {
-            let connection = Arc::new(self.open(address));
+            let connection = self.open(address);
             pool.push(Arc::clone(&connection));
             connection
         });
@@ -122,49 +119,29 @@ impl Connections {
         Ok(Reservation { connection, in_flight: in_flight.clone() })
     }
 
-    /// The channel for clients' calls other than reads and proposals.
-    pub(super) fn shared(&self, node: NodeId, address: &str) -> Channel {
+    /// The connection for clients' calls other than reads and proposals.
+    pub(super) fn shared(&self, node: NodeId, address: &str) -> Arc<Connection> {
         let mut shared = self.shared.lock().expect("nothing panics under this lock");
-        shared.retain(|_, one| one.opened.elapsed() < SHARED_AGE_MAX);
         let connection = shared.entry(node).or_insert_with(|| self.open(address));
-        if connection.address != address {
+        if !connection.leads_to(address) {
             *connection = self.open(address);
         }
-        connection.channel.clone()
+        Arc::clone(connection)
     }
 
-    fn open(&self, address: &str) -> Connection {
-        Connection {
+    fn open(&self, address: &str) -> Arc<Connection> {
+        Arc::new(Connection {
             address: address.to_owned(),
             channel: self.dialer.dial_dedicated(address),
-            opened: Instant::now(),
-            is_retired: AtomicBool::new(false),
-        }
+            is_misdirected: Arc::default(),
+        })
     }
 }
 
 /// A stream of a connection, until this is dropped.
 pub(super) struct Reservation {
-    connection: Arc<Connection>,
+    pub(super) connection: Arc<Connection>,
     in_flight: Gauge,
-}
-
-impl Reservation {
-    pub(super) fn channel(&self) -> Channel {
-        self.connection.channel.clone()
-    }
-
-    /// Retires the connection after an error that a wrong node would cause: the peer's name may
-    /// have led elsewhere when it was opened.
-    pub(super) fn failed(&self, error: &Error) {
-        let is_suspect = matches!(
-            error.kind,
-            Kind::NotLeader | Kind::NotFound | Kind::Unavailable | Kind::Unknown
-        );
-        if is_suspect && self.connection.opened.elapsed() >= AGE_MIN {
-            self.connection.is_retired.store(true, Ordering::Relaxed);
-        }
-    }
 }
 
 impl Drop for Reservation {

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicUsize;
 use tonic::transport::Endpoint;
 
 use super::*;
+use crate::error::Kind;
 
 const NODE: NodeId = NodeId(2);
 const ADDRESS: &str = "two:1";
@@ -66,26 +67,19 @@ async fn kinds_of_reads_share_neither_a_limit_nor_a_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_may_lead_to_a_wrong_node_is_replaced() {
-    let (connections, dialer) = connections(RouteOptions::default());
-    let fail = || reserve(&connections, Traffic::Short).failed(&Error::not_leader("shard 1", None));
-    fail();
-    tokio::time::sleep(AGE_MIN).await;
-    fail();
-    assert_eq!(dialer.count(), 1, "a young connection is kept");
-    fail();
-    assert_eq!(dialer.count(), 2);
-    drop(connections.reserve(NODE, "moved:1", Traffic::Short));
-    assert_eq!(dialer.count(), 3);
-}
-
-#[tokio::test(start_paused = true)]
-async fn other_calls_share_a_connection_for_a_limited_time() {
-    let (connections, dialer) = connections(RouteOptions::default());
-    connections.shared(NODE, ADDRESS);
-    connections.shared(NODE, ADDRESS);
-    assert_eq!(dialer.count(), 1);
-    tokio::time::sleep(SHARED_AGE_MAX).await;
-    connections.shared(NODE, ADDRESS);
-    assert_eq!(dialer.count(), 2);
+async fn a_connection_is_replaced_if_it_leads_to_another_node_or_its_node_has_moved() {
+    for is_read in [true, false] {
+        let (connections, dialer) = connections(RouteOptions::default());
+        let get = |address| match is_read {
+            true => connections.reserve(NODE, address, Traffic::Short).unwrap().connection.clone(),
+            false => connections.shared(NODE, address),
+        };
+        get(ADDRESS);
+        get(ADDRESS).is_misdirected.store(true, Ordering::Relaxed);
+        assert_eq!(dialer.count(), 1);
+        get(ADDRESS);
+        assert_eq!(dialer.count(), 2);
+        get("moved:1");
+        assert_eq!(dialer.count(), 3);
+    }
 }

@@ -149,7 +149,7 @@ impl Router {
         let nodes = nodes.into_iter().filter(|(node, _)| self.0.raft.reachable(*node));
         // All at once: one that is silent must not hide what the others know.
         let asked = nodes.map(|(node, address)| async move {
-            let mut client = self.client(&address);
+            let mut client = self.client(node, &address);
             let asked = tokio::time::timeout(within, client.status(StatusRequest::default())).await;
             if !matches!(asked, Ok(Ok(_))) {
                 tracing::debug!(%node, "doesn't say who leads");

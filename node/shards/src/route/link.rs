@@ -231,7 +231,7 @@ impl Stream {
         address: &str,
     ) -> Result<(mpsc::Sender<ProposeRequest>, Streaming<ProposeResponse>), Status> {
         let (sender, receiver) = mpsc::channel(64);
-        let mut client = router.client(address);
+        let mut client = router.client(self.link.node, address);
         let opened = client.propose_stream(ReceiverStream::new(receiver));
         let within = Duration::from_millis(router.0.options.open_timeout_ms);
         let opened = tokio::time::timeout(within, opened).await;

@@ -27,14 +27,13 @@ use bytes::Bytes;
 use kontiki_domain::queue::Brings;
 use kontiki_domain::shard::decode_outcome;
 use kontiki_proto::node::peer_client::PeerClient;
-use kontiki_raft::{Dialer, RaftNode};
+use kontiki_raft::{Dialer, PeerChannel, RaftNode};
 use kontiki_storage::id::{NodeId, ShardId};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 
-use self::connections::Connections;
+use self::connections::{Connection, Connections};
 use self::lane::Lane;
 use self::link::Link;
 pub use self::proposed::Proposed;
@@ -199,7 +198,9 @@ impl Router {
     }
 
     fn peer_address(&self, node: NodeId) -> Option<String> {
-        self.0.catalog.look(|c| c.node(node).map(|node| node.spec.peer_address.clone()))
+        let recorded =
+            self.0.catalog.look(|c| c.node(node).map(|node| node.spec.peer_address.clone()))?;
+        Some(self.0.raft.peer_address(node, &recorded))
     }
 
     pub(crate) fn register(&self, broker: &mut Registry) {
@@ -207,22 +208,28 @@ impl Router {
     }
 
     /// For calls to another node on behalf of clients that are not about one shard.
-    pub fn peer(&self, node: NodeId) -> Option<PeerClient<Channel>> {
+    pub fn peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
         let address = self.peer_address(node)?;
-        Some(self.client_on(self.0.connections.shared(node, &address)))
+        Some(self.dedicated_client(node, &self.0.connections.shared(node, &address)))
     }
 
     /// For control traffic, on the connection that Raft uses. Clients must not be able to multiply
     /// these calls.
-    pub(crate) fn control_peer(&self, node: NodeId) -> Option<PeerClient<Channel>> {
-        self.peer_address(node).map(|address| self.client(&address))
+    pub(crate) fn control_peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
+        self.peer_address(node).map(|address| self.client(node, &address))
     }
 
-    fn client(&self, address: &str) -> PeerClient<Channel> {
-        self.client_on(self.0.dialer.dial(address))
+    fn client(&self, node: NodeId, address: &str) -> PeerClient<PeerChannel> {
+        self.client_on(self.0.raft.peer_channel(node, address, self.0.dialer.dial(address)))
     }
 
-    fn client_on(&self, channel: Channel) -> PeerClient<Channel> {
+    fn dedicated_client(&self, node: NodeId, connection: &Connection) -> PeerClient<PeerChannel> {
+        let Connection { address, channel, is_misdirected } = connection;
+        let channel = self.0.raft.peer_channel(node, address, channel.clone());
+        self.client_on(channel.reporting_to(Arc::clone(is_misdirected)))
+    }
+
+    fn client_on(&self, channel: PeerChannel) -> PeerClient<PeerChannel> {
         let limit = self.0.options.message_bytes_max;
         PeerClient::new(channel).max_decoding_message_size(limit).max_encoding_message_size(limit)
     }

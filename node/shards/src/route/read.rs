@@ -158,7 +158,7 @@ impl Router {
         let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
         let mut message = tonic::Request::new(ReadRequest { shard: shard.0, request, timeout_ms });
         message.set_timeout(left);
-        let mut client = self.client_on(stream.channel());
+        let mut client = self.dedicated_client(node, &stream.connection);
         let moved = async {
             let leader = self.successor(shard, node).await;
             if options.retries == Retries::Unsafe {
@@ -179,7 +179,6 @@ impl Router {
             }
         };
         self.answered(node, shard, options.retries, answer.ok())
-            .inspect_err(|error| stream.failed(error))
     }
 
     /// What an answer says, or its absence.
@@ -224,7 +223,7 @@ fn may_have_arrived(status: &Status) -> bool {
         }
         source = error.source();
     }
-    true
+    !kontiki_raft::is_misdirected(status)
 }
 
 #[cfg(test)]
