@@ -75,6 +75,13 @@ impl Collector for Figures {
             let labels = [("node", other.node.0)];
             ConstGauge::new(seconds.max(0.0)).encode(family.encode_family(&labels)?)?;
         }
+        let help = "Round-trip time from this node to another one, in seconds";
+        let name = "cluster_node_round_trip_seconds";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (node, time) in self.0.0.raft.measured_round_trips() {
+            let labels = [("node", node.0)];
+            ConstGauge::new(time.as_secs_f64()).encode(family.encode_family(&labels)?)?;
+        }
         Ok(())
     }
 }

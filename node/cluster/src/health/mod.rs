@@ -138,6 +138,8 @@ impl Cluster {
         let around = self.around();
         let (now, now_ms) = (Instant::now(), self.0.raft.time_ms());
         let clocks = self.0.raft.clock_offsets();
+        let round_trips = self.0.raft.measured_round_trips();
+        let slow = problems::slow_links(self.0.node, &round_trips, self.0.raft.round_trip_limit());
         let leaders = leaders::leaders(&around.reports);
         let health = &self.0.health;
         let mut looks = health.looks.lock().expect("nothing panics under this lock");
@@ -147,6 +149,8 @@ impl Cluster {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let newest = nodes.map(|node| node.spec.features.newest.0).min().unwrap_or_default();
             seen.problems = problems::of(&seen, newest);
+            seen.problems.extend(slow);
+            seen.problems.sort_by_key(|problem| problem.kind);
             seen.time_ms = now_ms;
             for line in told.look(&mut seen.problems, now, now_ms) {
                 line.log();

@@ -1,6 +1,7 @@
 //! What is wrong, and what to do about it, in words.
 
 use std::fmt::{Display, Write as _};
+use std::time::Duration;
 
 use kontiki_domain::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -35,6 +36,8 @@ pub enum ProblemKind {
     Rebuilding,
     /// A node lacks much of what the leaders of its shards have.
     Behind,
+    /// The round trip to a node is too long for the timeouts.
+    SlowLink,
     /// Shards have fewer replicas than they could have.
     TooFewReplicas,
     /// Shards are on their way to other nodes.
@@ -57,6 +60,7 @@ impl ProblemKind {
             Self::LowDisk => "low_disk",
             Self::Rebuilding => "rebuilding",
             Self::Behind => "behind",
+            Self::SlowLink => "slow_link",
             Self::TooFewReplicas => "too_few_replicas",
             Self::Moving => "moving",
             Self::Leaving => "leaving",
@@ -74,6 +78,7 @@ impl ProblemKind {
             | Self::LowDisk
             | Self::Rebuilding
             | Self::Behind
+            | Self::SlowLink
             | Self::TooFewReplicas => Severity::Warning,
             Self::Moving | Self::Leaving | Self::OldFeatureLevel => Severity::Notice,
         }
@@ -264,6 +269,28 @@ fn can_rebuild(shard: &ShardDescription) -> bool {
     let states = shard.replicas.iter().map(|replica| replica.state);
     let sound = states.filter(|it| matches!(it, ReplicaState::CaughtUp | ReplicaState::Behind(_)));
     sound.count() * 2 > shard.replicas.len()
+}
+
+/// Peers whose round trip from node `own` is longer than the `limit` of its timeouts.
+pub(super) fn slow_links(
+    own: NodeId,
+    round_trips: &[(NodeId, Duration)],
+    limit: Duration,
+) -> Vec<Problem> {
+    let slow = round_trips.iter().filter(|(_, time)| *time > limit);
+    let describe = |(node, time): &(NodeId, Duration)| {
+        let (time, limit) = (time.as_millis(), limit.as_millis());
+        let text = format!(
+            "the round trip from node {own} to node {node} takes {time} ms, but the timeouts \
+             allow {limit} ms (raft.round_trip_ms_max)"
+        );
+        let advice = format!(
+            "repair the network or, for distant nodes, set raft.round_trip_ms_max to {time} or \
+             more (at most 800) on all nodes and restart them one by one"
+        );
+        Problem { nodes: vec![*node], ..problem(ProblemKind::SlowLink, text, advice) }
+    };
+    slow.map(describe).collect()
 }
 
 /// So many are named one by one.

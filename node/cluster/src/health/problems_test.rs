@@ -130,3 +130,13 @@ fn damage_that_cannot_be_repaired_is_named() {
     assert_eq!(said.len(), 2);
     assert!(said.iter().all(|text| text.contains("too few other replicas")), "{said:?}");
 }
+
+#[test]
+fn a_round_trip_over_the_limit_names_the_setting() {
+    let ms = std::time::Duration::from_millis;
+    let found =
+        super::slow_links(NodeId(1), &[(NodeId(2), ms(108)), (NodeId(3), ms(200))], ms(108));
+    assert_eq!(found.len(), 1);
+    assert_eq!(found[0].nodes, [NodeId(3)]);
+    assert!(found[0].advice.contains("raft.round_trip_ms_max to 200"), "{}", found[0].advice);
+}

@@ -81,6 +81,7 @@ fn key(problem: &Problem) -> Key {
         | ProblemKind::LowDisk
         | ProblemKind::Rebuilding
         | ProblemKind::Behind
+        | ProblemKind::SlowLink
         | ProblemKind::Leaving => (*kind, nodes.clone(), Vec::new()),
         // Which shards these are may change all the time.
         ProblemKind::NoLeader
