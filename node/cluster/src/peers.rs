@@ -33,8 +33,7 @@ impl Reachable {
         nodes: &mut BTreeMap<NodeId, String>,
     ) {
         let mut candidates = initial.clone();
-        let advertised = raft.advertised_addresses().into_iter();
-        candidates.extend(advertised.filter(|(node, address)| nodes.get(node) != Some(address)));
+        candidates.extend(raft.advertised_addresses());
         self.moved.retain(|node| candidates.contains_key(node));
         for (node, address) in &candidates {
             let Some(known) = nodes.get_mut(node) else { continue };
