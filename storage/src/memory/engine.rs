@@ -1,13 +1,13 @@
 //! The engine in memory.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::rows::Rows;
-use super::{Condition, Disk};
+use super::{Condition, Device, Disk, ReadError};
 use crate::batch::{Op, WriteBatch};
 use crate::engine::{Engine, EngineStats, Family, KeyRange, Order, Row, ScanLimit, Sequence, View};
 use crate::error::Error;
@@ -31,7 +31,8 @@ pub(super) struct RowsDevice {
     outdated: VecDeque<(u64, Family, Bytes)>,
     /// How many snapshots there are of each write.
     snapshots: BTreeMap<u64, usize>,
-    corrupt: BTreeSet<(Family, Bytes)>,
+    /// Damaged rows; those with an error are on bad sectors, the others fail their checksum.
+    corrupt: BTreeMap<(Family, Bytes), Option<ReadError>>,
     written_bytes: u64,
 }
 
@@ -79,8 +80,8 @@ impl RowsDevice {
         self.forget();
     }
 
-    pub(super) fn corrupt(&mut self, family: Family, key: Bytes) {
-        self.corrupt.insert((family, key));
+    pub(super) fn corrupt(&mut self, family: Family, key: Bytes, error: Option<ReadError>) {
+        self.corrupt.insert((family, key), error);
     }
 
     fn open(&mut self) -> u64 {
@@ -137,9 +138,14 @@ impl RowsDevice {
     }
 
     fn check(&self, family: Family, key: &Bytes) -> Result<(), Error> {
-        if !self.corrupt.is_empty() && self.corrupt.contains(&(family, key.clone())) {
+        if !self.corrupt.is_empty()
+            && let Some(error) = self.corrupt.get(&(family, key.clone()))
+        {
             let what = format!("row {} of the {}", key.escape_ascii(), family.name());
-            return Err(Error::corrupt(what, "it was told to be"));
+            return Err(match error {
+                Some(error) => error.error(what),
+                None => Error::corrupt(what, "it was told to be"),
+            });
         }
         Ok(())
     }
@@ -221,6 +227,7 @@ impl Engine for MemoryEngine {
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
             }
+            self.disk.wait_while_stalled(Device::Rows).await;
             let mut device = self.disk.rows();
             if device.condition.synced(self.epoch, "rows")? {
                 device.sync(sequence);

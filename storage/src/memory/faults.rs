@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::Disk;
 use crate::engine::{Family, KeyRange};
+use crate::error::Error;
 use crate::payload::PayloadLocation;
 
 /// Which of the two stores of a disk.
@@ -33,11 +34,31 @@ impl Keep {
     pub const ALL: Self = Self { writes: usize::MAX, appends: usize::MAX };
 }
 
+/// The error with which a bad sector is reported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadError {
+    /// [`Error::unreadable`], as the real stores report it.
+    Unreadable,
+    /// [`Error::io`], which is not treated as damage: a deliberate bug of the simulation.
+    Io,
+}
+
+impl ReadError {
+    pub(super) fn error(self, what: String) -> Error {
+        let source = std::io::Error::other("injected read error");
+        match self {
+            Self::Unreadable => Error::unreadable(what, source),
+            Self::Io => Error::io(format!("reading {what}"), source),
+        }
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Switches {
     pub fail_sync: bool,
     pub full: bool,
     pub lie: bool,
+    pub stalled: bool,
     pub delay: Duration,
 }
 
@@ -60,7 +81,7 @@ impl Faults {
     }
 
     /// The machine stops. What was synced and `keep` of what was written later remains; handles
-    /// of before refuse everything with [`Error::Stopped`](crate::Error::Stopped).
+    /// of before refuse everything with [`Error::Stopped`].
     pub fn crash(&self, keep: Keep) {
         self.disk.rows().crash(keep.writes);
         self.disk.payloads().crash(keep.appends);
@@ -110,9 +131,24 @@ impl Faults {
         self.switch(device, |switches| switches.delay = delay);
     }
 
+    /// Syncs hang from now on, or those that hang complete.
+    pub fn set_stalled(&self, device: Device, stalled: bool) {
+        self.switch(device, |switches| switches.stalled = stalled);
+    }
+
+    /// Puts a row on a bad sector: reads of it fail until it is written again.
+    pub fn fail_row_reads(&self, family: Family, key: &[u8], error: ReadError) {
+        self.disk.rows().corrupt(family, Bytes::copy_from_slice(key), Some(error));
+    }
+
+    /// Puts a stored payload on a bad sector. Returns false if there is no such payload.
+    pub fn fail_payload_reads(&self, location: PayloadLocation, error: ReadError) -> bool {
+        self.disk.payloads().fail_reads(location, error)
+    }
+
     /// Damages a row: reads of it fail until it is written again.
     pub fn corrupt_row(&self, family: Family, key: &[u8]) {
-        self.disk.rows().corrupt(family, Bytes::copy_from_slice(key));
+        self.disk.rows().corrupt(family, Bytes::copy_from_slice(key), None);
     }
 
     /// The keys of all rows of a family, in order: to choose one to damage.

@@ -12,12 +12,16 @@ mod payloads;
 mod rows;
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 pub use engine::MemoryEngine;
-pub use faults::{Device, Faults, Keep};
+pub use faults::{Device, Faults, Keep, ReadError};
 pub use payloads::{MemoryPayloads, Options};
 
 use crate::error::Error;
+
+/// How often a stalled sync checks whether the stall is over.
+const STALL_POLL: Duration = Duration::from_millis(10);
 
 /// What survives a crash of one node. Clones are the same disk.
 #[derive(Clone, Default)]
@@ -53,6 +57,16 @@ impl Disk {
     #[must_use]
     pub fn look(&self) -> impl crate::engine::View + use<> {
         engine::Look(self.clone())
+    }
+
+    async fn wait_while_stalled(&self, device: Device) {
+        let is_stalled = || match device {
+            Device::Rows => self.rows().condition.switches.stalled,
+            Device::Payloads => self.payloads().condition.switches.stalled,
+        };
+        while is_stalled() {
+            tokio::time::sleep(STALL_POLL).await;
+        }
     }
 
     fn rows(&self) -> MutexGuard<'_, engine::RowsDevice> {
@@ -125,5 +139,7 @@ impl Condition {
     }
 }
 
+#[cfg(test)]
+mod faults_test;
 #[cfg(test)]
 mod memory_test;

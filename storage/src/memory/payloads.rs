@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, Disk};
+use super::{Condition, Device, Disk, ReadError};
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
@@ -34,6 +34,8 @@ impl Default for Options {
 struct Frame {
     payload: Bytes,
     crc: u32,
+    /// Set if it is on a bad sector.
+    read_error: Option<ReadError>,
 }
 
 #[derive(Debug, Clone)]
@@ -139,7 +141,7 @@ impl PayloadsDevice {
             crc: crc32c::crc32c(payload),
         };
         segment.bytes += size;
-        let frame = Frame { payload: payload.clone(), crc: location.crc };
+        let frame = Frame { payload: payload.clone(), crc: location.crc, read_error: None };
         segment.frames.insert(location.offset, frame);
         location
     }
@@ -154,6 +156,9 @@ impl PayloadsDevice {
             let corrupt = || Error::corrupt(what(), "no frame starts there");
             return Err(if beyond { missing } else { corrupt() });
         };
+        if let Some(error) = frame.read_error {
+            return Err(error.error(what()));
+        }
         if frame.payload.len() as u64 != u64::from(at.length) || frame.crc != at.crc {
             return Err(Error::corrupt(what(), "another payload is there"));
         }
@@ -161,6 +166,15 @@ impl PayloadsDevice {
             return Err(Error::corrupt(what(), "its CRC doesn't match"));
         }
         Ok(frame.payload.clone())
+    }
+
+    pub(super) fn fail_reads(&mut self, at: PayloadLocation, error: ReadError) -> bool {
+        let segment = self.segments.get_mut(&at.segment);
+        let Some(frame) = segment.and_then(|segment| segment.frames.get_mut(&at.offset)) else {
+            return false;
+        };
+        frame.read_error = Some(error);
+        true
     }
 
     pub(super) fn corrupt(&mut self, at: PayloadLocation) -> bool {
@@ -229,6 +243,7 @@ impl Payloads for MemoryPayloads {
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
             }
+            self.disk.wait_while_stalled(Device::Payloads).await;
             let mut device = self.disk.payloads();
             if device.condition.synced(self.epoch, "payloads")? {
                 while device.unsynced.front().is_some_and(|(append, _)| *append <= appends) {
