@@ -4,9 +4,9 @@
 #[cfg(not(feature = "mutants"))]
 pub(crate) use self::absent::{is, wall_clock_ms};
 #[cfg(feature = "mutants")]
-pub use self::armed::arm;
+pub(crate) use self::armed::wall_clock_ms;
 #[cfg(feature = "mutants")]
-pub(crate) use self::armed::{is, wall_clock_ms};
+pub use self::armed::{arm, is};
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,12 +33,26 @@ pub enum Mutant {
     TrustOwnClock,
     /// Neither a follower nor its leader notices that it has lost acknowledged entries.
     TrustOlderDisk,
+    /// The log is purged behind a snapshot that is in transit.
+    PurgeDuringSnapshot,
+    /// A leader whose syncs hang keeps its leadership.
+    LeadWhileStalled,
+    /// Ticks fill openraft's notification channel while a sync hangs.
+    TicksFillChannel,
+    /// Heartbeats time out after `heartbeat_ms`, whatever the round-trip time.
+    ShortHeartbeatTimeout,
+    /// A connection that leads to the wrong node is kept.
+    KeepWrongConnection,
+    /// A leader without a quorum keeps renewing its lease on the followers that it reaches.
+    NoQuorumProbe,
+    /// A failed read of stored data is not treated as damage.
+    IgnoreReadErrors,
 }
 
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 18] = [
         Self::AckBeforeSync,
         Self::ForgetProducersInSnapshot,
         Self::ServeOnExpiredLease,
@@ -50,6 +64,13 @@ impl Mutant {
         Self::VoteAfterRestart,
         Self::TransferWithinLease,
         Self::TrustOlderDisk,
+        Self::PurgeDuringSnapshot,
+        Self::LeadWhileStalled,
+        Self::TicksFillChannel,
+        Self::ShortHeartbeatTimeout,
+        Self::KeepWrongConnection,
+        Self::NoQuorumProbe,
+        Self::IgnoreReadErrors,
     ];
 
     /// Its name on a command line.
@@ -67,6 +88,13 @@ impl Mutant {
             Self::TransferWithinLease => "transfer-within-lease",
             Self::TrustOwnClock => "trust-own-clock",
             Self::TrustOlderDisk => "trust-older-disk",
+            Self::PurgeDuringSnapshot => "purge-during-snapshot",
+            Self::LeadWhileStalled => "lead-while-stalled",
+            Self::TicksFillChannel => "ticks-fill-channel",
+            Self::ShortHeartbeatTimeout => "short-heartbeat-timeout",
+            Self::KeepWrongConnection => "keep-wrong-connection",
+            Self::NoQuorumProbe => "no-quorum-probe",
+            Self::IgnoreReadErrors => "ignore-read-errors",
         }
     }
 }
@@ -88,7 +116,9 @@ mod armed {
         ARMED.store(mutant as u8 + 1, Ordering::Relaxed);
     }
 
-    pub(crate) fn is(mutant: Mutant) -> bool {
+    /// Whether this process has the bug.
+    #[must_use]
+    pub fn is(mutant: Mutant) -> bool {
         ARMED.load(Ordering::Relaxed) == mutant as u8 + 1
     }
 
