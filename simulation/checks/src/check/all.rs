@@ -16,6 +16,7 @@ use super::group_one_owner::GROUP_ONE_OWNER;
 use super::group_reads_all::GROUP_READS_ALL;
 use super::group_settles::GROUP_SETTLES;
 use super::liveness::LIVENESS;
+use super::liveness_during_faults::LIVENESS_DURING_FAULTS;
 use super::log_matching::LOG_MATCHING;
 use super::messages_conserved::MESSAGES_CONSERVED;
 use super::no_duplicates::NO_DUPLICATES;
@@ -95,6 +96,7 @@ pub const ALL: &[&Check] = &[
     &GROUP_READS_ALL,
     &CATALOG_LINEARIZABLE,
     &FULL_DISKS,
+    &LIVENESS_DURING_FAULTS,
     &LIVENESS,
 ];
 

@@ -22,6 +22,7 @@ mod group_reads_all;
 mod group_sample;
 mod group_settles;
 mod liveness;
+mod liveness_during_faults;
 mod log_matching;
 mod memberships;
 mod messages_conserved;
@@ -58,6 +59,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::all::{ALL, first_violation};
+pub use self::liveness_during_faults::{LIVENESS_DURING_FAULTS, ScenarioRecord};
 pub use self::one_cluster::{ONE_CLUSTER, Observation};
 use crate::history::{History, Ms, OpId, Part, Seen};
 
@@ -196,6 +198,8 @@ pub struct Evidence {
     pub replicas: Vec<Replica>,
     /// Observations about the identity of the cluster, in the order of time.
     pub observations: Vec<(Ms, Observation)>,
+    /// The scenario of a run of the profile `liveness`.
+    pub scenario: Option<ScenarioRecord>,
     /// How it ended.
     pub end: End,
 }

@@ -1,0 +1,93 @@
+//! While a sound majority is connected, the cluster takes writes and restores its redundancy,
+//! during the fault and under load. Only a scripted scenario knows that interval exactly.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Check, Evidence, Violation};
+use crate::history::{Call, ClientId, Ms};
+
+/// The check.
+pub const LIVENESS_DURING_FAULTS: Check = Check {
+    name: "liveness_during_faults",
+    promise: "while a sound majority is connected, writes through each sound node succeed within \
+              a bound, and an impaired replica is whole again within a bound while writes continue",
+    run,
+};
+
+/// The course of one scenario, with its bounds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScenarioRecord {
+    /// Name of the scenario.
+    pub name: String,
+    /// The client that writes continuously. Its producer session is the node that it writes
+    /// through.
+    pub writer: u32,
+    /// Nodes that were sound and connected to a majority during the whole interval.
+    pub sound_nodes: Vec<u32>,
+    /// Start of the interval: the fault began.
+    pub from: Ms,
+    /// End of the interval: the cluster was whole, or its time for that was up.
+    pub until: Ms,
+    /// The longest allowed time without an acknowledged write through a sound node.
+    pub write_bound_ms: u64,
+    /// From then on, nothing prevented the recovery.
+    pub recovery_from: Ms,
+    /// The longest allowed recovery.
+    pub recovery_bound_ms: u64,
+    /// Why the cluster was not whole at `until`; empty if it was.
+    pub not_whole: Vec<String>,
+    /// Set if the scenario did not have its intended effect, so that passing would prove nothing.
+    pub not_exercised: Option<String>,
+}
+
+fn run(evidence: &Evidence) -> Result<(), Violation> {
+    let Some(scenario) = &evidence.scenario else { return Ok(()) };
+    let fail = |text: String, at: Ms, nodes: Vec<u32>| {
+        let (check, text) =
+            (LIVENESS_DURING_FAULTS.name.to_owned(), format!("{}: {text}", scenario.name));
+        Err(Violation { check, text, at: Some(at), ops: Vec::new(), nodes })
+    };
+    let ScenarioRecord { from, until, write_bound_ms, recovery_from, .. } = *scenario;
+    for &node in &scenario.sound_nodes {
+        if let Some((begin, end)) = write_gap(evidence, scenario, node) {
+            let text = format!(
+                "no write through n{node} was acknowledged from {begin} ms to {end} ms; the \
+                 bound is {write_bound_ms} ms"
+            );
+            return fail(text, begin + write_bound_ms, vec![node]);
+        }
+    }
+    if !scenario.not_whole.is_empty() || until > recovery_from + scenario.recovery_bound_ms {
+        let text = format!(
+            "the cluster was not whole within {} ms after {recovery_from} ms: {}",
+            scenario.recovery_bound_ms,
+            scenario.not_whole.join("; ")
+        );
+        return fail(text, until, Vec::new());
+    }
+    let is_too_short = scenario.sound_nodes.is_empty() || until <= from + write_bound_ms;
+    let too_short = is_too_short.then_some("no node was observed for longer than the write bound");
+    match scenario.not_exercised.as_deref().or(too_short) {
+        Some(why) => fail(format!("the scenario was not exercised: {why}"), until, Vec::new()),
+        None => Ok(()),
+    }
+}
+
+/// The first period in the interval that has no acknowledgement and exceeds the bound.
+fn write_gap(evidence: &Evidence, scenario: &ScenarioRecord, node: u32) -> Option<(Ms, Ms)> {
+    let writes = evidence.history.ops.iter().filter(|op| {
+        op.client == ClientId(scenario.writer)
+            && op.invoked >= scenario.from
+            && matches!(&op.call, Call::Produce { producer, .. } if producer.session == node)
+    });
+    let acknowledged = writes.filter_map(|op| Some(op.answer()?.0));
+    let mut times: Vec<Ms> = acknowledged.filter(|at| *at <= scenario.until).collect();
+    times.extend([scenario.from, scenario.until]);
+    times.sort_unstable();
+    let mut gaps = times.windows(2).map(|pair| (pair[0], pair[1]));
+    gaps.find(|(begin, end)| end - begin > scenario.write_bound_ms)
+}
+
+#[cfg(test)]
+#[path = "liveness_during_faults_test.rs"]
+mod tests;
