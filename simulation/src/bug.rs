@@ -46,6 +46,15 @@ impl Bug {
                 | OfQueues::CatalogLeaseNeverEnds,
             ) => Profile::Conservation,
             Self::Queues(OfQueues::RestoreReusesIds) => Profile::Restore,
+            Self::Raft(
+                OfRaft::PurgeDuringSnapshot
+                | OfRaft::LeadWhileStalled
+                | OfRaft::TicksFillChannel
+                | OfRaft::ShortHeartbeatTimeout
+                | OfRaft::KeepWrongConnection
+                | OfRaft::NoQuorumProbe
+                | OfRaft::IgnoreReadErrors,
+            ) => Profile::Liveness,
             Self::Raft(bug) if of_leases.contains(&bug) => Profile::Leases,
             Self::Queues(bug) if bug.name().starts_with("group-") => Profile::Groups,
             Self::Queues(bug) if bug.name().starts_with("amqp-") => Profile::Amqp,

@@ -9,7 +9,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::entropy::fork;
-use crate::faults::KINDS;
+use crate::faults::{KINDS, SCENARIO, Scenario};
 use crate::workload::{Kind as Work, Side};
 
 /// How much goes wrong.
@@ -40,6 +40,8 @@ pub enum Profile {
     Identity,
     /// A backup is restored into a new cluster, and a client outlives that.
     Restore,
+    /// One scripted fault under load, during which writes and recovery must meet their bounds.
+    Liveness,
 }
 
 impl Profile {
@@ -59,6 +61,7 @@ impl Profile {
             Self::Conservation => "conservation",
             Self::Identity => "identity",
             Self::Restore => "restore",
+            Self::Liveness => "liveness",
         }
     }
 
@@ -78,11 +81,12 @@ impl Profile {
             Self::Conservation => "limits, deletions and new bindings; every message is counted",
             Self::Identity => "nodes start with older or empty disks",
             Self::Restore => "a client outlives a restore into a new cluster",
+            Self::Liveness => "writes and rebuilds finish in time during one scripted fault",
         }
     }
 
     /// All of them.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -95,14 +99,16 @@ impl Profile {
         Self::Conservation,
         Self::Identity,
         Self::Restore,
+        Self::Liveness,
     ];
 
-    /// A quarter of the seeds of `swarm` run the profiles that can't be mixed with the others.
+    /// A third of the seeds of `swarm` run the profiles that can't be mixed with the others.
     fn for_seed(self, seed: u64) -> Self {
         match (self, seed % 20) {
             (Self::Swarm, 3 | 13) => Self::Conservation,
             (Self::Swarm, 7 | 17) => Self::Identity,
             (Self::Swarm, 8) => Self::Restore,
+            (Self::Swarm, 5 | 15) => Self::Liveness,
             _ => self,
         }
     }
@@ -125,6 +131,8 @@ pub struct Shape {
     pub clients: Vec<Work>,
     /// Kinds of faults, by name.
     pub kinds: Vec<&'static str>,
+    /// The only fault of a run of `liveness`.
+    pub scenario: Option<Scenario>,
     /// Mean time between faults.
     pub fault_every_ms: u64,
     /// How long faults and clients go on.
@@ -133,6 +141,8 @@ pub struct Shape {
     pub latency_min: Duration,
     /// ... and so long.
     pub latency_max: Duration,
+    /// HTTP/2 window of a stream to a peer: it carries at most so many bytes per round trip.
+    pub peer_window_bytes: u32,
     /// A sync of a disk takes so long.
     pub sync_ms: u64,
     /// Bytes of a payload segment.
@@ -153,6 +163,7 @@ impl Shape {
         let shape = Self::common(seed, profile, asked, duration_ms);
         let work_ms = |usual| duration_ms.unwrap_or(usual);
         match profile {
+            Profile::Liveness => shape.with_scenario(Scenario::of(seed)),
             Profile::Leases => shape.with_long_leases(asked),
             Profile::Amqp => Self { clients: Side::Amqp.clients().to_vec(), ..shape },
             Profile::Groups => Self { clients: Side::Groups.clients().to_vec(), ..shape },
@@ -178,7 +189,7 @@ impl Shape {
         let latency_max = *[2, 4, 10, 30].choose(&mut rng).expect("it isn't empty");
         let fault_every_ms = match profile {
             Profile::Calm | Profile::Default => 4_000,
-            Profile::Nemesis => 1_000,
+            Profile::Nemesis | Profile::Liveness => 1_000,
             Profile::Disk | Profile::Membership | Profile::Leases | Profile::Restore => 3_000,
             Profile::Groups | Profile::Amqp | Profile::Conservation | Profile::Identity => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
@@ -193,10 +204,12 @@ impl Shape {
             keeps_removed_nodes: false,
             clients,
             kinds,
+            scenario: None,
             fault_every_ms,
             work_ms: duration_ms.unwrap_or(30_000),
             latency_min: Duration::from_micros(500),
             latency_max: Duration::from_millis(latency_max),
+            peer_window_bytes: 4 << 20,
             sync_ms: rng.random_range(1..=8),
             segment_bytes: *[128 << 10, 256 << 10, 1 << 20].choose(&mut rng).expect("not empty"),
             raft: raft(&mut rng),
@@ -252,6 +265,62 @@ impl Shape {
         self
     }
 
+    /// Few clients, one data shard with a replica on every node, and the settings that the
+    /// scenario needs. It decides the number of nodes and the duration, too.
+    fn with_scenario(mut self, scenario: Scenario) -> Self {
+        self.scenario = Some(scenario);
+        self.nodes = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
+        self.founders = self.nodes;
+        self.work_ms = SCENARIO.lasts.1;
+        self.latency_max = self.latency_max.min(Duration::from_millis(4));
+        self.clients = vec![Work::SteadyWriter, Work::IdempotentProducer, Work::TailingConsumer];
+        self.cluster.shards = 1;
+        self.cluster.replication_factor = self.nodes;
+        let defaults = kontiki_raft::Options::default();
+        match scenario {
+            Scenario::DistantNodes => {
+                self.raft = kontiki_raft::Options { round_trip_ms_max: 250, ..defaults };
+                self.broker.route = kontiki_broker::Options::default().route;
+            }
+            Scenario::LongStall => {
+                // A tick every 4 ms fills 4,096 slots in 16.4 s. A longer election timeout would
+                // raise the heartbeat interval, and with it that of the ticks.
+                self.raft = kontiki_raft::Options {
+                    heartbeat_ms: 24,
+                    heartbeat_gather_ms: 4,
+                    commit_gather_ms: 4,
+                    election_timeout_ms_min: 72,
+                    election_timeout_ms_max: 120,
+                    ..defaults
+                };
+                (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
+            }
+            Scenario::UnreadableLeader => {
+                self.clients =
+                    vec![Work::SteadyWriter, Work::BallastWriter, Work::RewindingConsumer];
+                // Only a leader's copy is read, so the leadership must not move by itself.
+                self.cluster.leader_keep_ms = 600_000;
+            }
+            Scenario::SlowRebuild => {
+                // 5 MB at 64 KiB per 100 ms take 8 s, in which about 800 entries are written.
+                self.clients = vec![Work::BusyWriter, Work::BallastWriter];
+                self.peer_window_bytes = 64 << 10;
+                let (round_trip_ms_max, log_entries_keep) = (150, 200);
+                self.raft =
+                    kontiki_raft::Options { round_trip_ms_max, log_entries_keep, ..defaults };
+                (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
+                // A new leader would begin the snapshot again.
+                self.cluster.leader_keep_ms = 600_000;
+            }
+            Scenario::LeaderStall
+            | Scenario::FollowerStall
+            | Scenario::WrongPeer
+            | Scenario::SwappedAddresses
+            | Scenario::MinorityLeader => {}
+        }
+        self
+    }
+
     /// Leases that last, clients that notice who serves what is out of date, and few others.
     fn with_long_leases(mut self, asked: Option<u32>) -> Self {
         let mut rng = SmallRng::seed_from_u64(fork(self.seed, "leases"));
@@ -289,7 +358,8 @@ impl Shape {
             | Profile::Amqp
             | Profile::Conservation
             | Profile::Identity
-            | Profile::Restore => 1,
+            | Profile::Restore
+            | Profile::Liveness => 1,
         }
     }
 }
@@ -309,10 +379,11 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
             "remove-node",
             "transfer-leadership",
         ],
+        Profile::Liveness => vec![SCENARIO.name],
         Profile::Restore => vec!["partition", "restart", "power-loss"],
         Profile::Default | Profile::Amqp => all.collect(),
         Profile::Nemesis | Profile::Groups => {
-            KINDS.iter().filter(|kind| !kind.damages).map(|k| k.name).collect()
+            KINDS.iter().filter(|kind| !kind.damages && !kind.dedicated).map(|k| k.name).collect()
         }
         Profile::Disk => {
             let also = ["crash", "power-loss", "cluster-power-loss", "partition"];
@@ -418,6 +489,23 @@ mod tests {
                     "{line}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn swarm_reaches_every_scenario() {
+        let shapes = (0..100).map(|seed| Shape::new(seed, Profile::Swarm, None, None));
+        let named: std::collections::BTreeSet<_> =
+            shapes.filter_map(|shape| shape.scenario).map(Scenario::name).collect();
+        assert_eq!(named, (0..100).map(|seed| Scenario::of(seed).name()).collect());
+    }
+
+    #[test]
+    fn every_scenario_is_one_fault_with_valid_settings() {
+        for seed in 0..18 {
+            let shape = Shape::new(seed, Profile::Liveness, None, None);
+            assert_eq!(shape.raft.validate(), Ok(()), "seed {seed}");
+            assert_eq!(crate::faults::Nemesis::new(&shape, 0, &[]).plan().len(), 1, "seed {seed}");
         }
     }
 

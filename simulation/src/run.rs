@@ -16,10 +16,10 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use crate::bug::Bug;
-use crate::check::{self, End, Evidence, FinalLog, Replica, Violation};
+use crate::check::{self, End, Evidence, FinalLog, Replica, ScenarioRecord, Violation};
 use crate::cluster::{CLIENT_PORT, Cluster, Connector, LAG_MAX, Order, host};
 use crate::entropy::{self, EPOCH_S, fork};
-use crate::faults::Nemesis;
+use crate::faults::{Nemesis, Scenario};
 use crate::history::{ClientId, Ms, Outcome, Recorder};
 use crate::profile::{Profile, Shape};
 use crate::report::{Details, Finished, Plan};
@@ -203,9 +203,13 @@ impl Run {
         let begin = self.cluster.now();
         self.nemesis = Nemesis::new(&self.cluster.shape, begin, &spec.drop);
         announce(&self.plan());
-        let end = begin + self.cluster.shape.work_ms;
-        while self.cluster.now() < end {
-            self.step()?;
+        if let Some(scenario) = self.cluster.shape.scenario {
+            self.run_scenario(scenario)?;
+        } else {
+            let end = begin + self.cluster.shape.work_ms;
+            while self.cluster.now() < end {
+                self.step()?;
+            }
         }
         self.heal()?;
         self.finish()?;
@@ -216,6 +220,23 @@ impl Run {
         self.evidence.replicas = std::mem::take(&mut self.samples);
         self.evidence.replicas.extend(self.cluster.replicas(true));
         Ok(())
+    }
+
+    /// The scenario is checked at once: a cluster that fails it may never be read to the end.
+    fn run_scenario(&mut self, scenario: Scenario) -> Result<(), Violation> {
+        while !self.nemesis.is_over() {
+            self.step()?;
+        }
+        // Nothing is expected of a scenario that `--drop` has removed.
+        let Some(planned) = self.nemesis.plan().pop() else { return Ok(()) };
+        let never_begun = || ScenarioRecord {
+            name: scenario.name().to_owned(),
+            not_exercised: Some(planned.detail),
+            ..ScenarioRecord::default()
+        };
+        self.evidence.scenario = Some(self.cluster.scenario.take().unwrap_or_else(never_begun));
+        self.evidence.history = self.recorder.history();
+        (check::LIVENESS_DURING_FAULTS.run)(&self.evidence)
     }
 
     fn probes(&self) -> std::sync::MutexGuard<'_, Vec<check::Probe>> {

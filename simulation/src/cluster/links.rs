@@ -39,6 +39,14 @@ impl Cluster {
         }
     }
 
+    /// Every message between two nodes takes exactly so long; `None`: as in the beginning.
+    pub fn set_fixed_latency(&mut self, one: u32, other: u32, latency: Option<Duration>) {
+        let (one, other) = (host(one), host(other));
+        let (min, max) = (self.shape.latency_min, self.shape.latency_max);
+        self.sim.set_link_latency(one.as_str(), other.as_str(), latency.unwrap_or(min));
+        self.sim.set_link_max_message_latency(one.as_str(), other.as_str(), latency.unwrap_or(max));
+    }
+
     /// So large a share of the messages between a host and others breaks its link for a moment.
     pub fn set_loss(&mut self, host: &str, others: &[String], share: f64) {
         for other in others.iter().filter(|other| *other != host) {

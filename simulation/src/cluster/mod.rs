@@ -3,8 +3,9 @@
 //!
 //! `node` is one node, `net` its connections, `clock` its clock, `operator` the person who adds and
 //! removes nodes, `links` what is cut between them, `health` whether everything is as it should be,
-//! `dump` what is on the disks, `logs` what the nodes log.
+//! `dump` what is on the disks, `logs` what the nodes log, `addresses` where peers are found.
 
+mod addresses;
 mod clock;
 mod dump;
 mod health;
@@ -21,11 +22,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use kontiki_storage::memory::Keep;
 use turmoil::Sim;
 
+pub use self::addresses::Addresses;
 pub use self::logs::capture as capture_logs;
 pub use self::net::{Connector, Traced};
 pub use self::node::{AMQP_PORT, CLIENT_PORT, Node, PEER_PORT, Probes, host};
 pub use self::operator::{Operator, Order};
-use crate::check::{Incident, Observation};
+use crate::check::{Incident, Observation, ScenarioRecord};
 use crate::entropy::{EPOCH_S, fork};
 use crate::history::Ms;
 use crate::profile::Shape;
@@ -79,6 +81,10 @@ pub struct Cluster {
     pub full_disk_incidents: Vec<Incident>,
     /// Observations about the identity of the cluster, each once.
     pub observations: Vec<(Ms, Observation)>,
+    /// The peer addresses of the nodes.
+    pub addresses: Addresses,
+    /// The course of the scenario, once it is over.
+    pub scenario: Option<ScenarioRecord>,
     /// Removed nodes that still run; `None`: they are switched off at once.
     lingering: Option<Vec<u32>>,
     links: links::Links,
@@ -113,6 +119,8 @@ impl Cluster {
             flipped: BTreeSet::new(),
             full_disk_incidents: Vec::new(),
             observations: Vec::new(),
+            addresses: Addresses::default(),
+            scenario: None,
             lingering: shape.keeps_removed_nodes.then(Vec::new),
             links: links::Links::default(),
             down: BTreeMap::new(),
@@ -129,7 +137,8 @@ impl Cluster {
 
     /// A new machine, which founds the cluster with others or wants to join it.
     pub fn add_node(&mut self, id: u32, founds: bool) {
-        let node = Arc::new(Node::new(id, &self.shape, founds, &self.trace, &self.probes));
+        let node = Node::new(id, &self.shape, founds, &self.trace, &self.probes, &self.addresses);
+        let node = Arc::new(node);
         self.nodes.insert(id, Arc::clone(&node));
         self.sim.host(host(id), move || Arc::clone(&node).live());
     }
@@ -348,7 +357,7 @@ impl Cluster {
         leading.max().map(|(_, node)| node)
     }
 
-    /// Everything is repaired: links, disks, clocks; nodes that are down are started.
+    /// Everything is repaired: links, addresses, disks, clocks; nodes that are down are started.
     pub fn repair(&mut self) {
         for node in self.lingering.take().unwrap_or_default() {
             self.end(node, Ending::Killed);
@@ -356,6 +365,8 @@ impl Cluster {
         self.repair_links();
         for node in self.nodes.values() {
             node.clock.correct();
+            node.set_stalled(false);
+            self.addresses.restore(node.id);
             node.set_sync_ms(self.shape.sync_ms);
             let faults = node.disk().faults();
             for device in

@@ -13,6 +13,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::transport::{Channel, Endpoint, Uri};
 use turmoil::net::{TcpListener, TcpStream};
 
+use super::Addresses;
 use crate::trace::{Event, Trace};
 
 /// A connection whose incoming bytes are in the trace.
@@ -79,6 +80,7 @@ type Dialled = Pin<Box<dyn Future<Output = io::Result<TokioIo<Traced>>> + Send>>
 #[derive(Clone)]
 pub struct Connector {
     own: Arc<str>,
+    addresses: Addresses,
     trace: Trace,
 }
 
@@ -91,7 +93,13 @@ impl std::fmt::Debug for Connector {
 impl Connector {
     /// For the host of this name.
     pub fn new(own: &str, trace: Trace) -> Self {
-        Self { own: own.into(), trace }
+        Self { own: own.into(), addresses: Addresses::default(), trace }
+    }
+
+    /// The same for a node, whose peers' addresses can change.
+    #[must_use]
+    pub fn with_addresses(self, addresses: Addresses) -> Self {
+        Self { addresses, ..self }
     }
 
     fn service(
@@ -116,7 +124,8 @@ impl Connector {
     /// # Errors
     /// Nobody answers.
     pub async fn stream(&self, address: &str) -> io::Result<Traced> {
-        let stream = TcpStream::connect(address).await?;
+        let address = self.addresses.resolve(address);
+        let stream = TcpStream::connect(address.as_str()).await?;
         let (from, to) = (Arc::from(address), Arc::clone(&self.own));
         Ok(Traced { stream, from, to, trace: self.trace.clone() })
     }

@@ -15,6 +15,7 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads};
 use tonic::transport::{Channel, Endpoint, Server};
 
+use super::Addresses;
 use super::clock::NodeClock;
 use super::net::{Connector, Traced, listen};
 use crate::check::{Deed, Probe};
@@ -52,7 +53,8 @@ pub struct Node {
     /// How long its next start answers other nodes before it opens its replicas.
     opening_ms: AtomicU64,
     shape: Arc<Shape>,
-    founders: BTreeMap<NodeId, String>,
+    addresses: Addresses,
+    founders: Vec<u32>,
     join: Vec<String>,
     trace: Trace,
     probes: Probes,
@@ -64,15 +66,19 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Node {
     /// A node that founds a cluster with the others of its shape, or joins one.
-    pub fn new(id: u32, shape: &Arc<Shape>, founds: bool, trace: &Trace, probes: &Probes) -> Self {
-        let known = if founds { shape.founders } else { shape.nodes };
-        let all = (1..=known)
-            .filter(|other| founds || *other != id)
-            .map(|id| (NodeId(id), format!("{}:{PEER_PORT}", host(id))));
+    pub fn new(
+        id: u32,
+        shape: &Arc<Shape>,
+        founds: bool,
+        trace: &Trace,
+        probes: &Probes,
+        addresses: &Addresses,
+    ) -> Self {
         let (founders, join) = if founds {
-            (all.collect(), Vec::new())
+            ((1..=shape.founders).collect(), Vec::new())
         } else {
-            (BTreeMap::new(), all.map(|(_, address)| address).collect())
+            let others = (1..=shape.nodes).filter(|other| *other != id);
+            (Vec::new(), others.map(|other| addresses.advertised(other)).collect())
         };
         let node = Self {
             id,
@@ -83,6 +89,7 @@ impl Node {
             lives: AtomicU64::new(0),
             opening_ms: AtomicU64::new(0),
             shape: Arc::clone(shape),
+            addresses: addresses.clone(),
             founders,
             join,
             trace: trace.clone(),
@@ -113,6 +120,14 @@ impl Node {
         let faults = self.disk().faults();
         for device in [Device::Rows, Device::Payloads] {
             faults.set_sync_delay(device, Duration::from_millis(ms));
+        }
+    }
+
+    /// Its syncs hang from now on, or those that hang complete.
+    pub fn set_stalled(&self, stalled: bool) {
+        let faults = self.disk().faults();
+        for device in [Device::Rows, Device::Payloads] {
+            faults.set_stalled(device, stalled);
         }
     }
 
@@ -158,7 +173,7 @@ impl Node {
         };
         let clients = kontiki_grpc::routes(broker.clone(), &grpc, None);
         let mut for_peers = Server::builder()
-            .initial_stream_window_size(4 << 20)
+            .initial_stream_window_size(self.shape.peer_window_bytes)
             .initial_connection_window_size(16 << 20)
             .http2_keepalive_interval(Some(KEEPALIVE))
             .http2_keepalive_timeout(Some(KEEPALIVE));
@@ -204,18 +219,20 @@ impl Node {
             (u128::from(half("high")) << 64 | u128::from(half("low"))).to_be_bytes()
         };
         let options = kontiki_storage::memory::Options { segment_bytes: self.shape.segment_bytes };
+        let connector = Connector::new(&host(self.id), self.trace.clone());
+        let founders = self.founders.iter().map(|id| (NodeId(*id), self.addresses.advertised(*id)));
         Start {
             spec: self.spec(),
             engine: MemoryEngine::open(&disk),
             payloads: MemoryPayloads::open(&disk, options),
-            dialer: Arc::new(Peers::new(Connector::new(&host(self.id), self.trace.clone()))),
+            dialer: Arc::new(Peers::new(connector.with_addresses(self.addresses.clone()))),
             clock: Arc::new(move || clock.now_ms()),
             random: Arc::new(random),
             fatal: Arc::new(move |error| {
                 lock(&doomed.fate).get_or_insert_with(|| error.to_string());
             }),
             probe: Arc::new(NodeProbe(Arc::clone(self))),
-            initial_members: self.founders.clone(),
+            initial_members: founders.collect(),
             join: self.join.clone(),
             options: self.shape.broker.clone(),
             cluster: self.shape.cluster.clone(),
@@ -228,7 +245,7 @@ impl Node {
         NodeSpec {
             node: NodeId(self.id),
             disk: DiskId([0; 16]),
-            peer_address: format!("{}:{PEER_PORT}", host(self.id)),
+            peer_address: self.addresses.advertised(self.id),
             client_address: format!("{}:{CLIENT_PORT}", host(self.id)),
             listeners: BTreeMap::new(),
             rack: None,

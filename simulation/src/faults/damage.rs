@@ -5,7 +5,9 @@ use rand::Rng as _;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 
+use kontiki_raft::mutant::{self, Mutant};
 use kontiki_storage::Family;
+use kontiki_storage::memory::ReadError;
 
 use super::{Fault, Kind, PLAIN, victim};
 use crate::cluster::{Cluster, Ending, host};
@@ -17,15 +19,30 @@ pub const BIT_FLIP: Kind = Kind {
     damages: true,
     disk: true,
     lasts: (3_000, 8_000),
-    make: |rng| Box::new(BitFlip { rng }),
+    make: |rng| Box::new(Damage { rng, read_error: None }),
     ..PLAIN
 };
 
-struct BitFlip {
-    rng: SmallRng,
+/// A sector of a disk goes bad.
+pub const READ_ERROR: Kind = Kind {
+    name: "read-error",
+    about: "reads of a stored record or row of a node fail with an I/O error",
+    make: |rng| Box::new(Damage { rng, read_error: Some(read_error()) }),
+    ..BIT_FLIP
+};
+
+/// The error with which the simulated stores report a bad sector.
+pub(super) fn read_error() -> ReadError {
+    if mutant::is(Mutant::IgnoreReadErrors) { ReadError::Io } else { ReadError::Unreadable }
 }
 
-impl Fault for BitFlip {
+struct Damage {
+    rng: SmallRng,
+    /// `None`: bits flip, and reads fail their checksum.
+    read_error: Option<ReadError>,
+}
+
+impl Fault for Damage {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         whole(cluster)?;
         // Damage may lie there unnoticed: always the same node, so that others have it all.
@@ -42,7 +59,11 @@ impl Fault for BitFlip {
             let Some(location) = locations.choose(&mut self.rng) else {
                 return Err("no payload is stored".to_owned());
             };
-            if !faults.corrupt_payload(*location) {
+            let is_damaged = match self.read_error {
+                Some(error) => faults.fail_payload_reads(*location, error),
+                None => faults.corrupt_payload(*location),
+            };
+            if !is_damaged {
                 return Err("an empty payload".to_owned());
             }
             format!("payload {location:?}")
@@ -54,7 +75,10 @@ impl Fault for BitFlip {
             let Some(key) = keys.choose(&mut self.rng) else {
                 return Err("no row is stored".to_owned());
             };
-            faults.corrupt_row(family, key);
+            match self.read_error {
+                Some(error) => faults.fail_row_reads(family, key, error),
+                None => faults.corrupt_row(family, key),
+            }
             format!("{family:?} row {}", key.escape_ascii())
         };
         cluster.flipped.insert(node);

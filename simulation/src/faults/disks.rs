@@ -1,4 +1,4 @@
-//! Disks that are full, slow, or fail to sync.
+//! Disks that are full, slow, stalled, or fail to sync.
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -98,6 +98,34 @@ impl Fault for SlowDisk {
     fn end(&mut self, cluster: &mut Cluster, _: usize) {
         let ms = cluster.shape.sync_ms;
         cluster.nodes[&self.node].set_sync_ms(ms);
+    }
+}
+
+/// A disk completes no sync.
+pub const STALL: Kind = Kind {
+    name: "disk-stall",
+    about: "syncs of a node's disk hang for up to twelve seconds",
+    disk: true,
+    lasts: (2_000, 12_000),
+    make: |rng| Box::new(Stall { rng, node: 0 }),
+    ..PLAIN
+};
+
+struct Stall {
+    rng: SmallRng,
+    node: u32,
+}
+
+impl Fault for Stall {
+    fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
+        self.node = victim(cluster, &mut self.rng)?;
+        cluster.impair(self.node, number);
+        cluster.nodes[&self.node].set_stalled(true);
+        Ok(host(self.node))
+    }
+
+    fn end(&mut self, cluster: &mut Cluster, _: usize) {
+        cluster.nodes[&self.node].set_stalled(false);
     }
 }
 

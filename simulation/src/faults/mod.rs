@@ -4,6 +4,7 @@
 //! random numbers of its own, so that leaving one out changes no other. A fault that would put more
 //! nodes out of order than the cluster may survive is left out, and says so in the trace.
 
+mod addresses;
 mod clocks;
 mod crash;
 mod damage;
@@ -14,11 +15,13 @@ mod identity;
 mod leases;
 mod members;
 mod partition;
+mod scenario;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
+pub use self::scenario::{SCENARIO, Scenario};
 use crate::cluster::Cluster;
 use crate::entropy::fork;
 use crate::history::Ms;
@@ -36,6 +39,11 @@ pub trait Fault {
 
     /// A millisecond has passed while it lasts.
     fn tick(&mut self, _: &mut Cluster, _: usize) {}
+
+    /// Whether it is over before its planned end.
+    fn is_done(&self) -> bool {
+        false
+    }
 
     /// It is over.
     fn end(&mut self, _: &mut Cluster, _: usize) {}
@@ -97,6 +105,11 @@ pub const KINDS: &[Kind] = &[
     identity::OLDER_DISK,
     identity::EMPTY_DISKS,
     damage::FOUNDER_DISK_LOST,
+    disks::STALL,
+    damage::READ_ERROR,
+    addresses::STALE_ADDRESS,
+    partition::PARTIAL,
+    SCENARIO,
 ];
 
 /// Most kinds are none of these.
@@ -156,6 +169,9 @@ impl Nemesis {
                     state: State::Waits,
                 });
             }
+            if shape.scenario.is_some() {
+                break;
+            }
             number += 1;
         }
         Self { scheduled }
@@ -190,7 +206,7 @@ impl Nemesis {
                 }
             }
             if scheduled.state == State::Lasts {
-                if now >= planned.until {
+                if now >= planned.until || scheduled.fault.is_done() {
                     scheduled.fault.end(cluster, number);
                     cluster.recover(number);
                     cluster.note(Some(number), &format!("{} over", planned.name), "");

@@ -2,7 +2,7 @@
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
-use rand::seq::SliceRandom as _;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use super::{Fault, Kind, PLAIN, victim};
 use crate::cluster::{Cluster, host};
@@ -107,6 +107,42 @@ impl Fault for OneWay {
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
         cluster.mend(number);
+    }
+}
+
+/// One node reaches a single other node, which reaches all.
+pub const PARTIAL: Kind = Kind {
+    name: "partial-partition",
+    about: "one node is cut off from all other nodes but one",
+    make: |rng| Box::new(Partial { rng }),
+    ..PLAIN
+};
+
+struct Partial {
+    rng: SmallRng,
+}
+
+impl Fault for Partial {
+    fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
+        let node = victim(cluster, &mut self.rng)?;
+        let peers: Vec<u32> = cluster.members().filter(|peer| *peer != node).collect();
+        let bridge = *peers.choose(&mut self.rng).ok_or("there is no other node")?;
+        cluster.impair(node, number);
+        cut_all_but(cluster, node, bridge, number);
+        Ok(format!("n{node} reaches only n{bridge}"))
+    }
+
+    fn end(&mut self, cluster: &mut Cluster, number: usize) {
+        cluster.mend(number);
+    }
+}
+
+/// Cuts the links between a node and all other nodes except `bridge`.
+pub(super) fn cut_all_but(cluster: &mut Cluster, node: u32, bridge: u32, number: usize) {
+    let peers: Vec<u32> = cluster.members().filter(|peer| ![node, bridge].contains(peer)).collect();
+    for peer in peers {
+        cluster.cut(&host(node), &host(peer), number);
+        cluster.cut(&host(peer), &host(node), number);
     }
 }
 

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::future::Future;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use kontiki_client::{Error, v1};
 use rand::rngs::SmallRng;
@@ -25,7 +26,7 @@ const PATIENCE: Duration = Duration::from_millis(300);
 const PAUSE_MS: (u64, u64) = (5, 40);
 
 /// One partition, so that each write matters to each read.
-fn part(context: &Context) -> Part {
+pub(super) fn part(context: &Context) -> Part {
     Part { topic: context.topics.stable[0].0.clone(), partition: 0 }
 }
 
@@ -33,54 +34,66 @@ fn part(context: &Context) -> Part {
 pub(super) async fn write(context: Context) {
     let (at, number) = (part(&context), Cell::new(0));
     let (context, at, number) = (&context, &at, &number);
-    each_node(context, async |node, rng| {
+    each_node(context, PAUSE_MS, async |node, rng| {
         let name = RecordName { client: context.id.0, number: number.replace(number.get() + 1) };
         let value = record::value(name, rng);
-        let call = Call::Produce {
-            at: at.clone(),
-            producer: Producer { idempotent: false, session: node },
-            record: name,
-            checksum: crc32c::crc32c(&value),
-        };
-        let record = v1::Record { value: Some(value), ..v1::Record::default() };
-        let records = v1::RecordSet { records: vec![record], ..v1::RecordSet::default() };
-        let partition = v1::PartitionRecords {
-            topic: at.topic.clone(),
-            partition: at.partition,
-            data: Some(Data::Records(records)),
-        };
-        let request = v1::ProduceRequest {
-            timeout_ms: u32::try_from(PATIENCE.as_millis()).expect("it is short"),
-            partitions: vec![partition],
-            ..v1::ProduceRequest::default()
-        };
-        let produce = async |channel: Channel| LogClient::new(channel).produce(request).await;
-        let work = async {
-            let mut response = patiently(context.direct.call(node, produce)).await?;
-            let result = response.results.pop().expect("one was asked for");
-            match result.error {
-                Some(error) => Err(error.into()),
-                None => Ok(Answer::Produced {
-                    offset: result.offset_known.then_some(result.base_offset),
-                }),
-            }
-        };
-        context.op(call, work).await;
+        produce(context, node, at, name, value, PATIENCE).await;
     })
     .await;
+}
+
+/// Appends one record through one node, in one attempt; whether it was acknowledged.
+pub(super) async fn produce(
+    context: &Context,
+    node: u32,
+    at: &Part,
+    name: RecordName,
+    value: Bytes,
+    patience: Duration,
+) -> bool {
+    let call = Call::Produce {
+        at: at.clone(),
+        producer: Producer { idempotent: false, session: node },
+        record: name,
+        checksum: crc32c::crc32c(&value),
+    };
+    let record = v1::Record { value: Some(value), ..v1::Record::default() };
+    let records = v1::RecordSet { records: vec![record], ..v1::RecordSet::default() };
+    let partition = v1::PartitionRecords {
+        topic: at.topic.clone(),
+        partition: at.partition,
+        data: Some(Data::Records(records)),
+    };
+    let request = v1::ProduceRequest {
+        timeout_ms: u32::try_from(patience.as_millis()).expect("it is short"),
+        partitions: vec![partition],
+        ..v1::ProduceRequest::default()
+    };
+    let produce = async |channel: Channel| LogClient::new(channel).produce(request).await;
+    let work = async {
+        let mut response = patiently(patience, context.direct.call(node, produce)).await?;
+        let result = response.results.pop().expect("one was asked for");
+        match result.error {
+            Some(error) => Err(error.into()),
+            None => {
+                Ok(Answer::Produced { offset: result.offset_known.then_some(result.base_offset) })
+            }
+        }
+    };
+    context.op(call, work).await.is_some()
 }
 
 /// Asks each node where the partition ends, again and again.
 pub(super) async fn read(context: Context) {
     let at = part(&context);
     let (context, at) = (&context, &at);
-    each_node(context, async |node, _| {
+    each_node(context, PAUSE_MS, async |node, _| {
         let query =
             Query { topic: at.topic.clone(), partition: at.partition, at: Some(At::Latest(true)) };
         let request = v1::ListOffsetsRequest { queries: vec![query], ..Default::default() };
         let list = async |channel: Channel| LogClient::new(channel).list_offsets(request).await;
         let work = async {
-            let mut response = patiently(context.direct.call(node, list)).await?;
+            let mut response = patiently(PATIENCE, context.direct.call(node, list)).await?;
             let result = response.results.pop().expect("one was asked for");
             match result.error {
                 Some(error) => Err(error.into()),
@@ -93,20 +106,27 @@ pub(super) async fn read(context: Context) {
 }
 
 /// Does something with each node until the client is told to stop; none waits for another one.
-async fn each_node(context: &Context, work: impl AsyncFn(u32, &mut SmallRng)) {
+pub(super) async fn each_node(
+    context: &Context,
+    pause_ms: (u64, u64),
+    work: impl AsyncFn(u32, &mut SmallRng),
+) {
     let work = &work;
     let all = context.direct.all().map(|node| async move {
         let mut rng = SmallRng::seed_from_u64(u64::from(context.id.0) << 32 | u64::from(node));
         while !context.stopped() {
             work(node, &mut rng).await;
-            let pause = rng.random_range(PAUSE_MS.0..=PAUSE_MS.1);
+            let pause = rng.random_range(pause_ms.0..=pause_ms.1);
             tokio::time::sleep(Duration::from_millis(pause)).await;
         }
     });
     join_all(all).await;
 }
 
-async fn patiently<A>(call: impl Future<Output = Result<A, Error>>) -> Result<A, Error> {
+async fn patiently<A>(
+    patience: Duration,
+    call: impl Future<Output = Result<A, Error>>,
+) -> Result<A, Error> {
     let late = |_| failure(v1::ErrorKind::Unknown, "no answer in time");
-    tokio::time::timeout(PATIENCE, call).await.map_err(late)?
+    tokio::time::timeout(patience, call).await.map_err(late)?
 }

@@ -10,6 +10,7 @@ mod everywhere;
 mod exchanges;
 mod groups;
 mod ledger;
+mod load;
 mod probe;
 mod produce;
 mod queue_receive;
@@ -39,6 +40,7 @@ use tonic::transport::Endpoint;
 
 pub use self::direct::Direct;
 pub use self::groups::{Gathering, gather};
+pub use self::load::BALLAST_RECORDS;
 pub use self::queue_receive::drain;
 pub use self::setup::{final_logs, set_up};
 pub use self::side::*;
@@ -112,6 +114,12 @@ pub enum Kind {
     LeaderOnlyProducer,
     /// Keeps its receipts and producer ids through a backup and a restore.
     Restorer,
+    /// Appends to one partition through each node, about ten times a second.
+    SteadyWriter,
+    /// The same, about fifty times a second.
+    BusyWriter,
+    /// Stores some megabytes, once.
+    BallastWriter,
 }
 
 impl Kind {
@@ -274,6 +282,8 @@ pub async fn run(kind: Kind, context: Context) -> Result<(), String> {
         Kind::BindingPublisher => Box::pin(ledger::bindings::run(context)).await?,
         Kind::LeaderOnlyProducer => Box::pin(ledger::producers::run(context)).await?,
         Kind::Restorer => Box::pin(ledger::restore::run(context)).await?,
+        Kind::SteadyWriter | Kind::BusyWriter => Box::pin(load::write(context)).await,
+        Kind::BallastWriter => Box::pin(load::store_ballast(context)).await,
     }
     Ok(())
 }

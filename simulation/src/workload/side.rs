@@ -136,6 +136,8 @@ impl Kind {
             | Self::BindingPublisher
             | Self::LeaderOnlyProducer
             | Self::Restorer => (300, 1_200),
+            Self::SteadyWriter | Self::BallastWriter => (40, 160),
+            Self::BusyWriter => (2, 20),
             Self::Redriver => (500, 3_000),
             Self::IdempotentProducer
             | Self::PlainProducer

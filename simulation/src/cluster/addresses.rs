@@ -1,0 +1,103 @@
+//! Peer addresses: which one each node advertises, and to which host each one leads.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::{PEER_PORT, host};
+
+/// The peer addresses of a cluster. Clones share them. Open connections outlive every change.
+#[derive(Debug, Clone, Default)]
+pub struct Addresses(Arc<Mutex<Table>>);
+
+#[derive(Debug, Default)]
+struct Table {
+    /// Two nodes that use each other's address.
+    swapped: Option<(u32, u32)>,
+    /// Nodes whose address leads to another node, with that node.
+    stale: BTreeMap<u32, u32>,
+    redirected_dials: u64,
+}
+
+/// The address at which a node's host listens on the simulated network.
+fn listener(node: u32) -> String {
+    format!("{}:{PEER_PORT}", host(node))
+}
+
+impl Table {
+    fn advertised(&self, node: u32) -> String {
+        match self.swapped {
+            Some((one, other)) if node == one => listener(other),
+            Some((one, other)) if node == other => listener(one),
+            Some(_) | None => listener(node),
+        }
+    }
+}
+
+impl Addresses {
+    /// The address that a node's settings name if it starts now.
+    #[must_use]
+    pub fn advertised(&self, node: u32) -> String {
+        self.lock().advertised(node)
+    }
+
+    /// Two stopped nodes exchange their addresses for the rest of the run.
+    pub fn swap(&self, one: u32, other: u32) {
+        self.lock().swapped = Some((one, other));
+    }
+
+    /// A node's address leads to another node, until it is [restored](Self::restore).
+    pub fn redirect(&self, node: u32, to: u32) {
+        self.lock().stale.insert(node, to);
+    }
+
+    /// A node's address leads to that node again.
+    pub fn restore(&self, node: u32) {
+        self.lock().stale.remove(&node);
+    }
+
+    /// Number of dials of an address that no longer led to its original node.
+    #[must_use]
+    pub fn redirected_dials(&self) -> u64 {
+        self.lock().redirected_dials
+    }
+
+    /// The listener that a dial of an address reaches.
+    pub(super) fn resolve(&self, address: &str) -> String {
+        let mut table = self.lock();
+        let stale = table.stale.iter().map(|(node, to)| (*node, *to));
+        let swapped = table.swapped.into_iter().flat_map(|(a, b)| [(a, a), (b, b)]);
+        let found = stale.chain(swapped).find(|(node, _)| table.advertised(*node) == address);
+        let Some((_, to)) = found else { return address.to_owned() };
+        table.redirected_dials += 1;
+        listener(to)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stale_address_leads_to_another_node_until_it_is_restored() {
+        let addresses = Addresses::default();
+        addresses.redirect(1, 2);
+        assert_eq!(addresses.resolve(&listener(1)), listener(2));
+        addresses.restore(1);
+        assert_eq!(addresses.resolve(&listener(1)), listener(1));
+        assert_eq!(addresses.redirected_dials(), 1);
+    }
+
+    #[test]
+    fn swapped_nodes_are_reached_at_the_addresses_that_they_advertise() {
+        let addresses = Addresses::default();
+        addresses.swap(1, 2);
+        assert_eq!(addresses.advertised(1), listener(2));
+        for node in 1..=3 {
+            assert_eq!(addresses.resolve(&addresses.advertised(node)), listener(node));
+        }
+    }
+}

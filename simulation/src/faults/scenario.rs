@@ -1,0 +1,357 @@
+//! The scenarios of the profile `liveness`: one scripted fault under load, during which a sound
+//! majority stays connected. Each leaves a record for `liveness_during_faults`.
+//!
+//! A scenario injects its fault, holds it, removes whatever prevents a recovery, and waits until
+//! the cluster is whole. Slow links stay until the end.
+
+use std::time::Duration;
+
+use kontiki_raft::{Status, inspect};
+use kontiki_storage::id::{ReplicaId, ShardId};
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom as _;
+
+use super::damage::read_error;
+use super::partition::cut_all_but;
+use super::{Fault, Kind, PLAIN};
+use crate::check::{Deed, ScenarioRecord};
+use crate::cluster::{Cluster, Ending, LAG_MAX, Order};
+use crate::history::Ms;
+use crate::workload::{BALLAST_RECORDS, Kind as Work};
+
+/// The only data shard of these runs.
+const SHARD: u32 = 1;
+/// Covers a stall's detection, several elections, and a write that times out meanwhile.
+const WRITE_BOUND_MS: Ms = 12_000;
+/// Writes are observed for at least this long, so that they can exceed their bound.
+const INTERVAL_MS_MIN: Ms = WRITE_BOUND_MS + 2_000;
+/// About four times the transfer of the largest snapshot.
+const RECOVERY_BOUND_MS: Ms = 40_000;
+/// How often the cluster is inspected.
+const POLL_MS: Ms = 100;
+
+/// Runs the scenario of the seed.
+pub const SCENARIO: Kind = Kind {
+    name: "scenario",
+    about: "one scripted fault under load, while a sound majority stays connected",
+    dedicated: true,
+    // An upper limit: a scenario ends by itself.
+    lasts: (90_000, 90_000),
+    make: |rng| Box::new(Script { rng, obstacle: String::new(), running: None }),
+    ..PLAIN
+};
+
+/// A scripted fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scenario {
+    /// Round trips between all nodes take 200 ms.
+    DistantNodes,
+    /// The leader's syncs hang.
+    LeaderStall,
+    /// A follower's syncs hang.
+    FollowerStall,
+    /// A follower's syncs hang, while it stores a vote, for more ticks than openraft's
+    /// notification channel holds.
+    LongStall,
+    /// All payloads on the leader's disk become unreadable.
+    UnreadableLeader,
+    /// A stopped follower's address leads to the other follower.
+    WrongPeer,
+    /// Two nodes restart with each other's address.
+    SwappedAddresses,
+    /// Of five replicas one is down, and the leader reaches only one of the other three.
+    MinorityLeader,
+    /// A follower loses its disk, and its snapshot takes longer than the log is kept.
+    SlowRebuild,
+}
+
+impl Scenario {
+    const ALL: [Self; 9] = [
+        Self::DistantNodes,
+        Self::LeaderStall,
+        Self::FollowerStall,
+        Self::LongStall,
+        Self::UnreadableLeader,
+        Self::WrongPeer,
+        Self::SwappedAddresses,
+        Self::MinorityLeader,
+        Self::SlowRebuild,
+    ];
+
+    /// Consecutive seeds run all scenarios in turn.
+    #[must_use]
+    pub fn of(seed: u64) -> Self {
+        Self::ALL[usize::try_from(seed % Self::ALL.len() as u64).expect("it is an index")]
+    }
+
+    /// Its name in reports.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::DistantNodes => "distant-nodes",
+            Self::LeaderStall => "leader-stall",
+            Self::FollowerStall => "follower-stall",
+            Self::LongStall => "long-stall",
+            Self::UnreadableLeader => "unreadable-leader",
+            Self::WrongPeer => "wrong-peer",
+            Self::SwappedAddresses => "swapped-addresses",
+            Self::MinorityLeader => "minority-leader",
+            Self::SlowRebuild => "slow-rebuild",
+        }
+    }
+
+    /// Time from the injection until nothing prevents a recovery.
+    fn hold_ms(self) -> Ms {
+        match self {
+            Self::UnreadableLeader => 0,
+            Self::SwappedAddresses | Self::SlowRebuild => 500,
+            Self::WrongPeer => 6_000,
+            Self::DistantNodes | Self::MinorityLeader => INTERVAL_MS_MIN,
+            Self::LeaderStall | Self::FollowerStall | Self::LongStall => 20_000,
+        }
+    }
+}
+
+struct Script {
+    rng: SmallRng,
+    /// Why the scenario could not begin at the last inspection.
+    obstacle: String,
+    running: Option<Running>,
+}
+
+struct Running {
+    scenario: Scenario,
+    /// The nodes that the fault hits; the first is the main victim.
+    victims: Vec<u32>,
+    /// The replica that must be replaced before the cluster counts as whole.
+    damaged: Option<ReplicaId>,
+    record: ScenarioRecord,
+    is_held: bool,
+    is_done: bool,
+}
+
+impl Fault for Script {
+    fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
+        let scenario = cluster.shape.scenario.ok_or("the profile has no scenario")?;
+        let mut clients = cluster.shape.clients.iter();
+        let writer = clients.position(|it| matches!(it, Work::SteadyWriter | Work::BusyWriter));
+        let writer = writer.ok_or("no client writes continuously")?;
+        let now = cluster.now();
+        // Reading the leader's log every millisecond would cost more than the rest of the run.
+        if !now.is_multiple_of(POLL_MS) {
+            return Err(self.obstacle.clone());
+        }
+        let leader =
+            ready_leader(cluster, scenario).inspect_err(|why| self.obstacle.clone_from(why))?;
+        let mut followers: Vec<u32> = cluster.members().filter(|node| *node != leader).collect();
+        followers.shuffle(&mut self.rng);
+        let victims = inject(cluster, scenario, leader, &followers, number);
+        let needs_rebuild = matches!(scenario, Scenario::UnreadableLeader);
+        let damaged = status(cluster, leader).filter(|_| needs_rebuild).map(|it| it.replica);
+        let record = ScenarioRecord {
+            name: scenario.name().to_owned(),
+            writer: u32::try_from(writer).expect("there are a few") + 1,
+            sound_nodes: cluster.members().filter(|node| !victims.contains(node)).collect(),
+            from: now,
+            write_bound_ms: WRITE_BOUND_MS,
+            recovery_from: now + scenario.hold_ms(),
+            recovery_bound_ms: RECOVERY_BOUND_MS,
+            ..ScenarioRecord::default()
+        };
+        let detail = format!("{}: n{leader} leads, victims {victims:?}", scenario.name());
+        cluster.note(None, scenario.name(), "");
+        self.running =
+            Some(Running { scenario, victims, damaged, record, is_held: true, is_done: false });
+        Ok(detail)
+    }
+
+    fn tick(&mut self, cluster: &mut Cluster, number: usize) {
+        let Some(running) = &mut self.running else { return };
+        let now = cluster.now();
+        if running.is_held && now >= running.record.recovery_from {
+            running.release(cluster, number);
+        }
+        let elapsed = now - running.record.from;
+        if running.is_held || elapsed < INTERVAL_MS_MIN || !elapsed.is_multiple_of(POLL_MS) {
+            return;
+        }
+        let not_whole = running.ailments(cluster);
+        running.is_done =
+            not_whole.is_empty() || now >= running.record.recovery_from + RECOVERY_BOUND_MS;
+        (running.record.until, running.record.not_whole) = (now, not_whole);
+    }
+
+    fn is_done(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.is_done)
+    }
+
+    fn end(&mut self, cluster: &mut Cluster, _: usize) {
+        let Some(mut running) = self.running.take() else { return };
+        for node in cluster.members().collect::<Vec<_>>() {
+            set_latency(cluster, node, None);
+        }
+        let missing = running.missing_effect(cluster).map(str::to_owned);
+        running.record.not_exercised = running.record.not_exercised.take().or(missing);
+        cluster.scenario = Some(running.record);
+    }
+}
+
+impl Running {
+    /// Removes whatever prevents a recovery.
+    fn release(&mut self, cluster: &mut Cluster, number: usize) {
+        self.is_held = false;
+        cluster.note(Some(number), "recovery begins", self.scenario.name());
+        cluster.mend(number);
+        let is_stall = matches!(
+            self.scenario,
+            Scenario::LeaderStall | Scenario::FollowerStall | Scenario::LongStall
+        );
+        for &node in &self.victims {
+            if is_stall && cluster.nodes[&node].disk().faults().unsynced().writes == 0 {
+                self.record.not_exercised = Some("no write waited for a sync".to_owned());
+            }
+            cluster.nodes[&node].set_stalled(false);
+            cluster.addresses.restore(node);
+            cluster.start(node);
+        }
+    }
+
+    fn ailments(&self, cluster: &Cluster) -> Vec<String> {
+        let mut ailments = cluster.ailments(LAG_MAX);
+        if let Some(replica) = self.damaged
+            && status(cluster, replica.node().0).is_none_or(|it| it.replica == replica)
+        {
+            ailments.push(format!("the unreadable replica {replica} is not replaced"));
+        }
+        ailments
+    }
+
+    /// Why the scenario has not tested what it is for.
+    fn missing_effect(&self, cluster: &Cluster) -> Option<&'static str> {
+        if !self.is_done {
+            return Some("it began too late to finish");
+        }
+        match self.scenario {
+            Scenario::WrongPeer | Scenario::SwappedAddresses => {
+                let dials = cluster.addresses.redirected_dials();
+                (dials == 0).then_some("no node dialled a changed address")
+            }
+            Scenario::SlowRebuild => {
+                let probes = cluster.probes.lock().expect("no code panics under this lock");
+                let has_installed = probes.iter().any(|probe| {
+                    (probe.node, probe.shard) == (self.victims[0], SHARD)
+                        && probe.at > self.record.from
+                        && matches!(probe.deed, Deed::Installed { .. })
+                });
+                (!has_installed).then_some("the replica was rebuilt without a snapshot")
+            }
+            // Stalls are verified when they end, and an unreadable replica by its replacement.
+            Scenario::LeaderStall
+            | Scenario::FollowerStall
+            | Scenario::LongStall
+            | Scenario::UnreadableLeader
+            | Scenario::DistantNodes
+            | Scenario::MinorityLeader => None,
+        }
+    }
+}
+
+/// The shard's leader, once the cluster is in the state that the scenario starts from.
+fn ready_leader(cluster: &Cluster, scenario: Scenario) -> Result<u32, String> {
+    let leader = cluster.leader(SHARD).ok_or("the shard has no leader")?;
+    let disk = cluster.nodes[&leader].disk();
+    if cluster.shape.clients.contains(&Work::BallastWriter)
+        && disk.faults().payload_locations().len() < BALLAST_RECORDS
+    {
+        return Err("the large records are not stored yet".to_owned());
+    }
+    if scenario == Scenario::SlowRebuild {
+        let log = inspect::log(&disk.look(), ShardId(SHARD)).map_err(|error| error.to_string())?;
+        if log.first().is_none_or(|entry| entry.index <= 1) {
+            return Err("the log is not purged yet, so a rebuild needs no snapshot".to_owned());
+        }
+    }
+    if status(cluster, leader).is_none_or(|it| it.voters.len() != cluster.members().count()) {
+        return Err("not every node is a voter of the shard".to_owned());
+    }
+    cluster.ailments(LAG_MAX).into_iter().next().map_or(Ok(leader), Err)
+}
+
+/// Begins the fault, and returns the nodes that are not sound.
+fn inject(
+    cluster: &mut Cluster,
+    scenario: Scenario,
+    leader: u32,
+    followers: &[u32],
+    number: usize,
+) -> Vec<u32> {
+    let (follower, other) = (followers[0], followers[1]);
+    match scenario {
+        Scenario::DistantNodes => {
+            for &node in followers {
+                set_latency(cluster, node, Some(Duration::from_millis(100)));
+            }
+            Vec::new()
+        }
+        Scenario::LeaderStall => {
+            cluster.nodes[&leader].set_stalled(true);
+            vec![leader]
+        }
+        Scenario::FollowerStall => {
+            cluster.nodes[&follower].set_stalled(true);
+            vec![follower]
+        }
+        Scenario::LongStall => {
+            cluster.nodes[&follower].set_stalled(true);
+            // openraft's core waits for the sync of a vote, and takes no ticks meanwhile.
+            let transfer = Order::Transfer { shard: SHARD, to: other, through: Some(leader) };
+            cluster.operator.order(transfer);
+            vec![follower]
+        }
+        Scenario::UnreadableLeader => {
+            let faults = cluster.nodes[&leader].disk().faults();
+            for location in faults.payload_locations() {
+                faults.fail_payload_reads(location, read_error());
+            }
+            vec![leader]
+        }
+        Scenario::WrongPeer => {
+            cluster.addresses.redirect(follower, other);
+            cluster.end(follower, Ending::Killed);
+            vec![follower]
+        }
+        Scenario::SwappedAddresses => {
+            // `followers` is shuffled, so its order decides whether the leader takes part.
+            let partner = if follower < other { leader } else { other };
+            cluster.end(follower, Ending::Killed);
+            cluster.end(partner, Ending::Killed);
+            cluster.addresses.swap(follower, partner);
+            vec![follower, partner]
+        }
+        Scenario::MinorityLeader => {
+            // With one node down, no election succeeds without the follower that the leader holds.
+            cluster.end(other, Ending::Killed);
+            cut_all_but(cluster, leader, follower, number);
+            vec![leader, other]
+        }
+        Scenario::SlowRebuild => {
+            cluster.damaged.insert(follower);
+            cluster.end(follower, Ending::DiskLost);
+            set_latency(cluster, follower, Some(Duration::from_millis(50)));
+            vec![follower]
+        }
+    }
+}
+
+/// Sets the one-way latency between a node and all other nodes.
+fn set_latency(cluster: &mut Cluster, node: u32, latency: Option<Duration>) {
+    let others: Vec<u32> = cluster.members().filter(|other| *other != node).collect();
+    for other in others {
+        cluster.set_fixed_latency(node, other, latency);
+    }
+}
+
+fn status(cluster: &Cluster, node: u32) -> Option<Status> {
+    let statuses = cluster.nodes[&node].broker()?.shard_statuses();
+    statuses.into_iter().find(|status| status.shard.0 == SHARD)
+}

@@ -1,0 +1,43 @@
+//! The load of the profile `liveness`: continuous writes through every node, and large records
+//! that make a snapshot slow.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use super::everywhere::{each_node, part, produce};
+use super::{Context, record};
+use crate::history::RecordName;
+
+/// Number of large records.
+pub const BALLAST_RECORDS: usize = 50;
+/// A record of this size fits into the smallest payload segment of any seed.
+const BALLAST_RECORD_BYTES: usize = 100_000;
+/// Timeout of one write: many slow round trips, and a small part of the bound for writes.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Appends small records through each node, one at a time, without retries.
+pub(super) async fn write(context: Context) {
+    let (at, number) = (part(&context), Cell::new(0));
+    let (context, at, number) = (&context, &at, &number);
+    each_node(context, context.pace_ms, async |node, rng| {
+        let name = RecordName { client: context.id.0, number: number.replace(number.get() + 1) };
+        produce(context, node, at, name, record::padded(name, 0, rng), TIMEOUT).await;
+    })
+    .await;
+}
+
+/// Stores the large records in random partitions, and ends.
+pub(super) async fn store_ballast(mut context: Context) {
+    let (mut number, mut stored) = (0, 0);
+    while stored < BALLAST_RECORDS && !context.stopped() {
+        let name = RecordName { client: context.id.0, number };
+        number += 1;
+        let value = record::padded(name, BALLAST_RECORD_BYTES, &mut context.rng);
+        let (at, node) = (context.any_part(), context.direct.any(&mut context.rng));
+        if produce(&context, node, &at, name, value, TIMEOUT).await {
+            stored += 1;
+        } else {
+            context.pause().await;
+        }
+    }
+}
