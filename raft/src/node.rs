@@ -221,6 +221,19 @@ impl RaftNode {
         self.0.clocks.time_ms().or_else(last).unwrap_or_else(|| self.0.clocks.wall_ms())
     }
 
+    /// How far the wall clocks of a majority are ahead of [`time_ms`](Self::time_ms), after they
+    /// have stepped; negative if behind, and normally 0.
+    #[must_use]
+    pub fn clock_skew_ms(&self) -> i64 {
+        self.0.clocks.skew_ms()
+    }
+
+    /// The time that the cluster will have when the wall clocks show `wall_ms`.
+    #[must_use]
+    pub fn time_at_wall_ms(&self, wall_ms: i64) -> i64 {
+        self.0.clocks.time_at_wall_ms(wall_ms)
+    }
+
     /// How far the clocks of the nodes are from the time of the cluster; without those of nodes
     /// that can't be reached, and none while the time isn't known.
     #[must_use]

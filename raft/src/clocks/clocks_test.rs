@@ -93,3 +93,55 @@ async fn who_does_not_answer_does_not_count() {
     assert_eq!(nodes.clocks(0).offsets().len(), 1);
     assert!(off(&nodes) <= 2, "the time goes on: {:?}", nodes.off());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_step_of_the_majority_shows_as_skew_and_leaves_the_time_alone() {
+    for step in [2 * HOUR, -2 * HOUR] {
+        let nodes = Nodes::of(&[0, 0, 0]);
+        nodes.meet().await;
+        nodes.jump(0, step);
+        nodes.pass(3_000).await;
+        assert!((0..3).all(|number| nodes.clocks(number).skew_ms() == 0), "one clock has no say");
+        nodes.jump(1, step);
+        nodes.meet().await;
+        assert!((0..3).all(|number| (nodes.clocks(number).skew_ms() - step).abs() <= 5));
+        assert!(off(&nodes) <= 2, "{:?}", nodes.off());
+        (0..2).for_each(|number| nodes.jump(number, -step));
+        nodes.meet().await;
+        assert!((0..3).all(|number| nodes.clocks(number).skew_ms() == 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_node_follows_its_clock_at_once_and_the_skew_shrinks() {
+    let nodes = Nodes::of(&[0]);
+    nodes.meet().await;
+    nodes.jump(0, 10 * SECOND);
+    assert_eq!(nodes.clocks(0).skew_ms(), 10 * SECOND);
+    nodes.pass(80_000).await;
+    assert_eq!(nodes.clocks(0).skew_ms(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_reading_of_a_wrong_clock_makes_no_majority() {
+    let nodes = Nodes::of(&[0, HOUR, 0]);
+    nodes.meet().await;
+    tokio::time::advance(std::time::Duration::from_secs(5)).await;
+    nodes.jump(1, -HOUR);
+    nodes.jump(0, HOUR);
+    nodes.clocks(0).tick();
+    assert_eq!(nodes.clocks(0).skew_ms(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wall_time_is_converted_to_the_time_that_the_cluster_has_then() {
+    for step in [0, 2 * HOUR, -2 * HOUR] {
+        let nodes = Nodes::of(&[0]);
+        nodes.meet().await;
+        nodes.jump(0, step);
+        let due_ms = nodes.clocks(0).time_at_wall_ms(nodes.now_ms() + step + 80 * SECOND);
+        nodes.pass(80_000).await;
+        let time_ms = nodes.clocks(0).time_ms().expect("it is known");
+        assert!((time_ms - due_ms).abs() <= 2, "{time_ms} and not {due_ms}, after {step}");
+    }
+}

@@ -6,6 +6,9 @@
 //! it jump. The leaders of shards stamp commands with it: see
 //! [`ShardClock`](crate::shard::ShardClock).
 //!
+//! When a majority of the wall clocks steps (a laptop has slept), that time lags for hours. Times
+//! that are exchanged with clients use [`Clocks::skew_ms`] to follow the step at once.
+//!
 //! `agree` has the rules, `report` says which clock is wrong.
 
 mod agree;
@@ -14,7 +17,7 @@ mod report;
 pub(crate) mod scene;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -23,7 +26,7 @@ use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
 pub(crate) use self::agree::SLEW;
-use self::agree::{Heard, Reading, corrected};
+use self::agree::{Heard, Reading, agreed, corrected};
 use self::report::{Line, Told};
 use crate::host::Clock;
 use crate::metrics::Metrics;
@@ -32,6 +35,9 @@ use crate::metrics::Metrics;
 pub(crate) const EVERY: Duration = Duration::from_secs(1);
 /// A clock that was not heard of for so long doesn't count.
 const SILENT_MS: i64 = 10_000;
+/// Only readings younger than this can show a step: an older one may be of a wrong clock that has
+/// been set since, and would then make a majority with the next wrong one.
+const FRESH_MS: i64 = 2_500;
 /// What a measurement loses in accuracy while it ages: one part in so many.
 const AGEING: i64 = 1_000;
 /// The cluster's time isn't known yet.
@@ -58,6 +64,11 @@ pub(crate) struct Clocks {
     begun: Instant,
     /// The cluster's time less the monotonic clock; or [`UNKNOWN`].
     ahead_ms: AtomicI64,
+    /// The majority's wall time less the monotonic clock; [`UNKNOWN`] while it agrees with the
+    /// cluster's time.
+    stepped_ms: AtomicI64,
+    /// This node is the only member, so its clock is the majority.
+    is_alone: AtomicBool,
     known: Mutex<Known>,
 }
 
@@ -93,6 +104,8 @@ impl Clocks {
             metrics,
             begun: Instant::now(),
             ahead_ms: AtomicI64::new(UNKNOWN),
+            stepped_ms: AtomicI64::new(UNKNOWN),
+            is_alone: AtomicBool::new(false),
             known: Mutex::default(),
         })
     }
@@ -117,6 +130,43 @@ impl Clocks {
     pub(crate) fn time_ms(&self) -> Option<i64> {
         let ahead = self.ahead_ms.load(Ordering::Acquire);
         (ahead != UNKNOWN).then(|| ahead.saturating_add(self.monotonic_ms(Instant::now())))
+    }
+
+    /// How far the wall clocks of a majority are ahead of the cluster's time; negative if behind.
+    /// Exactly 0 while the two agree, so that measurement noise never shows.
+    pub(crate) fn skew_ms(&self) -> i64 {
+        if self.is_alone.load(Ordering::Acquire) {
+            let skew_ms = self.time_ms().map_or(0, |time| self.wall_ms().saturating_sub(time));
+            return if skew_ms.saturating_abs() > self.apart_ms_max { skew_ms } else { 0 };
+        }
+        match self.stepped_ms.load(Ordering::Acquire) {
+            UNKNOWN => 0,
+            stepped_ms => stepped_ms.saturating_sub(self.ahead_ms.load(Ordering::Acquire)),
+        }
+    }
+
+    /// The time that the cluster will have when the wall clocks show `wall_ms`.
+    pub(crate) fn time_at_wall_ms(&self, wall_ms: i64) -> i64 {
+        let skew_ms = self.skew_ms();
+        let at_ms = wall_ms.saturating_sub(skew_ms);
+        let wait_ms = self.time_ms().map_or(0, |time| at_ms.saturating_sub(time).max(0));
+        // Until then the cluster's time makes up for a part of the skew.
+        at_ms.saturating_add(skew_ms.clamp(-wait_ms / SLEW, wait_ms / SLEW))
+    }
+
+    /// Compares the majority's wall time with the cluster's. Without a majority, the last result
+    /// stays.
+    fn detect_step(&self, known: &Known) {
+        let is_alone = known.members.len() == 1 && known.members.contains(&self.own);
+        self.is_alone.store(is_alone, Ordering::Release);
+        let Some(time_ms) = self.time_ms() else { return };
+        let now = self.monotonic_ms(Instant::now());
+        let heard = self.all_heard(known, now, FRESH_MS);
+        let Some(wall) = agreed(&heard.walls, heard.quorum, self.apart_ms_max) else { return };
+        let apart_ms = wall.at_ms.saturating_sub(time_ms).saturating_abs();
+        let has_stepped = apart_ms.saturating_sub(wall.within_ms) > self.apart_ms_max;
+        let stepped_ms = if has_stepped { wall.at_ms.saturating_sub(now) } else { UNKNOWN };
+        self.stepped_ms.store(stepped_ms, Ordering::Release);
     }
 
     /// These nodes are in the cluster, and maybe others: a copy of the catalog that is old may not
@@ -159,8 +209,8 @@ impl Clocks {
     }
 
     /// What is known by now, at this time of the monotonic clock.
-    fn all_heard(&self, known: &Known, now: i64) -> Heard {
-        let peers = known.peers.values().filter(|peer| now - peer.heard_ms < SILENT_MS);
+    fn all_heard(&self, known: &Known, now: i64, age_ms_max: i64) -> Heard {
+        let peers = known.peers.values().filter(|peer| now - peer.heard_ms < age_ms_max);
         let (walls, times): (Vec<Reading>, Vec<Option<Reading>>) =
             peers.map(|peer| (peer.wall.shifted(now), peer.time.map(|t| t.shifted(now)))).unzip();
         let own = known.members.contains(&self.own).then(|| Reading::exact(self.wall_ms()));
@@ -177,11 +227,12 @@ impl Clocks {
         if self.ahead_ms.load(Ordering::Acquire) == UNKNOWN {
             self.correct(known);
         }
+        self.detect_step(known);
     }
 
     fn correct(&self, known: &mut Known) {
         let now = self.monotonic_ms(Instant::now());
-        let heard = self.all_heard(known, now);
+        let heard = self.all_heard(known, now, SILENT_MS);
         let before = self.ahead_ms.load(Ordering::Acquire);
         let time = (before != UNKNOWN).then(|| before.saturating_add(now));
         let elapsed = now - std::mem::replace(&mut known.corrected_ms, now);
@@ -197,6 +248,7 @@ impl Clocks {
     pub(crate) fn tick(&self) {
         let mut known = self.lock();
         self.correct(&mut known);
+        self.detect_step(&known);
         let time = self.time_ms();
         let offsets = self.offsets_from(&known, time.unwrap_or_else(|| self.wall_ms()));
         let own = offsets.iter().find(|offset| offset.node == self.own);
