@@ -254,6 +254,8 @@ fn served(command: &partition::Command) -> Retries {
                 |position: &partition::CommitPosition| position.reset && position.generation == 0;
             if positions.iter().any(once) { Retries::Unsafe } else { Retries::Safe }
         }
-        Command::Append(_) | Command::DeleteRecords { before: None, .. } => Retries::Unsafe,
+        Command::Append(_)
+        | Command::AppendAt { .. }
+        | Command::DeleteRecords { before: None, .. } => Retries::Unsafe,
     }
 }

@@ -37,6 +37,7 @@ mod route;
 mod seen;
 mod serve;
 mod spread;
+mod wall_time;
 pub mod wire;
 
 pub use self::budget::{Budget, Share};

@@ -201,6 +201,19 @@ impl Session {
     pub fn time_ms(&self) -> i64 {
         self.rooms.node.time_ms()
     }
+
+    /// The time by the wall clocks of a majority, for absolute times that clients give or read. It
+    /// can step, so durations use [`time_ms`](Self::time_ms).
+    #[must_use]
+    pub fn wall_ms(&self) -> i64 {
+        self.rooms.node.wall_ms()
+    }
+
+    /// [`wall_ms`](Self::wall_ms) less [`time_ms`](Self::time_ms); normally 0.
+    #[must_use]
+    pub fn clock_skew_ms(&self) -> i64 {
+        self.rooms.node.raft.clock_skew_ms()
+    }
 }
 
 /// Whoever calls may go on in another thread while it waits.

@@ -53,6 +53,8 @@ impl FeatureLevel {
     pub const DEDUPLICATION_HEADER: Self = Self(7);
     /// From this level on, a command can change single limits of a user.
     pub const QUOTA_CHANGES: Self = Self(8);
+    /// From this level on, an append can carry the majority's wall time.
+    pub const WALL_TIME: Self = Self(8);
     /// From this level on, queue limits apply to each message by its own size, however messages
     /// are batched, and queues have the setting `limit_scope`.
     pub const MESSAGE_LIMITS: Self = Self(8);

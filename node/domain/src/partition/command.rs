@@ -124,6 +124,17 @@ pub enum Command {
         #[n(1)]
         limit: u32,
     },
+    /// As [`Command::Append`], while the wall clocks differ from the cluster's time: timestamps
+    /// are valid by either. Only from the feature level [`WALL_TIME`](FeatureLevel::WALL_TIME) on.
+    #[n(11)]
+    AppendAt {
+        /// The batch.
+        #[n(0)]
+        append: Append,
+        /// The majority's wall time, in milliseconds since 1970. Nothing expires by it.
+        #[n(1)]
+        wall_ms: i64,
+    },
 }
 
 /// Positions that one command may name.

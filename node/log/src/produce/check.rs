@@ -26,7 +26,7 @@ impl Log {
         Ok(match settings.timestamp_type {
             settings::TimestampType::Create => batch,
             // The time that counts is that of the append, which readers are given.
-            settings::TimestampType::Append => batch.with_log_append_time(self.node.time_ms()),
+            settings::TimestampType::Append => batch.with_log_append_time(self.node.timestamp_ms()),
         })
     }
 
@@ -39,7 +39,7 @@ impl Log {
             CompressionPolicy::Producer => compression,
             CompressionPolicy::Only(wanted) => batch::codec(wanted),
         };
-        let now = self.node.time_ms();
+        let now = self.node.timestamp_ms();
         let mut builder = BatchBuilder::new(limits);
         for record in &records {
             let timestamp = if record.timestamp_ms == 0 { now } else { record.timestamp_ms };

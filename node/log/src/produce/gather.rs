@@ -86,7 +86,7 @@ impl Log {
         let mut now = None;
         let within = |distance: i64, limit: i64| limit == UNLIMITED || distance <= limit / 2;
         set.records.iter().map(|record| record.timestamp_ms).filter(|ms| *ms != 0).all(|ms| {
-            let now = *now.get_or_insert_with(|| self.node.time_ms());
+            let now = *now.get_or_insert_with(|| self.node.timestamp_ms());
             within(ms.saturating_sub(now), settings.timestamp_ahead_ms_max)
                 && within(now.saturating_sub(ms), settings.timestamp_behind_ms_max)
         })

@@ -226,7 +226,7 @@ impl Log {
     ) -> Proposed {
         let header: BatchHeader = batch::header(&batch);
         let append = Append { partition: place.partition, payload: 0, header, leader_term: None };
-        let command = shard::Command::from(partition::Command::Append(append)).encode();
+        let command = shard::Command::from(self.node.append_command(append)).encode();
         let metrics = &self.metrics;
         metrics.produced_batches.inc();
         metrics.produced_records.inc_by(header.record_count.into());

@@ -28,12 +28,13 @@ pub(super) fn apply(
     machine: &mut Partitions,
     mut context: Context<'_>,
     append: &Append,
+    giver: Giver,
 ) -> Result<Reply, Stop> {
     let partition = append.partition;
     if live(&machine.rows, partition)?.queue.is_some() {
         return Err(Rejection::IsAQueue(partition).into());
     }
-    let new = match check(machine, &mut context, append, Giver::Sender)? {
+    let new = match check(machine, &mut context, append, giver)? {
         Checked::Duplicate(original) => {
             return Ok(duplicate(machine.live(partition)?, original));
         }
@@ -49,6 +50,8 @@ pub(super) fn apply(
 pub(crate) enum Giver {
     /// Whoever sent it first: the settings of the partition hold.
     Sender,
+    /// The same, at this wall time.
+    SenderAt(i64),
     /// A queue that took it before, and hands it over. It can't be sent again in another way, so
     /// nothing but its size is looked at.
     Queue,
@@ -67,6 +70,9 @@ pub(crate) struct New<'a> {
     payload: &'a PayloadRef,
     next_offset: Offset,
     producer: Option<ProducerState>,
+    /// The append time that clients see. It is never before the stamp: retention would take the
+    /// batch for older than it is.
+    timestamp_ms: i64,
     /// Set by queues.
     pub sizes: Sizes,
 }
@@ -101,13 +107,17 @@ pub(crate) fn check<'a>(
             Verdict::Duplicate(original) => return Ok(Checked::Duplicate(original)),
         }
     }
+    let wall_ms = if let Giver::SenderAt(wall_ms) = giver { wall_ms } else { stamp.time_ms };
     match giver {
-        Giver::Sender => check_settings(partition, state, header, stamp)?,
+        Giver::Sender | Giver::SenderAt(_) => {
+            check_settings(partition, state, header, stamp, wall_ms)?;
+        }
         Giver::Queue => check_size(partition, header, MOVED_BYTES_MAX)?,
     }
     let next_offset = advance(state.log_end_offset, header.record_count)
         .ok_or(Rejection::InvalidRecord { partition, fault: BatchFault::OffsetsExhausted })?;
-    Ok(Checked::New(New { payload, next_offset, producer: known, sizes: Sizes::default() }))
+    let (timestamp_ms, sizes) = (wall_ms.max(stamp.time_ms), Sizes::default());
+    Ok(Checked::New(New { payload, next_offset, producer: known, timestamp_ms, sizes }))
 }
 
 /// Stores a batch that has been checked. The caller puts the partition's row.
@@ -115,14 +125,14 @@ pub(crate) fn perform(
     machine: &mut Partitions,
     mut context: Context<'_>,
     append: &Append,
-    new: New<'_>,
+    mut new: New<'_>,
 ) -> Appended {
     let Append { partition, header, .. } = append;
-    let New { payload, next_offset, producer: known, sizes } = new;
+    let known = new.producer.take();
     if let Some(producer) = header.producer {
         note_producer(machine, &mut context, *partition, known, producer, header.record_count);
     }
-    store(machine, context, *partition, header, payload, next_offset, sizes)
+    store(machine, context, *partition, header, new)
 }
 
 fn check_payload<'a>(
@@ -186,6 +196,7 @@ fn check_settings(
     state: &PartitionState,
     header: &BatchHeader,
     stamp: Stamp,
+    wall_ms: i64,
 ) -> Result<(), Rejection> {
     let settings = &state.settings;
     check_size(partition, header, settings.message_bytes_max)?;
@@ -201,12 +212,12 @@ fn check_settings(
         TimestampType::Append => return Ok(()),
         TimestampType::Create => {}
     }
-    let (now, ahead) = (stamp.time_ms, settings.timestamp_ahead_ms_max);
+    let (now, ahead) = (stamp.time_ms.max(wall_ms), settings.timestamp_ahead_ms_max);
     let timestamp = header.max_timestamp;
     if ahead != UNLIMITED && timestamp > now.saturating_add(ahead) {
         return violation(Policy::TimestampAhead { timestamp, now, limit_ms: ahead });
     }
-    let behind = settings.timestamp_behind_ms_max;
+    let (now, behind) = (stamp.time_ms.min(wall_ms), settings.timestamp_behind_ms_max);
     let timestamp = header.base_timestamp;
     if behind != UNLIMITED && timestamp >= 0 && timestamp < now.saturating_sub(behind) {
         return violation(Policy::TimestampBehind { timestamp, now, limit_ms: behind });
@@ -264,17 +275,16 @@ fn store(
     context: Context<'_>,
     partition: PartitionId,
     header: &BatchHeader,
-    payload: &PayloadRef,
-    next_offset: Offset,
-    sizes: Sizes,
+    new: New<'_>,
 ) -> Appended {
+    let New { payload, next_offset, timestamp_ms, sizes, .. } = new;
     let Context { stamp, batch, effects, .. } = context;
     let space = machine.space;
     let state = machine.row_mut(partition);
     let base_offset = state.log_end_offset;
     let max_timestamp = match state.settings.timestamp_type {
         TimestampType::Create => header.max_timestamp,
-        TimestampType::Append => stamp.time_ms,
+        TimestampType::Append => timestamp_ms,
     };
     state.enter_epoch(stamp.term);
     state.running_max_timestamp = state.running_max_timestamp.max(max_timestamp);
@@ -299,7 +309,7 @@ fn store(
     };
     let reply = Appended {
         base_offset,
-        append_time_ms: stamp.time_ms,
+        append_time_ms: timestamp_ms,
         log_start_offset: state.log_start_offset,
         duplicate: false,
         timestamp_type: state.settings.timestamp_type,

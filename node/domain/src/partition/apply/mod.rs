@@ -120,7 +120,10 @@ impl Partitions {
 
     fn dispatch(&mut self, context: Context<'_>, command: &Command) -> Result<Reply, Stop> {
         match command {
-            Command::Append(append) => append::apply(self, context, append),
+            Command::Append(append) => append::apply(self, context, append, append::Giver::Sender),
+            Command::AppendAt { append, wall_ms } => {
+                append::apply(self, context, append, append::Giver::SenderAt(*wall_ms))
+            }
             Command::CreatePartition {
                 partition,
                 topic,

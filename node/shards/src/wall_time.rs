@@ -1,0 +1,36 @@
+//! The majority's wall time, for absolute times that are exchanged with clients.
+//!
+//! It follows a step of the clocks at once. Durations and everything that deletes by age use
+//! [`Node::time_ms`] instead, which never jumps.
+
+use kontiki_domain::catalog::FeatureLevel;
+use kontiki_domain::partition::{Append, Command};
+
+use crate::node::Node;
+
+impl Node {
+    /// The time by the wall clocks of a majority, in milliseconds since 1970. It can step back.
+    #[must_use]
+    pub fn wall_ms(&self) -> i64 {
+        self.time_ms().saturating_add(self.raft.clock_skew_ms())
+    }
+
+    /// The timestamp for a record that has none. It does not follow a step back, since retention
+    /// would delete the record early.
+    #[must_use]
+    pub fn timestamp_ms(&self) -> i64 {
+        let skew_ms = self.raft.clock_skew_ms();
+        let follows = skew_ms > 0 && self.is_at(FeatureLevel::WALL_TIME);
+        self.time_ms().saturating_add(if follows { skew_ms } else { 0 })
+    }
+
+    /// The command for an append, with the wall time if the shard's own time differs from it.
+    #[must_use]
+    pub fn append_command(&self, append: Append) -> Command {
+        if self.raft.clock_skew_ms() != 0 && self.is_at(FeatureLevel::WALL_TIME) {
+            Command::AppendAt { append, wall_ms: self.wall_ms() }
+        } else {
+            Command::Append(append)
+        }
+    }
+}
