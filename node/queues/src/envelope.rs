@@ -10,7 +10,7 @@ use kontiki_records::Header;
 use kontiki_shards::batch::Record;
 
 use crate::deaths;
-use crate::message::{DELIVER_AT, EXPIRES_AT};
+use crate::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
 use crate::receipt::Ids;
 use crate::requests::waits_until;
 
@@ -53,7 +53,9 @@ pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     // that.
     let is_asked = waits_until(&record.headers).is_some();
     let over = |header: &Header| {
-        header.name == DELIVER_AT.as_bytes() || header.name == EXPIRES_AT.as_bytes() && !is_asked
+        header.name == DELIVER_AT.as_bytes()
+            || header.name == SENT_AT.as_bytes()
+            || header.name == EXPIRES_AT.as_bytes() && !is_asked
     };
     record.headers.retain(|header| !over(header));
     record

@@ -10,6 +10,9 @@ pub(crate) const DEDUPLICATION: &str = "kontiki.dedup-id";
 pub(crate) const PRIORITY: &str = "kontiki.priority";
 pub(crate) const DELIVER_AT: &str = "kontiki.deliver-at";
 pub(crate) const EXPIRES_AT: &str = "kontiki.expires-at";
+/// The wall time of a send, only while it is ahead of the cluster's time. Receivers get it as
+/// `sent_ms`.
+pub(crate) const SENT_AT: &str = "kontiki.sent-at";
 
 /// What a batch takes beside its records.
 pub(crate) const BATCH_BYTES: usize = 128;

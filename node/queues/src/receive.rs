@@ -19,7 +19,7 @@ use crate::attend;
 use crate::leased::Leased;
 use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 use crate::lookup::of_queue;
-use crate::message::{GROUP, PRIORITY, group};
+use crate::message::{GROUP, PRIORITY, SENT_AT, group};
 use crate::receipt::Ids;
 use crate::state::Queues;
 
@@ -207,14 +207,17 @@ pub(super) fn message(
         |name| record.headers.last(name).map(|text| String::from_utf8_lossy(&text).into_owned());
     let group = text(GROUP).unwrap_or_default();
     let priority = text(PRIORITY).and_then(|text| text.parse().ok()).unwrap_or(0);
+    let sent_ms = text(SENT_AT).and_then(|text| text.parse().ok());
+    let sent_ms: i64 = sent_ms.unwrap_or(delivered.append_time_ms);
+    let skew_ms = sent_ms.saturating_sub(delivered.append_time_ms);
     Message {
         message_id: ids.message_id(offset),
         receipt: ids.receipt(offset, delivered.lease),
         key: record.key,
         body: record.value.unwrap_or_default(),
-        headers: record.headers.iter().collect(),
-        first_received_ms: delivered.first_ms.unwrap_or(0),
-        sent_ms: delivered.append_time_ms,
+        headers: record.headers.iter().filter(|one| one.name != SENT_AT.as_bytes()).collect(),
+        first_received_ms: delivered.first_ms.map_or(0, |first| first.saturating_add(skew_ms)),
+        sent_ms,
         acquired: delivered.acquired,
         failed: delivered.failed,
         lease_until_ms: delivered.until_ms,

@@ -30,6 +30,7 @@ use crate::message::EXPIRES_AT;
 use crate::message::GROUP;
 use crate::message::Outgoing;
 use crate::message::PRIORITY;
+use crate::message::SENT_AT;
 use crate::message::Sent;
 use crate::message::{bytes_of, digest, group};
 use crate::pool::Pools;
@@ -118,15 +119,19 @@ impl Queues {
         answer: SentAnswer,
         share: Arc<Share>,
     ) -> Result<SendCall, Error> {
-        let now_ms = self.node.time_ms();
-        let mut attributes = Vec::new();
+        let (now_ms, skew_ms) = (self.node.time_ms(), self.node.raft.clock_skew_ms());
+        let mut attributes: Vec<Attributes> = Vec::new();
         for (number, message) in (0..).zip(&messages) {
             let asked = asks(number, message, settings);
             let asked = asked.map_err(|error| error.about(format_args!("messages[{number}]")))?;
             attributes.extend(asked);
         }
+        for at_ms in attributes.iter_mut().filter_map(|one| one.deliver_at_ms.as_mut()) {
+            *at_ms = self.node.raft.time_at_wall_ms(*at_ms);
+        }
         let bytes = messages.iter().map(bytes_of).sum();
-        let records = messages.into_iter().map(|message| record(message, now_ms)).collect();
+        let records =
+            messages.into_iter().map(|message| record(message, now_ms, skew_ms)).collect();
         let claim = Claim::default();
         Ok(SendCall { records, attributes, bytes, deadline, answer, claim, share })
     }
@@ -431,7 +436,8 @@ pub(crate) fn asked(headers: &[Header]) -> (Option<u8>, Option<u64>) {
     (priority, text(GROUP).map(group))
 }
 
-fn record(message: Outgoing, now_ms: i64) -> Record {
+fn record(message: Outgoing, now_ms: i64, skew_ms: i64) -> Record {
+    let wall_ms = now_ms.saturating_add(skew_ms);
     let Outgoing { key, body, mut headers, delay_ms, deliver_at_ms, time_to_live_ms, .. } = message;
     let mut own = |name: &'static str, text: String| headers.push(Header::new(name, text));
     if !message.group.is_empty() {
@@ -443,11 +449,14 @@ fn record(message: Outgoing, now_ms: i64) -> Record {
     if message.priority > 0 {
         own(PRIORITY, message.priority.to_string());
     }
-    if let Some(at) = deliver_at_ms.or(delay_ms.map(|delay| now_ms.saturating_add(delay))) {
+    if let Some(at) = deliver_at_ms.or(delay_ms.map(|delay| wall_ms.saturating_add(delay))) {
         own(DELIVER_AT, at.to_string());
     }
     if let Some(time) = time_to_live_ms {
-        own(EXPIRES_AT, now_ms.saturating_add(time).to_string());
+        own(EXPIRES_AT, wall_ms.saturating_add(time).to_string());
+    }
+    if skew_ms > 0 {
+        own(SENT_AT, wall_ms.to_string());
     }
     Record { key, value: Some(body), headers, timestamp_ms: now_ms }
 }

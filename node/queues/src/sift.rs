@@ -186,7 +186,7 @@ impl Sieve<'_> {
     fn choose(&mut self, message: &Message) -> Option<String> {
         // Whoever asked has gone: nobody is to work for nobody.
         if waits_until(&message.headers)
-            .is_some_and(|until_ms| until_ms <= self.queues.node.time_ms())
+            .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms())
         {
             self.counted.stranded += 1;
             return None;

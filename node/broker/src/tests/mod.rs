@@ -9,6 +9,7 @@ mod audit;
 mod background;
 mod backups;
 mod between_exchanges;
+mod clock_steps;
 mod cluster;
 mod consumers;
 mod credentials;

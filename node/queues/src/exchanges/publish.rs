@@ -122,7 +122,7 @@ impl Queues {
             messages.iter_mut().for_each(|publication| delay(&mut publication.message));
         }
         queues.metrics.published_messages.inc_by(messages.len() as u64);
-        let now_ms = queues.node.time_ms();
+        let now_ms = queues.node.timestamp_ms();
         let late = || Error::not_done_in_time(&format!("exchange {exchange:?}"));
         let mut results: Vec<Result<Published, Error>> = Vec::with_capacity(messages.len());
         let mut deliveries: BTreeMap<TopicId, Delivery> = BTreeMap::new();

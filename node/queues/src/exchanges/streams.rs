@@ -19,7 +19,7 @@ impl Queues {
         messages: Vec<Outgoing>,
         deadline: Instant,
     ) -> impl Future<Output = Result<Vec<Sent>, Error>> + Send + use<> {
-        let timestamp_ms = self.node.time_ms();
+        let timestamp_ms = self.node.timestamp_ms();
         let record = |Outgoing { key, body, headers, .. }| Record {
             key,
             value: Some(body),
@@ -43,7 +43,7 @@ impl Queues {
         let partition = place.partition;
         let proposed = batch.map(|(header, payload)| {
             let append = Append { partition, payload: 0, header, leader_term: None };
-            let command = shard::Command::from(partition::Command::Append(append)).encode();
+            let command = shard::Command::from(self.node.append_command(append)).encode();
             let options = ProposeOptions::applied_by(deadline).of(Retries::Unsafe);
             self.node.router.propose(place.shard, command, vec![payload], options)
         });

@@ -210,7 +210,7 @@ async fn give_one(
         let expires_at_ms = match message.outgoing.transfer.wanted() {
             _ if partition == source.queue => own.expires_ms,
             // A request is worked on for as long as its caller waits.
-            Some(_) => waits_until(&record.headers),
+            Some(_) => waits_until(&record.headers).map(|at| queues.node.raft.time_at_wall_ms(at)),
             None => None,
         };
         let own = Attributes { number, priority, group, expires_at_ms, ..Attributes::default() };

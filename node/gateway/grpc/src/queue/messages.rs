@@ -69,7 +69,9 @@ impl Service {
             ..Receive::default()
         };
         let received = deadline.within("Receive", self.session.receive(receive)).await?;
-        Ok(v1::ReceiveResponse { messages: received.into_iter().map(incoming).collect() })
+        let skew_ms = self.session.clock_skew_ms();
+        let messages = received.into_iter().map(|message| incoming(message, skew_ms)).collect();
+        Ok(v1::ReceiveResponse { messages })
     }
 
     pub(super) async fn settle_all(
@@ -97,7 +99,9 @@ impl Service {
         let receipts: Vec<String> = settlements.iter().map(|one| one.receipt.clone()).collect();
         let settled = self.session.settle(queue, settlements).await?;
         let outcomes = receipts.into_iter().zip(settled);
-        let result = |(receipt, outcome)| settled_one(receipt, outcome, |error| self.error(error));
+        let skew_ms = self.session.clock_skew_ms();
+        let result =
+            |(receipt, outcome)| settled_one(receipt, outcome, skew_ms, |error| self.error(error));
         Ok(outcomes.map(result).collect())
     }
 
@@ -118,7 +122,7 @@ impl Service {
                 Standing::Moving => v1::peek_response::Standing::Moving,
             };
             v1::peek_response::Peeked {
-                message: Some(incoming(message)),
+                message: Some(incoming(message, self.session.clock_skew_ms())),
                 standing: standing.into(),
             }
         });
@@ -134,10 +138,11 @@ impl Service {
 pub(super) fn settled_one(
     receipt: String,
     outcome: Result<Settled, Error>,
+    skew_ms: i64,
     wire: impl FnOnce(Error) -> v1::Error,
 ) -> v1::settle_response::Result {
     let (error, lease_until_ms) = match outcome {
-        Ok(Settled { lease_until_ms }) => (None, lease_until_ms.unwrap_or(0)),
+        Ok(Settled { lease_until_ms }) => (None, wall_ms(lease_until_ms.unwrap_or(0), skew_ms)),
         Err(error) => (Some(wire(error)), 0),
     };
     v1::settle_response::Result { receipt, error, lease_until_ms }
@@ -212,7 +217,12 @@ pub(crate) fn outgoing(message: v1::OutgoingMessage) -> Result<Outgoing, Error> 
     })
 }
 
-pub(super) fn incoming(message: Message) -> v1::IncomingMessage {
+/// The end of a lease by the wall clocks, which clients compare it with; 0 stays "no lease".
+fn wall_ms(until_ms: i64, skew_ms: i64) -> i64 {
+    if until_ms == 0 { 0 } else { until_ms.saturating_add(skew_ms) }
+}
+
+pub(super) fn incoming(message: Message, skew_ms: i64) -> v1::IncomingMessage {
     v1::IncomingMessage {
         message_id: message.message_id,
         receipt: message.receipt,
@@ -222,7 +232,7 @@ pub(super) fn incoming(message: Message) -> v1::IncomingMessage {
         sent_ms: message.sent_ms,
         deliveries: message.acquired,
         failures: message.failed,
-        until_ms: message.lease_until_ms,
+        until_ms: wall_ms(message.lease_until_ms, skew_ms),
         group: message.group,
         priority: message.priority.into(),
     }

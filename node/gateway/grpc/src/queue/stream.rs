@@ -41,7 +41,9 @@ pub(super) fn serve(
         // A node that stops waits until what it has is given back.
         let in_order = session.open();
         let addresses: Addresses = Box::new(move |node| service.session.client_address(node));
-        let client = Client { answers, addresses };
+        let clock = session.clone();
+        let skew_ms = Box::new(move || clock.clock_skew_ms());
+        let client = Client { answers, addresses, skew_ms };
         client.run(session.clone(), requests, session.ended(), in_order).await;
     });
     ReceiverStream::new(receiver)
@@ -51,6 +53,8 @@ pub(super) fn serve(
 struct Client {
     answers: Answers,
     addresses: Addresses,
+    /// How far the wall clocks are ahead of the cluster's time.
+    skew_ms: Box<dyn Fn() -> i64 + Send + Sync>,
 }
 
 impl Client {
@@ -142,8 +146,9 @@ impl Client {
     /// Returns whether the client is still there.
     async fn deliver(&self, received: Vec<Message>) -> bool {
         let (mut messages, mut bytes) = (Vec::new(), 0);
+        let skew_ms = (self.skew_ms)();
         for message in received {
-            let message = incoming(message);
+            let message = incoming(message, skew_ms);
             let more = message.encoded_len();
             if !messages.is_empty() && bytes + more > ANSWER_BYTES {
                 if !self.answer(std::mem::take(&mut messages), Vec::new()).await {
@@ -159,8 +164,9 @@ impl Client {
 
     /// Returns whether the client is still there.
     async fn settled(&self, outcomes: Vec<Outcome>) -> bool {
+        let skew_ms = (self.skew_ms)();
         let result = |(receipt, outcome)| {
-            settled_one(receipt, outcome, |error| error::wire(error, &self.addresses))
+            settled_one(receipt, outcome, skew_ms, |error| error::wire(error, &self.addresses))
         };
         self.answer(Vec::new(), outcomes.into_iter().map(result).collect()).await
     }

@@ -120,7 +120,7 @@ async fn stage(credit: u32) -> Stage {
     let (sender, answers) = mpsc::channel(ANSWERS_MAX);
     let script = Script::default();
     script.look(|told| told.time_ms = BEGIN_MS);
-    let client = Client { answers: sender, addresses: Box::new(|_| None) };
+    let client = Client { answers: sender, addresses: Box::new(|_| None), skew_ms: Box::new(|| 0) };
     let (stop, stopped) = oneshot::channel::<()>();
     let stopped = async move {
         if stopped.await.is_err() {
