@@ -172,6 +172,7 @@ impl Door {
         let mut catalog = self.0.node.catalog.watch();
         let mut access = self.access();
         let mut trouble = String::new();
+        let mut skew_ms = 0;
         // Not a sleep in the loop: each change of the catalog would begin it anew.
         let mut files = tokio::time::interval(FILES);
         loop {
@@ -187,6 +188,11 @@ impl Door {
                     }
                 }
                 _ = files.tick(), if self.has_files() => {
+                    // Connections sleep until their tokens expire, and would miss a step.
+                    let before = std::mem::replace(&mut skew_ms, self.0.node.raft.clock_skew_ms());
+                    if u128::from(skew_ms.abs_diff(before)) > FILES.as_millis() {
+                        self.begin_anew();
+                    }
                     match self.read_files() {
                         Ok(()) => trouble.clear(),
                         Err(why) if why == trouble => {}
@@ -478,6 +484,6 @@ impl Door {
 
     /// Notes something in the audit log.
     pub fn audit(&self, event: &Event<'_>) {
-        self.0.audit.add(self.0.node.time_ms(), event);
+        self.0.audit.add(self.0.node.wall_ms(), event);
     }
 }

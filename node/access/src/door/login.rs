@@ -128,10 +128,10 @@ impl Door {
         }
     }
 
-    /// Time until a token expires, by the cluster's clock.
+    /// Time until a token expires, by the majority's wall clocks.
     pub(super) fn time_left(&self, credential: &Credential) -> Option<Duration> {
         let end = Duration::from_secs(credential.expires_s()?);
-        let now_ms = u64::try_from(self.0.node.time_ms()).unwrap_or_default();
+        let now_ms = u64::try_from(self.0.node.wall_ms()).unwrap_or_default();
         Some(end.saturating_sub(Duration::from_millis(now_ms)))
     }
 

@@ -65,7 +65,7 @@ fn expiring(call: &Call, count: &str, unit: &str) -> Result<Option<String>> {
         "years" => 365,
         _ => return Err(Failure::bad("the unit is none of days, weeks, months and years")),
     };
-    let until_s = call.session.time_ms() / 1_000 + i64::from(count) * days * 86_400;
+    let until_s = call.session.wall_ms() / 1_000 + i64::from(count) * days * 86_400;
     let found = call.ports.iter().find(|it| it.expires_s().is_some_and(|end| end < until_s));
     Ok(found.map(|it| format!("the certificate of port {} expires within {count} {unit}", it.port)))
 }

@@ -101,7 +101,7 @@ fn authenticate(
     let from = peer.line.from().map(|address| address.ip());
     let door = gateway.broker.door().via(gateway.listener.protocol.name());
     let signature = Signature::of(head).inspect_err(|_| door.note_invalid_signature("", from))?;
-    let in_scope = signature.check_scope(gateway.catalog.time_ms());
+    let in_scope = signature.check_scope(gateway.catalog.wall_ms());
     in_scope.inspect_err(|_| door.note_invalid_signature(signature.key(), from))?;
     let mut is_wrong = false;
     let entered = door.enter_signed(signature.key(), from, |secret| {

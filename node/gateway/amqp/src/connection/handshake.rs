@@ -83,7 +83,7 @@ pub(super) async fn run(
         user,
         mechanism: start.mechanism.into(),
         vhost: open.virtual_host.into(),
-        connected_ms: session.time_ms(),
+        connected_ms: session.wall_ms(),
         heartbeat_s: heartbeat,
         frame_max,
         channel_max,

@@ -25,7 +25,7 @@ impl Rights<'_> {
         loop {
             let host = self.link.host();
             let session = host.session();
-            let now = Duration::from_millis(session.time_ms().try_into().unwrap_or_default());
+            let now = Duration::from_millis(session.wall_ms().try_into().unwrap_or_default());
             let end = until.borrow_and_update().map_or(Duration::MAX, Duration::from_secs);
             tokio::select! {
                 biased;

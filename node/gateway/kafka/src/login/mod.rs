@@ -134,7 +134,7 @@ impl Caller {
             let session = broker.session(self.gateway.listener.clone(), Client::anonymous());
             return Ok((session, Duration::ZERO));
         };
-        let now_s = u64::try_from(known.session.time_ms() / 1_000).unwrap_or_default();
+        let now_s = u64::try_from(known.session.wall_ms() / 1_000).unwrap_or_default();
         if known.until.is_some_and(|until| until <= now_s) {
             return Err(Ended("its login is no longer valid".to_owned()));
         }
@@ -230,7 +230,7 @@ impl Caller {
     fn lifetime_ms(&self) -> i64 {
         let Some(Known { session, until: Some(until), .. }) = &self.known else { return 0 };
         let until_ms = i64::try_from(until.saturating_mul(1_000)).unwrap_or(i64::MAX);
-        until_ms.saturating_sub(session.time_ms()).max(1)
+        until_ms.saturating_sub(session.wall_ms()).max(1)
     }
 }
 

@@ -123,7 +123,7 @@ fn read(call: &Call<'_>, topic: &Topic, input: Input<'_>) -> Result<Checked, Fau
             deduplication_namespace: topic.deduplication_namespace(call),
             ..Outgoing::default()
         },
-        mark: notification::mark(&topic.arn, id, subject, call.session.time_ms()),
+        mark: notification::mark(&topic.arn, id, subject, call.session.wall_ms()),
         bytes: given.len() + attributes.bytes(),
     })
 }

@@ -85,7 +85,7 @@ pub(super) async fn set(call: &Call<'_>, queue: &Queue<'_>) -> Result<(), Fault>
     }
     let mut change = Change::default();
     change.read(call, &queue.info.name, queue.info.settings.fifo)?;
-    change.label("LastModifiedTimestamp", call.session.time_ms() / 1_000);
+    change.label("LastModifiedTimestamp", call.session.wall_ms() / 1_000);
     change.apply(queue).await
 }
 

@@ -43,7 +43,7 @@ impl Reader {
         arguments: &FieldTable,
     ) -> Result<Self, Refusal> {
         let argument = |name| arguments.inner().get(name);
-        let (at, back) = start(argument(OFFSET), session.time_ms()).ok_or_else(|| {
+        let (at, back) = start(argument(OFFSET), session.wall_ms()).ok_or_else(|| {
             let expected = "first, last, next, an offset, a timestamp or an interval like 7D";
             failed(format_args!("invalid arg '{OFFSET}': expected {expected}"))
         })?;
