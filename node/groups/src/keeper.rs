@@ -15,6 +15,7 @@ use kontiki_shards::options::GroupOptions;
 use kontiki_shards::reading::Reading;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::View;
+use kontiki_storage::id::ShardId;
 use kontiki_storage::key::Space;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -154,6 +155,11 @@ impl Groups {
             let (groups, shard, group) = (Arc::clone(&self), shard.clone(), key.1.clone());
             tokio::spawn(async move { groups.hand_over(&shard, group, one).await });
         }
+    }
+
+    /// The groups that are kept here, in no particular order; all with members are among them.
+    pub(crate) fn kept_names(&self) -> Vec<(ShardId, String)> {
+        self.open.lock().expect("nothing panics under this lock").keys().cloned().collect()
     }
 
     /// How many groups are kept here.
@@ -310,6 +316,9 @@ impl Keeper {
                     let (group, version) = (group.clone(), self.version);
                     self.change(Command::Forget { group, version, partitions }).await?;
                 }
+                if self.coordinator.is_empty() {
+                    self.record_use();
+                }
                 Command::Commit { group, version: self.version, offsets }
             }
             Waiting::Forget(partitions) => {
@@ -318,6 +327,8 @@ impl Keeper {
             Waiting::Delete => {
                 let command = Command::Delete { group, version: self.version };
                 self.change(command).await?;
+                self.groups.recent.remove(self.shard.id(), &self.name);
+                self.groups.recent.update_count(self.shard.id(), |count| count.saturating_sub(1));
                 self.version = 0;
                 self.coordinator = Coordinator::new(limits(&self.groups.node.options.groups));
                 let _ = to.send(Ok(Told::Done));
@@ -358,7 +369,19 @@ impl Keeper {
         let save = Save { group, version, kind, epoch, members, protocol, state };
         self.version = self.change(Command::Save(save)).await?;
         self.groups.metrics.saved.inc();
+        if version == 0 {
+            self.groups.recent.update_count(self.shard.id(), |count| count + 1);
+        }
+        if members == 0 {
+            self.record_use();
+        } else {
+            self.groups.recent.remove(self.shard.id(), &self.name);
+        }
         Ok(())
+    }
+
+    fn record_use(&self) {
+        self.groups.recent.record_use(self.shard.id(), &self.name, self.groups.node.time_ms());
     }
 
     /// Changes the group; the version that it has then. Whoever hears that it failed, or that it is

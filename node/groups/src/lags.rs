@@ -1,10 +1,11 @@
 //! How far groups are behind, for `/metrics`: those whose shards this node leads.
 //!
 //! Their offsets are here, and most of their partitions are led elsewhere. So leaders are asked
-//! from time to time, about many partitions at once; it takes a fiftieth of a core at most.
+//! from time to time, about many partitions at once; it takes a fiftieth of a core at most. Only
+//! groups with members and the [recent](crate::recent) ones are read.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -19,19 +20,24 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Groups;
 use crate::offsets::Position;
+use crate::recent::used_ms;
 
 /// Between two looks at all groups, at least.
 const EVERY: Duration = Duration::from_secs(10);
-/// ... and so long for each group, where that is more: many idle groups cost no more than a few.
+/// ... and so long for each group with members, where that is more: many idle groups cost no more than a few.
 const FOR_EACH: Duration = Duration::from_millis(30);
 /// ... and after each question, so many times as long as it took.
 const REST: u32 = 50;
 /// Groups that are read in one step.
 const PAGE: usize = 100;
+/// One in so many places is reserved for groups that are behind and have no members: their
+/// consumers may have crashed.
+const RESERVED_PART: usize = 10;
 
 /// What a group hasn't read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -41,63 +47,91 @@ struct Behind {
     oldest_ms: Option<i64>,
     /// Not all leaders have answered.
     unknown: bool,
+    has_members: bool,
+    /// The time of its last commit or change of members.
+    used_ms: i64,
 }
 
 type Found = BTreeMap<(ShardId, String), Behind>;
 
-/// What was found last.
+/// The results of the last round.
 #[derive(Debug, Default)]
-pub(crate) struct Lags(Mutex<Found>);
+pub(crate) struct Lags {
+    /// The groups that are shown, and how many are not.
+    shown: Mutex<(Found, usize)>,
+    /// Starts the next round early.
+    pub(crate) refresh: Notify,
+}
 
 /// Ends never.
 pub(crate) async fn run(groups: &Arc<Groups>) {
     let every = EVERY.min(Duration::from_millis(groups.node.options.timers.expiry_check_ms));
     loop {
+        let mut names: BTreeSet<(ShardId, String)> = groups.kept_names().into_iter().collect();
+        names.extend(groups.recent.latest());
         let mut found = Found::new();
         for shard in groups.node.led() {
-            if let Err(error) = of_shard(groups, &shard, &mut found).await {
+            if let Err(error) = of_shard(groups, &shard, &names, &mut found).await {
                 tracing::debug!(shard = %shard.id(), %error, "groups of a shard aren't shown");
+                found.retain(|(id, _), _| *id != shard.id());
             }
         }
-        let pause = every.max(FOR_EACH * u32::try_from(found.len()).unwrap_or(u32::MAX));
-        *groups.lags.0.lock().unwrap_or_else(PoisonError::into_inner) = found;
-        tokio::time::sleep(pause).await;
+        let active = found.values().filter(|one| one.has_members).count();
+        let pause = every.max(FOR_EACH * u32::try_from(active).unwrap_or(u32::MAX));
+        let shown = select(found, groups.node.options.groups.gauges_max);
+        let omitted = groups.recent.count().saturating_sub(shown.len());
+        *groups.lags.shown.lock().unwrap_or_else(PoisonError::into_inner) = (shown, omitted);
+        let _ = tokio::time::timeout(pause, groups.lags.refresh.notified()).await;
     }
 }
 
-async fn of_shard(groups: &Groups, shard: &Shard, found: &mut Found) -> Result<(), Error> {
-    let mut after = String::new();
+/// At most `max` groups: those with members that are furthest behind, then those without that were
+/// used last.
+fn select(found: Found, max: usize) -> Found {
+    // Unknown is not zero.
+    let known = found.into_iter().filter(|(_, one)| !one.unknown);
+    let (mut active, mut idle): (Vec<_>, Vec<_>) = known.partition(|(_, one)| one.has_members);
+    active.sort_by_key(|(_, one)| Reverse(one.records));
+    idle.sort_by_key(|(_, one)| Reverse(one.used_ms));
+    let idle_behind = idle.iter().filter(|(_, one)| one.records > 0).count();
+    active.truncate(max - idle_behind.min(max / RESERVED_PART));
+    if active.len() + max / RESERVED_PART >= max {
+        idle.sort_by_key(|(_, one)| one.records == 0);
+    }
+    active.into_iter().chain(idle).take(max).collect()
+}
+
+async fn of_shard(
+    groups: &Groups,
+    shard: &Shard,
+    names: &BTreeSet<(ShardId, String)>,
+    found: &mut Found,
+) -> Result<(), Error> {
     let mut positions: Vec<(String, Position)> = Vec::new();
-    while leads(shard) {
-        let names: Vec<String> = {
+    let id = shard.id();
+    let names: Vec<&String> = names.iter().filter(|key| key.0 == id).map(|key| &key.1).collect();
+    for name in names {
+        let (head, committed) = {
             let (view, space) = shard.view();
-            let page = read::groups(view.as_ref(), space, &after, PAGE)?;
-            page.into_iter().map(|(name, _)| name).collect()
+            let Some((head, _)) = read::group(view.as_ref(), space, name)? else { continue };
+            (head, read::all_committed(view.as_ref(), space, name)?)
         };
-        let is_last = names.len() < PAGE;
-        for name in names {
-            let committed = {
-                let (view, space) = shard.view();
-                read::all_committed(view.as_ref(), space, &name)?
-            };
-            found.insert((shard.id(), name.clone()), Behind::default());
-            let named = groups.named(committed).into_iter();
-            positions.extend(named.map(|position| (name.clone(), position)));
-            while positions.len() >= bounds::PARTITIONS_MAX {
-                let some = positions.drain(..bounds::PARTITIONS_MAX).collect();
-                ask(groups, shard.id(), some, found).await?;
-            }
-            after = name;
+        let (has_members, used_ms) = (head.members > 0, used_ms(&head, &committed));
+        found.insert((id, name.clone()), Behind { has_members, used_ms, ..Behind::default() });
+        let named = groups.named(committed).into_iter();
+        positions.extend(named.map(|position| (name.clone(), position)));
+        while positions.len() >= bounds::PARTITIONS_MAX {
+            let some = positions.drain(..bounds::PARTITIONS_MAX).collect();
+            ask(groups, id, some, found).await?;
         }
-        if is_last {
-            break;
+        if found.len().is_multiple_of(PAGE) {
+            tokio::task::yield_now().await;
         }
-        tokio::task::yield_now().await;
     }
     if positions.is_empty() {
         return Ok(());
     }
-    ask(groups, shard.id(), positions, found).await
+    ask(groups, id, positions, found).await
 }
 
 /// Adds what is unread in these partitions.
@@ -145,30 +179,29 @@ impl fmt::Debug for ShowLags {
 }
 
 impl ShowLags {
-    /// Names, records and seconds, of those that are the furthest behind.
-    fn figures(groups: &Groups) -> Vec<(String, u64, u64)> {
+    /// Names, records and seconds of the groups that are shown, and how many are not.
+    fn figures(groups: &Groups) -> (Vec<(String, u64, u64)>, usize) {
         let node = &groups.node;
-        let found = groups.lags.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // One that has moved away since is shown by its new leader. Unknown is not zero.
+        let (found, omitted) =
+            groups.lags.shown.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        // One that has moved away since is shown by its new leader.
         let is_here = |id: ShardId| node.raft.shard(id).is_some_and(|shard| leads(&shard));
-        let shown = found.into_iter().filter(|((id, _), one)| !one.unknown && is_here(*id));
-        let mut all: Vec<(String, Behind)> = shown.map(|((_, name), one)| (name, one)).collect();
-        all.sort_by(|a, b| (Reverse(a.1.records), &a.0).cmp(&(Reverse(b.1.records), &b.0)));
-        all.truncate(node.options.groups.gauges_max);
+        let shown = found.into_iter().filter(|((id, _), _)| is_here(*id));
         let now_ms = node.time_ms();
-        let figures = all.into_iter().map(|(name, behind)| {
+        let figures = shown.map(|((_, name), behind)| {
             let age_ms = behind.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
             (name, behind.records, u64::try_from(age_ms / 1_000).unwrap_or(0))
         });
         let mut figures: Vec<_> = figures.collect();
         figures.sort();
-        figures
+        (figures, omitted)
     }
 }
 
 impl Collector for ShowLags {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let figures = self.0.upgrade().map(|groups| Self::figures(&groups)).unwrap_or_default();
+        let (figures, omitted) =
+            self.0.upgrade().map(|groups| Self::figures(&groups)).unwrap_or_default();
         let help = "Records that a consumer group hasn't read yet, of groups that this node \
                     coordinates";
         let name = "broker_group_behind_records";
@@ -184,6 +217,42 @@ impl Collector for ShowLags {
             let labels = [("group", group.as_str())];
             ConstGauge::new(*seconds).encode(family.encode_family(&labels)?)?;
         }
-        Ok(())
+        let help = "Consumer groups that this node coordinates and whose lag is not shown";
+        let family =
+            encoder.encode_descriptor("broker_groups_omitted", help, None, MetricType::Gauge)?;
+        ConstGauge::new(omitted as u64).encode(family)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(groups: Vec<(String, Behind)>, max: usize) -> Vec<String> {
+        let found = groups.into_iter().map(|(name, one)| ((ShardId(1), name), one)).collect();
+        select(found, max).into_keys().map(|(_, name)| name).collect()
+    }
+
+    fn group(name: &str, has_members: bool, used_ms: i64, records: u64) -> (String, Behind) {
+        (name.to_owned(), Behind { records, has_members, used_ms, ..Behind::default() })
+    }
+
+    #[test]
+    fn members_come_first_and_then_recent_use() {
+        let groups = vec![
+            group("abandoned", false, 5, 1_000),
+            group("active", true, 1, 0),
+            group("crashed", false, 9, 1),
+        ];
+        assert_eq!(selected(groups.clone(), 1), ["active"]);
+        assert_eq!(selected(groups, 2), ["active", "crashed"]);
+    }
+
+    #[test]
+    fn a_crashed_group_is_shown_among_many_with_members() {
+        let mut groups: Vec<_> = (0..20).map(|n| group(&format!("g{n}"), true, 9, n)).collect();
+        groups.extend([group("crashed", false, 5, 1), group("done", false, 7, 0)]);
+        let shown = selected(groups, 10);
+        assert_eq!((shown.len(), shown[0].as_str()), (10, "crashed"));
     }
 }

@@ -11,7 +11,7 @@
 //! * [`admin`]: list, describe, delete; `assigned`: what members have, by name
 //! * `topics`: the topics that there are, for coordinators
 //! * `error`: why a coordinator refuses something, in words
-//! * `lags`: how far groups are behind, for metrics
+//! * `lags`: how far groups are behind, for metrics; `recent`: which groups they cover
 //! * `upkeep`: groups that nobody uses any more are forgotten; `metrics`
 
 pub mod admin;
@@ -25,6 +25,7 @@ pub mod membership;
 mod metrics;
 pub mod offsets;
 mod question;
+mod recent;
 mod serve;
 mod topics;
 mod upkeep;
@@ -45,6 +46,7 @@ use tokio::sync::Semaphore;
 use self::keeper::Open;
 use self::lags::{Lags, ShowLags};
 use self::metrics::Metrics;
+use self::recent::RecentGroups;
 
 /// The consumer groups of a cluster, as seen from one node.
 pub struct Groups {
@@ -56,6 +58,7 @@ pub struct Groups {
     held: Arc<Semaphore>,
     metrics: Metrics,
     lags: Lags,
+    recent: RecentGroups,
 }
 
 impl Groups {
@@ -69,6 +72,7 @@ impl Groups {
             held: Arc::new(Semaphore::new(node.options.groups.held_max)),
             metrics: Metrics::default(),
             lags: Lags::default(),
+            recent: RecentGroups::new(node.options.groups.gauges_max),
         })
     }
 

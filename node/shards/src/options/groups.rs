@@ -27,8 +27,8 @@ pub struct GroupOptions {
     /// A group without members is forgotten, with its offsets, when it has committed nothing for so
     /// long. At least 1,000; default 604,800,000 (7 days).
     pub retention_ms: i64,
-    /// Groups that `/metrics` shows one by one: of those that this node coordinates, the ones that
-    /// are the furthest behind. 0 ..= 10,000; default 100.
+    /// Groups that `/metrics` shows one by one: of those that this node coordinates, the ones with
+    /// members, then the ones that were used last. 0 ..= 10,000; default 100.
     pub gauges_max: usize,
 }
 
