@@ -1,4 +1,5 @@
-//! Figures of single queues for `/metrics`: of the longest ones that are led here.
+//! Figures of single queues for `/metrics`: of those led here, the ones that have messages and
+//! had a consumer most recently, so that abandoned queues don't hide them; then the longest.
 //!
 //! Nothing is kept up to date for them: they are read when somebody asks. One question looks at
 //! [`LOOKED_AT_MAX`] queues at most, where the one before stopped; with more queues on the node,
@@ -61,8 +62,13 @@ const COLUMNS: [Column; 6] = [
 #[derive(Debug, Default)]
 struct Round {
     at: (ShardId, Option<PartitionId>),
-    longest: HashMap<PartitionId, (ShardId, u64)>,
+    longest: HashMap<PartitionId, (ShardId, Rank)>,
+    /// When a queue was last seen with a consumer; only queues that exist and are led here.
+    consumed_at: BTreeMap<PartitionId, Instant>,
 }
+
+/// Whether a queue has messages, when it last had a consumer, and its length; highest first.
+type Rank = (bool, Option<Instant>, u64);
 
 /// See the module.
 pub struct Gauges {
@@ -93,8 +99,16 @@ impl Gauges {
         let shards: BTreeMap<ShardId, Shard> =
             queues.node.led().into_iter().map(|shard| (shard.id(), shard)).collect();
         let mut round = self.round.lock().expect("nothing panics under this lock");
-        round.go_on(&shards, most);
         let now = Instant::now();
+        queues.node.catalog.look(|catalog| {
+            let is_led =
+                |id| catalog.partition(id).is_some_and(|it| shards.contains_key(&it.shard));
+            round.consumed_at.retain(|queue, _| is_led(*queue));
+        });
+        let has_consumer = |queue: PartitionId| {
+            queues.consumers.known(queue).is_some_and(|known| known.look().show(now).consumers > 0)
+        };
+        round.go_on(&shards, most, has_consumer);
         let figures = round.longest.iter().filter_map(|(queue, (shard, _))| {
             let shard = shards.get(shard)?;
             let name = queues.node.catalog.look(|catalog| name_of(catalog, *queue))?;
@@ -132,15 +146,27 @@ fn name_of(catalog: &Catalog, queue: PartitionId) -> Option<String> {
 
 impl Round {
     /// Looks at the next queues, and at those again that were the longest.
-    fn go_on(&mut self, shards: &BTreeMap<ShardId, Shard>, most: usize) {
-        let mut lengths: HashMap<PartitionId, (ShardId, u64)> = HashMap::new();
+    fn go_on(
+        &mut self,
+        shards: &BTreeMap<ShardId, Shard>,
+        most: usize,
+        has_consumer: impl Fn(PartitionId) -> bool,
+    ) {
+        let (now, consumed_at) = (Instant::now(), &mut self.consumed_at);
+        let mut rank = |queue: PartitionId, state: &QueueState| -> Rank {
+            if state.leased > 0 || has_consumer(queue) {
+                consumed_at.insert(queue, now);
+            }
+            (state.unsettled > 0, consumed_at.get(&queue).copied(), state.unsettled)
+        };
+        let mut lengths: HashMap<PartitionId, (ShardId, Rank)> = HashMap::new();
         for (queue, (shard, _)) in std::mem::take(&mut self.longest) {
             let state = shards.get(&shard).and_then(|shard| {
                 let (view, space) = shard.view();
                 rows::queue(view.as_ref(), space, queue).ok().flatten()
             });
             if let Some(state) = state {
-                lengths.insert(queue, (shard, length(&state)));
+                lengths.insert(queue, (shard, rank(queue, &state)));
             }
         }
         let mut left = LOOKED_AT_MAX;
@@ -165,7 +191,8 @@ impl Round {
                 None => (ShardId(next.0 + 1), None),
             };
             ends += usize::from(page.is_empty());
-            lengths.extend(page.iter().map(|(queue, state)| (*queue, (*next, length(state)))));
+            lengths
+                .extend(page.iter().map(|(queue, state)| (*queue, (*next, rank(*queue, state)))));
             if lengths.len() > most + PAGE {
                 longest(&mut lengths, most);
             }
@@ -175,12 +202,17 @@ impl Round {
     }
 }
 
-fn length(state: &QueueState) -> u64 {
-    state.unsettled
+/// The number of queues on the shards that this node leads.
+fn led_count(queues: &Queues) -> usize {
+    let led: Vec<ShardId> = queues.node.led().iter().map(Shard::id).collect();
+    queues.node.catalog.look(|catalog| {
+        let all = catalog.active_topics().filter(|topic| topic.queue.is_some());
+        all.filter(|topic| topic.partitions.iter().any(|it| led.contains(&it.shard))).count()
+    })
 }
 
 /// Keeps so many.
-fn longest(lengths: &mut HashMap<PartitionId, (ShardId, u64)>, most: usize) {
+fn longest(lengths: &mut HashMap<PartitionId, (ShardId, Rank)>, most: usize) {
     if lengths.len() <= most {
         return;
     }
@@ -200,6 +232,11 @@ impl Collector for Gauges {
                 ConstGauge::new(value(one)).encode(family.encode_family(&labels)?)?;
             }
         }
+        let count = self.queues.upgrade().map_or(0, |queues| led_count(&queues));
+        let help = "Queues that this node leads and that are not shown one by one";
+        let family =
+            encoder.encode_descriptor("broker_queues_omitted", help, None, MetricType::Gauge)?;
+        ConstGauge::new(count.saturating_sub(figures.len()) as u64).encode(family)?;
         let help = "Messages of a queue that were moved to its dead-letter queue, by the leaders \
                     of this node";
         let name = "broker_queue_dead_letters";

@@ -7,6 +7,7 @@ use kontiki_domain::queue::{Action, Settled};
 use kontiki_storage::id::PartitionId;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
+use tokio::time::Instant;
 
 /// Counters of one node's queues and exchanges.
 #[derive(Clone, Debug, Default)]
@@ -44,15 +45,16 @@ pub(crate) struct QueueMetrics {
 
 /// Dead letters by the queue that they were in; a few bytes for each queue that had any.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct DeadLetters(Arc<Mutex<BTreeMap<PartitionId, u64>>>);
+pub(crate) struct DeadLetters(Arc<Mutex<BTreeMap<PartitionId, (Instant, u64)>>>);
 
 impl DeadLetters {
     pub(crate) fn add(&self, queue: PartitionId, messages: u64) {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *counts.entry(queue).or_default() += messages;
+        let before = counts.get(&queue).map_or(0, |(_, count)| *count);
+        counts.insert(queue, (Instant::now(), before + messages));
     }
 
-    /// Those of the queues that have a name, at most so many: the ones with the most.
+    /// Those of the queues that have a name, at most so many: those that had one last.
     pub(crate) fn shown(
         &self,
         most: usize,
@@ -63,7 +65,8 @@ impl DeadLetters {
         counts.retain(|queue, count| name(*queue).map(|name| named.push((name, *count))).is_some());
         drop(counts);
         named.sort_by(|(name, count), (other, more)| more.cmp(count).then_with(|| name.cmp(other)));
-        named.truncate(most);
+        let latest = named.into_iter().take(most).map(|(name, (_, count))| (name, count));
+        let mut named: Vec<(String, u64)> = latest.collect();
         named.sort();
         named
     }

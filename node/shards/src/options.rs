@@ -45,8 +45,8 @@ pub struct Options {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueOptions {
-    /// Queues that `/metrics` shows one by one: the longest of those that this node leads.
-    /// 0 ..= 10,000; default 100.
+    /// Queues that `/metrics` shows one by one: of those that this node leads, the ones with
+    /// messages and a recent consumer, then the longest. 0 ..= 10,000; default 100.
     pub gauges_max: usize,
     /// Messages of several calls are sent to a queue in one batch, while an earlier one is under
     /// way, up to this many bytes, and no more than the queue's `message_bytes_max`; 0: each call
