@@ -73,7 +73,11 @@ impl Log {
 
     /// What leaders do for subscriptions in the background. Ends never.
     pub async fn run(self: &Arc<Self>) {
-        tokio::join!(subscriptions::upkeep::run(self), lags::run(self));
+        tokio::join!(
+            subscriptions::upkeep::run(self),
+            lags::run(self),
+            self.traffic.run(&self.node)
+        );
     }
 
     /// The subscriptions that are open on this node, for another one that lists them.

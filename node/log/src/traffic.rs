@@ -1,14 +1,15 @@
 //! What is written to each topic, and read from it, through this node. `/metrics` shows the busiest
 //! ones.
 //!
-//! Memory: some 200 bytes for each topic that had any traffic; those of deleted ones go with the
-//! next look.
+//! Memory: some 200 bytes for each topic that had any traffic; those of deleted ones go within a
+//! minute.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 
 use kontiki_records::BatchHeader;
 use kontiki_shards::Node;
@@ -16,6 +17,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
 
 /// Counts of one topic.
 #[derive(Debug, Default)]
@@ -82,6 +84,17 @@ impl Traffic {
     pub(crate) fn all(&self) -> Vec<(Arc<str>, Passed)> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
         all.iter().map(|(topic, counts)| (Arc::clone(topic), counts.passed())).collect()
+    }
+
+    /// Forgets deleted topics, also on a node whose metrics nobody reads. Ends never.
+    pub(crate) async fn run(&self, node: &Node) {
+        loop {
+            tokio::time::sleep(Duration::from_millis(node.options.timers.expiry_check_ms)).await;
+            node.catalog.look(|catalog| {
+                let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+                all.retain(|topic, _| catalog.topic_named(topic).is_some());
+            });
+        }
     }
 
     /// The busiest topics, by name. Forgets those that are gone.
@@ -173,7 +186,10 @@ impl Collector for ShowTraffic {
                 count.encode(family.encode_family(&[("topic", &**topic)])?)?;
             }
         }
-        Ok(())
+        let count = self.traffic.0.read().unwrap_or_else(PoisonError::into_inner).len();
+        let help = "Topics with traffic through this node that are not shown one by one";
+        let family = encoder.encode_descriptor("topics_omitted", help, None, MetricType::Gauge)?;
+        ConstGauge::new(count.saturating_sub(shown.len()) as u64).encode(family)
     }
 }
 

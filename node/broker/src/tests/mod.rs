@@ -4,6 +4,7 @@
 //! Tests of one node run on tokio's paused clock, so their timeouts don't depend on the machine's
 //! speed. That clock advances only while all tasks are idle: a polling loop has to sleep.
 
+mod abandoned;
 mod activity;
 mod audit;
 mod background;

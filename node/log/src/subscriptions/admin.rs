@@ -224,7 +224,7 @@ impl Log {
 
 impl Log {
     /// What clients have open on all nodes, and the nodes that don't answer.
-    async fn open_everywhere(&self) -> (Vec<Open>, Vec<u32>) {
+    pub(super) async fn open_everywhere(&self) -> (Vec<Open>, Vec<u32>) {
         let nodes: Vec<NodeId> = self.node.catalog.look(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             nodes.map(|node| node.spec.node).filter(|node| *node != self.node.id).collect()

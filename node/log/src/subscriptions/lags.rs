@@ -5,7 +5,7 @@
 //! is done less often: it takes a fiftieth of a core at most.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -38,11 +38,14 @@ pub struct Behind {
     pub records: u64,
     /// When the oldest of them was stored, in milliseconds since 1970.
     pub oldest_ms: Option<i64>,
+    /// When it last committed a position.
+    noted_ms: i64,
 }
 
 impl Behind {
     fn add(&mut self, other: Self) {
         self.records += other.records;
+        self.noted_ms = self.noted_ms.max(other.noted_ms);
         self.oldest_ms = self.oldest_ms.into_iter().chain(other.oldest_ms).min();
     }
 }
@@ -51,11 +54,15 @@ type ByShard = BTreeMap<ShardId, BTreeMap<SubscriptionId, Behind>>;
 
 /// What was found last.
 #[derive(Debug, Default)]
-pub(crate) struct Lags(Mutex<ByShard>);
+pub(crate) struct Lags {
+    found: Mutex<ByShard>,
+    /// Names of the subscriptions with a consumer on any node, while not all can be shown.
+    attached: Mutex<BTreeSet<String>>,
+}
 
 impl Lags {
     fn lock(&self) -> MutexGuard<'_, ByShard> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -71,7 +78,14 @@ pub(crate) async fn run(log: &Arc<Log>) {
             }
         }
         *log.lags.lock() = found;
-        tokio::time::sleep(every.max(begun.elapsed() * REST)).await;
+        let pause = every.max(begun.elapsed() * REST);
+        let mut attached = BTreeSet::new();
+        if led_here(log).len() > log.node.options.subscribe.gauges_max {
+            let (open, _) = log.open_everywhere().await;
+            attached.extend(open.into_iter().map(|open| open.name));
+        }
+        *log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner) = attached;
+        tokio::time::sleep(pause).await;
     }
 }
 
@@ -130,8 +144,9 @@ fn behind(
 ) -> Result<Behind, Error> {
     let from = position.offset.max(state.log_start_offset);
     let records = state.log_end_offset.0.saturating_sub(from.0);
+    let noted_ms = position.noted_ms;
     if records == 0 {
-        return Ok(Behind::default());
+        return Ok(Behind { noted_ms, ..Behind::default() });
     }
     let one = Limit { bytes_max: 1, rows_max: 1 };
     let (_, space) = shard.view();
@@ -139,7 +154,7 @@ fn behind(
         Plan::Batches(batches) => batches.first().map(|batch| batch.row.append_time),
         Plan::BelowStart | Plan::AboveEnd => None,
     };
-    Ok(Behind { records, oldest_ms })
+    Ok(Behind { records, oldest_ms, noted_ms })
 }
 
 /// What was found last, of the shards that are still led here.
@@ -164,28 +179,35 @@ impl fmt::Debug for ShowLags {
 }
 
 impl ShowLags {
-    /// Names, records and seconds, of those that are the furthest behind.
-    fn figures(log: &Log) -> Vec<(String, u64, u64)> {
-        let mut all: Vec<(SubscriptionId, Behind)> = led_here(log).into_iter().collect();
-        all.sort_by_key(|(id, behind)| (Reverse(behind.records), *id));
+    /// Names, records and seconds, and how many subscriptions are left out. Those with a consumer
+    /// come first, the furthest behind first; then those that committed last.
+    fn figures(log: &Log) -> (Vec<(String, u64, u64)>, usize) {
+        let found = led_here(log);
+        let mut all: Vec<(String, Behind)> = log.node.catalog.look(|catalog| {
+            let name = |id: SubscriptionId| catalog.subscription(id).map(|row| row.name.clone());
+            found.into_iter().filter_map(|(id, behind)| Some((name(id)?, behind))).collect()
+        });
+        let attached = log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        all.sort_by_cached_key(|(name, behind)| {
+            Reverse((attached.contains(name).then_some(behind.records), behind.noted_ms))
+        });
+        let omitted = all.len().saturating_sub(log.node.options.subscribe.gauges_max);
         all.truncate(log.node.options.subscribe.gauges_max);
         let now_ms = log.node.time_ms();
-        let mut figures: Vec<_> = log.node.catalog.look(|catalog| {
-            let named = all.into_iter().filter_map(|(id, behind)| {
-                let age_ms = behind.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
-                let seconds = u64::try_from(age_ms / 1_000).unwrap_or(0);
-                Some((catalog.subscription(id)?.name.clone(), behind.records, seconds))
-            });
-            named.collect()
+        let figures = all.into_iter().map(|(name, behind)| {
+            let age_ms = behind.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
+            (name, behind.records, u64::try_from(age_ms / 1_000).unwrap_or(0))
         });
+        let mut figures: Vec<_> = figures.collect();
         figures.sort();
-        figures
+        (figures, omitted)
     }
 }
 
 impl Collector for ShowLags {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let figures = self.0.upgrade().map(|log| Self::figures(&log)).unwrap_or_default();
+        let (figures, omitted) =
+            self.0.upgrade().map(|log| Self::figures(&log)).unwrap_or_default();
         let help = "Records that a durable subscription hasn't acknowledged yet, on the shards \
                     that this node leads: add up the nodes";
         let name = "broker_subscription_behind_records";
@@ -201,6 +223,9 @@ impl Collector for ShowLags {
             let labels = [("subscription", subscription.as_str())];
             ConstGauge::new(*seconds).encode(family.encode_family(&labels)?)?;
         }
-        Ok(())
+        let help = "Durable subscriptions with positions on this node whose lag is not shown";
+        let name = "broker_subscriptions_omitted";
+        let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        ConstGauge::new(omitted as u64).encode(family)
     }
 }

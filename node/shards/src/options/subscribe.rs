@@ -31,8 +31,8 @@ pub struct SubscribeOptions {
     /// How long a consumer that isn't heard of stays attached to its durable subscription, and how
     /// long a new leader of the catalog waits for those that are. 100 ..= 60,000; default 5,000.
     pub attach_ms: u64,
-    /// Durable subscriptions that `/metrics` shows one by one: those that are the furthest behind.
-    /// 0 ..= 10,000; default 100.
+    /// Durable subscriptions that `/metrics` shows one by one: those with a consumer, then those
+    /// that committed last. 0 ..= 10,000; default 100.
     pub gauges_max: usize,
 }
 

@@ -1,0 +1,71 @@
+//! Abandoned groups, subscriptions and queues don't push active ones out of the metrics.
+
+use kontiki_domain::settings::Overrides;
+
+use super::node::{eventually, node_with, record};
+use crate::groups::coordinator::{Ask, Committer, Heartbeat, Subscription};
+use crate::groups::offsets::Offset;
+use crate::subscriptions::{Create, PatternSyntax, Start, Subscribe};
+use crate::{Options, Routing};
+
+fn one_gauge_each() -> Options {
+    let mut options = Options::default();
+    options.groups.gauges_max = 1;
+    options.subscribe.gauges_max = 1;
+    options.queues.gauges_max = 1;
+    options
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_with_members_comes_before_abandoned_ones() {
+    let node = node_with(one_gauge_each()).await;
+    node.create("t", 1, Overrides::default()).await;
+    node.produce("t", 0, vec![record(b"a"), record(b"b")]).await.expect("it is written");
+    for (name, offset) in [("active", 1), ("a", 0), ("b", 0)] {
+        let (topic, metadata) = ("t".to_owned(), String::new());
+        let offsets = vec![Offset { topic, partition: 0, offset, leader_epoch: None, metadata }];
+        let by = Committer::default();
+        node.broker.commit_offsets(name, by, offsets, Routing::Forward).await.expect("committed");
+    }
+    let subscription = Some(Subscription { topics: vec!["t".to_owned()], pattern: None });
+    let join = Ask::Heartbeat(Heartbeat { subscription, ..Heartbeat::default() });
+    node.broker.ask_group("active", join, Routing::Forward).await.expect("it joins");
+    let lag = "broker_group_behind_records{group=\"active\"}";
+    eventually("it is shown", || node.shown(lag) == Some(1)).await;
+    eventually("the others are counted", || node.figure("broker_groups_omitted") == 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attached_subscription_comes_before_abandoned_ones() {
+    let node = node_with(one_gauge_each()).await;
+    node.create("t", 1, Overrides::default()).await;
+    for name in ["a", "active", "b"] {
+        let create = Create {
+            name: name.to_owned(),
+            pattern: "t".to_owned(),
+            syntax: PatternSyntax::Amqp,
+            filter: None,
+            start: Start::Latest,
+            if_not_exists: false,
+        };
+        node.broker.create_subscription(create).await.expect("it is created");
+    }
+    let subscribe = Subscribe { name: "active".to_owned(), ..Subscribe::default() };
+    let _subscribed = node.broker.subscribe(subscribe).await.expect("it opens");
+    let lag = "broker_subscription_behind_records{subscription=\"active\"}";
+    let omitted = || node.figure("broker_subscriptions_omitted");
+    eventually("it is shown", || node.shown(lag).is_some() && omitted() == 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_with_a_consumer_comes_before_a_longer_one_without() {
+    let node = node_with(one_gauge_each()).await;
+    node.create_queue("abandoned", &[]).await;
+    node.create_queue("active", &[]).await;
+    for queue in ["abandoned", "abandoned", "active"] {
+        node.send_one(queue, b"x".to_vec()).await;
+    }
+    node.receive_one("active").await;
+    assert_eq!(node.shown("broker_queue_leased{queue=\"active\"}"), Some(1));
+    assert_eq!(node.figure("broker_queues_omitted"), 1);
+}
