@@ -9,7 +9,7 @@ use crate::ask::{About, Answer, Refusal};
 pub type Token = u64;
 
 /// How a pattern is written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum PatternSyntax {
     /// A regular expression for the whole name.
@@ -24,7 +24,7 @@ pub enum PatternSyntax {
 }
 
 /// Topics by their names.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Pattern {
     /// What it says.
     #[n(0)]
@@ -38,7 +38,7 @@ pub struct Pattern {
 }
 
 /// The user of a member, as far as rules depend on it.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Reader {
     /// The user's name.
     #[n(0)]
@@ -50,7 +50,7 @@ pub struct Reader {
 
 /// The topics that there are.
 pub trait Topics {
-    /// Rises when anything changes.
+    /// Rises when a topic, or the right to read it, changes.
     fn version(&self) -> u64;
     /// A topic with the number of its partitions.
     fn named(&self, name: &str) -> Option<(TopicId, u32)>;

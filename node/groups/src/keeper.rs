@@ -259,7 +259,8 @@ impl Keeper {
         self.coordinator.hear_every(every.clamp(*HEARTBEAT_MS.start(), *HEARTBEAT_MS.end()));
         let now_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         let node = Arc::clone(&self.groups.node);
-        let topics = CatalogTopics(&node.catalog);
+        let groups = Arc::clone(&self.groups);
+        let topics = CatalogTopics { catalog: &node.catalog, index: &groups.topics };
         let new_name = || node.random_name();
         let moment = Moment { now_ms, topics: &topics, new_name: &new_name };
         for Asked { what, answer } in some.drain(..) {

@@ -47,6 +47,7 @@ use self::keeper::Open;
 use self::lags::{Lags, ShowLags};
 use self::metrics::Metrics;
 use self::recent::RecentGroups;
+use self::topics::TopicIndex;
 
 /// The consumer groups of a cluster, as seen from one node.
 pub struct Groups {
@@ -59,6 +60,7 @@ pub struct Groups {
     metrics: Metrics,
     lags: Lags,
     recent: RecentGroups,
+    topics: Mutex<TopicIndex>,
 }
 
 impl Groups {
@@ -73,6 +75,7 @@ impl Groups {
             metrics: Metrics::default(),
             lags: Lags::default(),
             recent: RecentGroups::new(node.options.groups.gauges_max),
+            topics: Mutex::default(),
         })
     }
 

@@ -1,9 +1,11 @@
 //! The topics that there are, for coordinators.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_access::readable_topics;
 use kontiki_coordinator::{Pattern, PatternSyntax, Topics};
+use kontiki_domain::catalog::access::Access;
 use kontiki_domain::catalog::{Catalog, Topic};
 use kontiki_routing::Syntax;
 use kontiki_shards::{CatalogCopy, Seen};
@@ -13,36 +15,96 @@ use regex::RegexBuilder;
 /// What a compiled pattern may take.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
+/// Patterns whose matches are cached; the cache is emptied when it is full.
+const CACHED_MAX: usize = 256;
+
 /// Those of this node's copy of the catalog; queues are none.
-pub(crate) struct CatalogTopics<'a>(pub(crate) &'a CatalogCopy);
+pub(crate) struct CatalogTopics<'a> {
+    pub(crate) catalog: &'a CatalogCopy,
+    pub(crate) index: &'a Mutex<TopicIndex>,
+}
+
+/// The topics without the queues, and the matches of patterns. All groups of a node share it, and a
+/// change of the catalog that concerns neither topics nor rights leaves it valid.
+#[derive(Default)]
+pub(crate) struct TopicIndex {
+    catalog_version: u64,
+    /// Topics below this id have been looked at.
+    next_topic: u64,
+    /// The number of partitions of each topic.
+    topics: BTreeMap<TopicId, u32>,
+    access: Arc<Access>,
+    /// Rises when `topics` or `access` changes.
+    version: u64,
+    matches: HashMap<Pattern, Vec<(TopicId, u32)>>,
+}
 
 fn counted(topic: &Topic) -> Option<(TopicId, u32)> {
     let count = u32::try_from(topic.partitions.len()).ok()?;
-    topic.queue.is_none().then_some((topic.topic, count))
+    (topic.is_active() && topic.queue.is_none()).then_some((topic.topic, count))
+}
+
+impl TopicIndex {
+    fn update(&mut self, catalog: &Catalog) {
+        if self.catalog_version == catalog.version().0 {
+            return;
+        }
+        self.catalog_version = catalog.version().0;
+        let mut changed = !Arc::ptr_eq(&self.access, catalog.access());
+        self.access = Arc::clone(catalog.access());
+        self.topics.retain(|id, count| {
+            let now = catalog.topic(*id).and_then(counted).map(|(_, count)| count);
+            changed |= now != Some(*count);
+            *count = now.unwrap_or(0);
+            now.is_some()
+        });
+        for (id, count) in catalog.topics_from(TopicId(self.next_topic)).filter_map(counted) {
+            changed |= self.topics.insert(id, count) != Some(count);
+        }
+        self.next_topic = catalog.next_topic().0;
+        if changed {
+            self.version += 1;
+            self.matches.clear();
+        }
+    }
+}
+
+impl CatalogTopics<'_> {
+    fn current(&self) -> MutexGuard<'_, TopicIndex> {
+        let mut index = self.index.lock().unwrap_or_else(PoisonError::into_inner);
+        self.catalog.look(|catalog| index.update(catalog));
+        index
+    }
 }
 
 impl Topics for CatalogTopics<'_> {
     fn version(&self) -> u64 {
-        self.0.look(|catalog| catalog.version().0)
+        self.current().version
     }
 
     fn named(&self, name: &str) -> Option<(TopicId, u32)> {
-        self.0.look(|catalog| catalog.topic_named(name).and_then(counted))
+        self.catalog.look(|catalog| catalog.topic_named(name).and_then(counted))
     }
 
     fn matching(&self, pattern: &Pattern) -> Option<Vec<(TopicId, u32)>> {
+        let mut index = self.current();
+        if let Some(found) = index.matches.get(pattern) {
+            return Some(found.clone());
+        }
         let matches = matcher(pattern)?;
         let readable = pattern.reader.as_ref().map_or_else(Seen::all, |reader| {
-            let access = self.0.look(|catalog| Arc::clone(catalog.access()));
-            readable_topics(&access, &reader.user, &reader.roles)
+            readable_topics(&index.access, &reader.user, &reader.roles)
         });
-        let found = |catalog: &Catalog| {
-            let all = catalog
-                .active_topics()
-                .filter(|topic| matches(&topic.name) && readable.has(&topic.name));
+        let found: Vec<(TopicId, u32)> = self.catalog.look(|catalog| {
+            let all = index.topics.keys().filter_map(|id| catalog.topic(*id));
+            let all = all.filter(|topic| matches(&topic.name) && readable.has(&topic.name));
             all.filter_map(counted).collect()
-        };
-        Some(self.0.look(found))
+        });
+        if index.matches.len() >= CACHED_MAX {
+            index.matches.clear();
+        }
+        index.matches.insert(pattern.clone(), found.clone());
+        Some(found)
     }
 }
 

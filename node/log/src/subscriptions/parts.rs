@@ -126,6 +126,9 @@ impl Parts {
         let matching: Vec<&Topic> = known.chain(fresh).collect();
         for topic in matching {
             let before = self.topics.insert(topic.topic, topic.partitions.len()).unwrap_or(0);
+            if before == topic.partitions.len() {
+                continue;
+            }
             let name: Arc<str> = topic.name.as_str().into();
             for (number, place) in (0..).zip(&topic.partitions).skip(before) {
                 change.joined.entry(place.shard).or_default().push((place.partition, ()));
