@@ -29,7 +29,7 @@ use crate::recent::used_ms;
 
 /// Between two looks at all groups, at least.
 const EVERY: Duration = Duration::from_secs(10);
-/// ... and so long for each group with members, where that is more: many idle groups cost no more than a few.
+/// ... and so long for each group with members, where that is more.
 const FOR_EACH: Duration = Duration::from_millis(30);
 /// ... and after each question, so many times as long as it took.
 const REST: u32 = 50;

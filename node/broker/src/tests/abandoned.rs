@@ -45,7 +45,7 @@ async fn an_attached_subscription_comes_before_abandoned_ones() {
             pattern: "t".to_owned(),
             syntax: PatternSyntax::Amqp,
             filter: None,
-            start: Start::Latest,
+            start: Start::Earliest,
             if_not_exists: false,
         };
         node.broker.create_subscription(create).await.expect("it is created");
