@@ -2,12 +2,15 @@
 
 use kontiki_storage::key::Space;
 use kontiki_storage::key::group as keys;
-use kontiki_storage::{Error, Family, WriteBatch};
+use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::{Command, Commit, Committed, Head, NAME_BYTES_MAX, OFFSETS_MAX, Reply, Save};
 use crate::mutant::{self, Mutant};
 use crate::partition::{Context, overlay};
 use crate::rejection::Rejection;
+
+/// The offsets of a deleted group are removed one by one up to this number.
+const POINT_DELETES_MAX: usize = 1_024;
 
 /// Applies one committed command.
 ///
@@ -59,11 +62,32 @@ pub(crate) fn apply(
         Command::Delete { .. } => {
             batch.delete(Family::State, keys::group(space, group));
             batch.delete(Family::State, keys::state(space, group));
-            batch.delete_range(Family::State, keys::all_committed(space, group));
+            delete_offsets(view, batch, space, group)?;
             0
         }
     };
     Ok(Ok(Reply::Done { version }))
+}
+
+/// Range tombstones slow down every later read, and abandoned groups expire by the thousand.
+fn delete_offsets(
+    view: &dyn View,
+    batch: &mut WriteBatch,
+    space: Space,
+    group: &str,
+) -> Result<(), Error> {
+    let (mut rest, mut left) = (keys::all_committed(space, group), POINT_DELETES_MAX);
+    while left > 0 {
+        let rows = overlay::scan(view, batch, rest.clone(), left)?;
+        let Some((last, _)) = rows.last() else { return Ok(()) };
+        rest = rest.after(last);
+        left -= rows.len();
+        for (row_key, _) in rows {
+            batch.delete(Family::State, row_key);
+        }
+    }
+    batch.delete_range(Family::State, rest);
+    Ok(())
 }
 
 fn check(group: &str, command: &Command) -> Result<(), Rejection> {

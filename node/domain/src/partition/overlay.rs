@@ -39,7 +39,7 @@ pub(crate) fn get(
 }
 
 /// The first state rows of a range, in order: at least one if there is any, at most `rows`.
-pub(super) fn scan(
+pub(crate) fn scan(
     view: &dyn View,
     batch: &WriteBatch,
     range: KeyRange,
