@@ -7,6 +7,7 @@
 
 pub mod accounting;
 pub mod batch;
+pub mod blocking;
 pub mod compaction;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;

@@ -305,7 +305,7 @@ impl Engine for RocksEngine {
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<Sequence, Error>> {
-        Box::pin(async { self.store.sync() })
+        Box::pin(async { kontiki_storage::blocking::run(|| self.store.sync()) })
     }
 
     fn snapshot(&self) -> Arc<dyn View> {

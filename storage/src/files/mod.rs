@@ -181,7 +181,7 @@ impl Payloads for Files {
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async { self.sync_now() })
+        Box::pin(async { crate::blocking::run(|| self.sync_now()) })
     }
 
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
@@ -202,7 +202,9 @@ impl Payloads for Files {
     }
 
     fn remove(&self, segment: SegmentId) -> Result<bool, Error> {
-        self.pins.unless_pinned(segment, || self.remove_now(segment)).unwrap_or(Ok(false))
+        self.pins
+            .unless_pinned(segment, || crate::blocking::run(|| self.remove_now(segment)))
+            .unwrap_or(Ok(false))
     }
 
     fn stats(&self) -> PayloadStats {
