@@ -63,6 +63,9 @@ pub struct Options {
     pub committer_queue_max: usize,
     /// Bytes written before one sync; more wait for the next one.
     pub commit_bytes_max: usize,
+    /// A sync that takes longer is a stall: health reports the node, and it leaves its shards to
+    /// the other nodes, if their disks are responsive, until a sync is within this limit again.
+    pub sync_stall_ms: u64,
     /// Bytes of rows and payloads in one part of a snapshot.
     pub snapshot_part_bytes: usize,
     /// Below this much free disk, the node accepts no new records, and transfers its leaderships to
@@ -103,6 +106,7 @@ impl Default for Options {
             log_bytes_keep: 512 << 20,
             committer_queue_max: 65_536,
             commit_bytes_max: 16 << 20,
+            sync_stall_ms: 3_000,
             snapshot_part_bytes: 1 << 20,
             free_bytes_propose_min: 512 << 20,
             free_bytes_append_min: 256 << 20,
@@ -166,6 +170,7 @@ impl Options {
             "10 to 60,000: clocks that are set by NTP differ by less, and the time of the cluster \
              may be wrong by as much",
         )?;
+        rule(self.sync_stall_ms >= 1_000, "sync_stall_ms", self.sync_stall_ms, "at least 1,000")?;
         let counts = [
             ("entry_bytes_max", self.entry_bytes_max, 4096),
             ("entry_commands_max", self.entry_commands_max, 1),
