@@ -21,6 +21,7 @@ use crate::host::FatalHook;
 use crate::log::ShardLog;
 use crate::metrics::Metrics;
 use crate::mutant::{self, Mutant};
+use crate::syncs::SyncMonitor;
 use crate::types::Types;
 
 /// Who is to be told when an operation is durable.
@@ -68,6 +69,14 @@ impl CommitQueue {
 }
 
 impl CommitQueue {
+    /// Requests a sync, only to have it measured.
+    pub(crate) fn probe(&self) {
+        let rows = WriteBatch::new();
+        // A full queue leads to a sync anyway.
+        let _ =
+            self.0.try_send(Op { rows, bytes: 0, payloads: true, sync: true, done: Done::Nobody });
+    }
+
     /// Ends the committer after everything that was queued before.
     pub(crate) async fn stop(&self) {
         let rows = WriteBatch::new();
@@ -115,6 +124,7 @@ pub struct Committer {
     group_bytes_max: usize,
     fatal: FatalHook,
     metrics: Metrics,
+    pub(crate) syncs: Arc<SyncMonitor>,
     elsewhere: Option<(Answers, Bell)>,
 }
 
@@ -128,9 +138,10 @@ impl Committer {
     ) -> (Self, CommitQueue) {
         let (sender, receiver) = mpsc::channel(options.committer_queue_max);
         let group_bytes_max = options.commit_bytes_max;
+        let syncs = Arc::new(SyncMonitor::new(options));
         let elsewhere = None;
         let committer =
-            Self { receiver, engine, payloads, group_bytes_max, fatal, metrics, elsewhere };
+            Self { receiver, engine, payloads, group_bytes_max, fatal, metrics, syncs, elsewhere };
         (committer, CommitQueue(sender))
     }
 
@@ -187,6 +198,7 @@ impl Committer {
 
     async fn commit(&self, mut group: Group) -> Result<(), Arc<Error>> {
         let started = tokio::time::Instant::now();
+        self.syncs.start_commit(started);
         if mutant::is(Mutant::AckBeforeSync) {
             self.engine.write(std::mem::take(&mut group.rows)).map_err(Arc::new)?;
             self.answer(std::mem::take(&mut group.done));
@@ -200,7 +212,9 @@ impl Committer {
         if group.sync {
             self.engine.sync().await.map_err(Arc::new)?;
         }
-        self.metrics.commit(started.elapsed(), group.done.len(), group.bytes);
+        let elapsed = started.elapsed();
+        self.syncs.finish_commit(elapsed, group.sync);
+        self.metrics.commit(elapsed, group.done.len(), group.bytes);
         self.answer(group.done);
         Ok(())
     }

@@ -3,14 +3,19 @@
 //!
 //! With low disk space, a node accepts no new records, and the broker transfers its leaderships to
 //! nodes that have space.
+//!
+//! Also watches for syncs that hang; see [`crate::stall`].
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kontiki_storage::id::NodeId;
 use tokio::sync::watch;
 
 use crate::node::{Inner, RaftNode};
+use crate::syncs;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -86,6 +91,32 @@ impl RaftNode {
     pub fn watch_disk(&self) -> watch::Receiver<Disk> {
         self.0.disk.disk.subscribe()
     }
+
+    /// Whether the sync in progress, or else the last one, has exceeded `raft.sync_stall_ms`.
+    #[must_use]
+    pub fn is_disk_stalled(&self) -> bool {
+        self.0.syncs.is_stalled()
+    }
+
+    /// Whether a recent sync was quick enough for an election. An idle node needs
+    /// [`probe_disk`](Self::probe_disk) first.
+    #[must_use]
+    pub fn is_disk_responsive(&self) -> bool {
+        self.0.syncs.is_responsive()
+    }
+
+    /// Starts a sync, unless one is in progress or the disk is known to be stalled.
+    pub fn probe_disk(&self) {
+        if self.0.syncs.is_idle() && !self.is_disk_stalled() {
+            self.commits().probe();
+        }
+    }
+
+    /// Sets the other nodes whose disks are responsive. While this node's disk is stalled, it
+    /// withdraws from every shard that has a quorum on them.
+    pub fn set_responsive_peers(&self, peers: BTreeSet<NodeId>) {
+        self.0.syncs.set_responsive_peers(peers);
+    }
 }
 
 fn log_change(before: Disk, now: Disk) {
@@ -117,6 +148,30 @@ pub(crate) async fn run(node: Weak<Inner>) {
         }
         checks = (checks + 1) % RESERVE_CHECKS;
         tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// A task of its own that never touches the disk, so that it can't hang with it.
+pub(crate) async fn watch_syncs(node: Weak<Inner>) {
+    let mut was_stalled = false;
+    loop {
+        tokio::time::sleep(syncs::CHECK_INTERVAL).await;
+        let Some(node) = node.upgrade() else { return };
+        node.syncs.publish();
+        if node.syncs.needs_probe() {
+            node.staging.queue.probe();
+        }
+        let is_stalled = node.syncs.is_stalled();
+        node.metrics.disk_stalled.set(i64::from(is_stalled));
+        if is_stalled && !was_stalled {
+            tracing::warn!(
+                limit_ms = node.options.sync_stall_ms,
+                "the disk is stalled: a sync takes longer than raft.sync_stall_ms; check the disk"
+            );
+        } else if was_stalled && !is_stalled {
+            tracing::info!("the disk is no longer stalled");
+        }
+        was_stalled = is_stalled;
     }
 }
 

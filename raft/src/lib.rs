@@ -34,8 +34,10 @@ mod replica;
 mod reversion;
 mod shard;
 mod snapshot;
+mod stall;
 mod succession;
 mod supervisor;
+mod syncs;
 #[cfg(test)]
 #[path = "fixture_test.rs"]
 mod testing;

@@ -20,6 +20,7 @@ pub struct Metrics {
     pub(crate) replicas: Gauge,
     pub(crate) failed: Gauge,
     pub(crate) damaged: Counter,
+    pub(crate) disk_stalled: Gauge,
     pub(crate) applied: Gauge<u64, AtomicU64>,
     pub(crate) compacted_bytes: Counter,
     pub(crate) clock_offset: Gauge<f64, AtomicU64>,
@@ -40,6 +41,7 @@ impl Default for Metrics {
             replicas: Gauge::default(),
             failed: Gauge::default(),
             damaged: Counter::default(),
+            disk_stalled: Gauge::default(),
             applied: Gauge::default(),
             compacted_bytes: Counter::default(),
             clock_offset: Gauge::default(),
@@ -70,6 +72,8 @@ impl Metrics {
         raft.register("failed_replicas", help, self.failed.clone());
         let help = "Replicas whose data was found damaged; each is rebuilt from the other nodes";
         raft.register("damaged_replicas", help, self.damaged.clone());
+        let help = "1 while the syncs of this node take longer than raft.sync_stall_ms";
+        raft.register("disk_stalled", help, self.disk_stalled.clone());
         let help = "Sum of the applied indexes of all replicas";
         raft.register("applied_entries", help, self.applied.clone());
         let help = "Bytes of live payloads moved out of sparse segments";

@@ -36,7 +36,9 @@ use crate::replica::{ReplicaContext, StateMachine};
 use crate::reversion::{self, Followers};
 use crate::shard::{Intake, Progress, Shard, ShardClock, ShardInner, Submitter};
 use crate::snapshot::{self, Staging};
+use crate::stall::StallGuard;
 use crate::supervisor::Supervisor;
+use crate::syncs::SyncMonitor;
 
 /// What a node's Raft is made of.
 pub struct Start {
@@ -77,6 +79,7 @@ pub(crate) struct Inner {
     pub(crate) links: Arc<Links>,
     pub(crate) intake: Arc<Intake>,
     pub(crate) disk: DiskMonitor,
+    pub(crate) syncs: Arc<SyncMonitor>,
     pub(crate) metrics: Metrics,
     pub(crate) budget: Arc<TailBudget>,
     pub(crate) clocks: Arc<Clocks>,
@@ -157,6 +160,7 @@ impl RaftNode {
             links,
             intake,
             disk: DiskMonitor::new(options.free_bytes_propose_min),
+            syncs: Arc::clone(&committer.syncs),
             budget: TailBudget::new(options.tail_bytes_max),
             staging,
             started: Instant::now(),
@@ -175,6 +179,7 @@ impl RaftNode {
         let inner = Arc::new(inner);
         inner.supervisor.spawn(crate::succession::run(Arc::downgrade(&inner), lost));
         inner.supervisor.spawn(clocks::run(Arc::downgrade(&inner.clocks)));
+        inner.supervisor.spawn(disk::watch_syncs(Arc::downgrade(&inner)));
         Ok((Self(inner), committer))
     }
 
@@ -366,6 +371,7 @@ impl RaftNode {
         supervisor.spawn(submitter.run(raft, clock, inner.free_bytes(), replicated));
         let observers = (supervisor.clone(), inner.probe.clone(), inner.metrics.clone());
         supervisor.spawn(observe(opened.clone(), observers));
+        supervisor.spawn(StallGuard::new(opened.clone(), inner.syncs.clone(), options).run());
         self.shards_mut().insert(shard, opened.clone());
         Ok(opened)
     }

@@ -143,6 +143,13 @@ impl Shard {
         self.0.progress.has_failed()
     }
 
+    /// Whether this replica leaves the shard to the others because the node's disk is stalled. It
+    /// applies nothing new meanwhile.
+    #[must_use]
+    pub fn is_withdrawn(&self) -> bool {
+        self.0.progress.is_withdrawn()
+    }
+
     /// Takes this replica out of service: stored data of it has been found damaged. It answers
     /// nothing any more, and has to be rebuilt under a new id.
     pub async fn condemn(&self, why: &str) {

@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
 
 use kontiki_storage::id::{ReplicaId, ShardId};
 use kontiki_storage::key::Space;
@@ -23,9 +24,40 @@ pub struct Role {
     pub ready: bool,
 }
 
+/// The sources of a [`Role`]. During a stall, openraft's report alone is out of date.
+#[derive(Default)]
+struct Leadership {
+    leader: Option<ReplicaId>,
+    term: u64,
+    leads: bool,
+    /// The last term in which this replica has resigned. It never leads again in that term.
+    resigned: Option<u64>,
+    /// The sender, term and time of the newest heartbeat that was refused.
+    heard: Option<(ReplicaId, u64, Instant)>,
+}
+
+impl Leadership {
+    fn role(&self, applied_term: u64) -> Role {
+        let Self { leader, term, leads, resigned, heard } = *self;
+        let following = |leader, term| Role { leader, term, leads: false, ready: false };
+        match heard {
+            Some((other, newer, _)) if newer > term || (newer == term && leader.is_none()) => {
+                following(Some(other), newer)
+            }
+            _ if leads && resigned == Some(term) => following(None, term),
+            _ => Role { leader, term, leads, ready: leads && applied_term == term },
+        }
+    }
+}
+
 pub(crate) struct Progress {
     shard: ShardId,
     pub(crate) role: watch::Sender<Role>,
+    leadership: Mutex<Leadership>,
+    /// See [`crate::stall`].
+    withdrawn: AtomicBool,
+    /// Requests of other replicas are refused because of a stall.
+    refusing: AtomicBool,
     pub(crate) applied_index: watch::Sender<u64>,
     applied_term: AtomicU64,
     /// The time of the last command that was applied.
@@ -79,6 +111,9 @@ impl Progress {
         Self {
             shard,
             role: watch::channel(role).0,
+            leadership: Mutex::default(),
+            withdrawn: AtomicBool::new(false),
+            refusing: AtomicBool::new(false),
             applied_index: watch::channel(0).0,
             applied_term: AtomicU64::new(0),
             applied_ms: AtomicI64::new(0),
@@ -116,10 +151,59 @@ impl Progress {
 
     /// What openraft says about the leadership.
     pub(crate) fn set_leader(&self, leader: Option<ReplicaId>, term: u64, leads: bool) {
-        let applied_term = self.applied_term.load(Ordering::Acquire);
-        let ready = leads && applied_term == term;
-        let new = Role { leader, term, leads, ready };
-        self.role.send_if_modified(|role| std::mem::replace(role, new) != new);
+        let mut leadership = self.leadership();
+        *leadership = Leadership { leader, term, leads, ..*leadership };
+        self.publish(&leadership);
+    }
+
+    fn leadership(&self) -> MutexGuard<'_, Leadership> {
+        self.leadership.lock().expect("nothing panics under this lock")
+    }
+
+    fn publish(&self, leadership: &Leadership) {
+        self.role.send_if_modified(|role| {
+            let new = leadership.role(self.applied_term.load(Ordering::Acquire));
+            std::mem::replace(role, new) != new
+        });
+    }
+
+    /// Returns whether this call has ended a leadership.
+    pub(crate) fn set_withdrawn(&self, withdrawn: bool) -> bool {
+        self.withdrawn.store(withdrawn, Ordering::Release);
+        let mut leadership = self.leadership();
+        let term = Some(leadership.term);
+        let resigns = withdrawn && leadership.leads && leadership.resigned != term;
+        if resigns {
+            leadership.resigned = term;
+            self.publish(&leadership);
+        }
+        resigns
+    }
+
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.withdrawn.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_refusing(&self, refusing: bool) {
+        self.refusing.store(refusing, Ordering::Release);
+    }
+
+    pub(crate) fn is_refusing(&self) -> bool {
+        self.refusing.load(Ordering::Acquire)
+    }
+
+    /// Records a refused heartbeat, so that this node still forwards requests to the leader.
+    pub(crate) fn hear_leader(&self, leader: ReplicaId, term: u64) {
+        let mut leadership = self.leadership();
+        if leadership.heard.is_none_or(|(_, known, _)| known <= term) {
+            leadership.heard = Some((leader, term, Instant::now()));
+            self.publish(&leadership);
+        }
+    }
+
+    /// The time of the last refused heartbeat.
+    pub(crate) fn leader_heard_at(&self) -> Option<Instant> {
+        self.leadership().heard.map(|(_, _, at)| at)
     }
 
     fn update_ready(&self) {

@@ -1,5 +1,6 @@
 //! Reads: is this replica the leader, and has it applied all that was acknowledged?
 
+use futures_util::FutureExt as _;
 use kontiki_storage::id::{LogIndex, ReplicaId};
 use openraft::ReadPolicy;
 use openraft::async_runtime::Instant as _;
@@ -58,7 +59,17 @@ impl Shard {
     }
 
     async fn confirm(&self, policy: ReadPolicy) -> Result<(), ReadError> {
-        match self.0.raft.ensure_linearizable(policy).await {
+        let mut role = self.watch();
+        let confirmed = tokio::select! {
+            biased;
+            // The core may be blocked, and nothing is applied until the stall ends.
+            () = role.wait_for(|_| self.is_withdrawn()).map(drop) => {
+                let leader = self.role().leader.filter(|leader| *leader != self.replica());
+                return Err(ReadError::NotLeader { leader });
+            }
+            confirmed = self.0.raft.ensure_linearizable(policy) => confirmed,
+        };
+        match confirmed {
             Ok(_) => Ok(()),
             Err(RaftError::Fatal(_)) => Err(ReadError::Stopped),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {

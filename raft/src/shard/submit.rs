@@ -184,6 +184,9 @@ struct Queue {
     /// Nothing is taken until then, or until this hold ends.
     held: Option<(u64, Instant)>,
     holds: u64,
+    /// The callers of the entries in flight, by the number of their [`Flight`].
+    flights: Vec<(u64, Vec<Waiting>)>,
+    next_flight: u64,
 }
 
 /// Gathers a shard's commands.
@@ -295,6 +298,22 @@ impl Submitter {
         self.0.wake.notify_one();
     }
 
+    /// Answers all callers now, because a stalled disk would keep them waiting.
+    pub(crate) fn abandon(&self) {
+        let (queued, flights) = {
+            let mut queue = self.lock();
+            queue.commands.clear();
+            queue.bytes = 0;
+            (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.flights))
+        };
+        for waiting in flights.into_iter().flat_map(|(_, waiting)| waiting) {
+            waiting.finish(Err(ProposeError::Unknown));
+        }
+        for waiting in queued {
+            waiting.finish(Err(ProposeError::NotLeader { leader: None }));
+        }
+    }
+
     /// Takes no more commands into the log, and waits until those that are in it have been
     /// answered. `None`: that took until the time given, or somebody else holds it. Whoever is
     /// silent until then holds it no more.
@@ -347,10 +366,14 @@ impl Submitter {
         if queue.commands.is_empty() || queue.held.is_some() {
             return None;
         }
-        let (commands, waiting) = self.next_entry(&mut queue);
+        let (commands, mut waiting) = self.next_entry(&mut queue);
+        let accepted = waiting.iter_mut().filter_map(|waiting| waiting.accepted.take()).collect();
+        let number = queue.next_flight;
+        queue.next_flight += 1;
+        queue.flights.push((number, waiting));
         // Under the lock: whoever holds the queue sees it.
         self.0.in_flight.fetch_add(1, Ordering::AcqRel);
-        Some((commands, Flight { submitter: self.clone(), waiting }))
+        Some((commands, Flight { submitter: self.clone(), number, accepted }))
     }
 
     fn next_entry(&self, queue: &mut Queue) -> (Vec<Command>, Vec<Waiting>) {
@@ -416,7 +439,7 @@ impl Submitter {
 }
 
 async fn propose(raft: &Raft, proposal: Proposal, mut flight: Flight, replicated: &Histogram) {
-    let accepted: Vec<_> = flight.waiting.iter_mut().filter_map(|w| w.accepted.take()).collect();
+    let accepted = std::mem::take(&mut flight.accepted);
     let (begun, replicated) = (Instant::now(), replicated.clone());
     let answer = Answer::new(move |result: ClientWriteResult<Types>| {
         if result.is_ok() {
@@ -435,18 +458,26 @@ async fn propose(raft: &Raft, proposal: Proposal, mut flight: Flight, replicated
 /// An entry under way. Dropped without an answer, its commands' outcome is unknown.
 struct Flight {
     submitter: Submitter,
-    waiting: Vec<Waiting>,
+    number: u64,
+    accepted: Vec<oneshot::Sender<()>>,
 }
 
 impl Flight {
+    /// Its callers, unless they have been answered.
+    fn take_waiting(&self) -> Option<Vec<Waiting>> {
+        let mut queue = self.submitter.lock();
+        let at = queue.flights.iter().position(|(number, _)| *number == self.number)?;
+        Some(queue.flights.remove(at).1)
+    }
+
     /// It was not proposed.
-    fn refuse(mut self, error: &ProposeError) {
-        let waiting = std::mem::take(&mut self.waiting);
+    fn refuse(self, error: &ProposeError) {
+        let Some(waiting) = self.take_waiting() else { return };
         waiting.into_iter().for_each(|waiting| waiting.finish(Err(error.clone())));
     }
 
-    fn land(mut self, result: ClientWriteResult<Types>) {
-        let waiting = std::mem::take(&mut self.waiting);
+    fn land(self, result: ClientWriteResult<Types>) {
+        let Some(waiting) = self.take_waiting() else { return };
         match result {
             Ok(response) => {
                 let id = response.log_id;
@@ -467,6 +498,7 @@ impl Flight {
 
 impl Drop for Flight {
     fn drop(&mut self) {
+        drop(self.take_waiting());
         if self.submitter.0.in_flight.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.submitter.0.idle.notify_waiters();
         }

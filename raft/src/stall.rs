@@ -1,0 +1,151 @@
+//! Protects one replica, and its shard, while the node's disk is slow or hangs.
+//!
+//! - openraft's core waits for votes and truncations to be synced, and then sends a notification to
+//!   itself. If ticks have filled that channel meanwhile, it waits for ever. So a replica whose
+//!   core is blocked gets no ticks, and refuses requests, which would only accumulate.
+//! - A stalled replica *withdraws* if the other voters are a quorum of responsive nodes: it resigns
+//!   as the leader, stands for no election and refuses requests. None of this needs its core.
+//! - Otherwise it is needed, and takes part as fast as its disk allows.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use kontiki_storage::id::{NodeId, ReplicaId};
+use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::mutant::{self, Mutant};
+use crate::options::Options;
+use crate::shard::Shard;
+use crate::syncs::{CHECK_INTERVAL, SyncMonitor};
+
+/// During a sync that takes longer, even a replica that is needed refuses requests: openraft keeps
+/// the response to each of them until the sync ends.
+const PENDING_MAX: Duration = Duration::from_secs(30);
+
+/// See the module.
+pub(crate) struct StallGuard {
+    shard: Shard,
+    syncs: Arc<SyncMonitor>,
+    /// The time that a leader gets to be heard again before this replica stands for election.
+    /// Longer than the pause of a leader without a quorum.
+    grace: Duration,
+    /// The time that the others get to elect a leader before this replica takes part again.
+    election_wait: Duration,
+}
+
+impl StallGuard {
+    pub(crate) fn new(shard: Shard, syncs: Arc<SyncMonitor>, options: &Options) -> Self {
+        let election = Duration::from_millis(options.election_timeout_ms_max);
+        Self { shard, syncs, grace: election * 8, election_wait: election * 20 }
+    }
+
+    /// Runs until the replica stops. Sleeps while syncs are quick.
+    pub(crate) async fn run(self) {
+        let mut closed = self.shard.0.progress.machine_closed.subscribe();
+        let mut delayed = self.syncs.watch_delayed();
+        let guard = async {
+            loop {
+                // `self` keeps the sender.
+                let _ = delayed.wait_for(|delayed| *delayed).await;
+                self.guard_while_delayed().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = closed.wait_for(|closed| *closed).map(drop) => {}
+            () = guard => {}
+        }
+    }
+
+    async fn guard_while_delayed(&self) {
+        let (raft, progress) = (&self.shard.0.raft, &self.shard.0.progress);
+        let is_enabled = !mutant::is(Mutant::TicksFillChannel);
+        let mut ping = None;
+        let mut replaceable_since = None;
+        let mut ticks_from = Instant::now();
+        loop {
+            let next = Instant::now() + CHECK_INTERVAL;
+            // One ping at a time, however long the core is blocked.
+            let response = ping.get_or_insert_with(|| raft.with_raft_state(|_| ()).boxed());
+            let is_blocked = timeout_at(next, response).await.is_err();
+            if !is_blocked {
+                ping = None;
+            }
+            let is_withdrawn = self.update_withdrawal(&mut replaceable_since);
+            let refuses = is_blocked || is_withdrawn || self.syncs.pending() > PENDING_MAX;
+            progress.set_refusing(refuses && is_enabled);
+            // A leader that gets no responses may fall silent; that is no reason to replace it.
+            if refuses || self.is_late_to_acknowledge() {
+                ticks_from = Instant::now() + self.grace;
+            }
+            let is_calm = Instant::now() >= ticks_from;
+            let sends_heartbeats = self.shard.role().leads && !is_blocked;
+            raft.runtime_config().tick(is_calm || sends_heartbeats || !is_enabled);
+            sleep_until(next).await;
+            if is_calm && !self.syncs.is_stalled() && self.syncs.pending() < CHECK_INTERVAL {
+                return;
+            }
+        }
+    }
+
+    /// Whether entries of this replica wait for a delayed sync.
+    fn is_late_to_acknowledge(&self) -> bool {
+        let log = &self.shard.0.log;
+        let appended = *log.appended().borrow();
+        self.syncs.pending() >= CHECK_INTERVAL
+            && log.wait_flushed(appended).now_or_never().is_none()
+    }
+
+    /// Withdraws or rejoins; returns whether the replica is withdrawn.
+    fn update_withdrawal(&self, replaceable_since: &mut Option<Instant>) -> bool {
+        let progress = &self.shard.0.progress;
+        let successor = self.successor(&self.syncs.responsive_peers());
+        *replaceable_since = successor.map(|_| replaceable_since.unwrap_or_else(Instant::now));
+        // A responsive node may still be unable to vote: its replica may be damaged.
+        let is_withdrawn = replaceable_since.is_some_and(|since| {
+            let heard = progress.leader_heard_at().map_or(since, |heard| heard.max(since));
+            heard.elapsed() < self.election_wait
+        });
+        let has_resigned = progress.set_withdrawn(is_withdrawn);
+        if is_withdrawn {
+            self.shard.0.submitter.abandon();
+        }
+        if let Some(to) = successor.filter(|_| has_resigned) {
+            tracing::warn!(shard = %self.shard.id(), to = %to.node(),
+                "leadership is transferred because the disk is stalled");
+            // A blocked core sends no heartbeats, so the others don't depend on this request.
+            let raft = self.shard.0.raft.clone();
+            tokio::spawn(async move { raft.trigger().transfer_leader(to.0).await.is_ok() });
+        }
+        is_withdrawn
+    }
+
+    /// A voter that can take over, if the voters on `peers` are a quorum.
+    fn successor(&self, peers: &BTreeSet<NodeId>) -> Option<ReplicaId> {
+        if peers.is_empty() || mutant::is(Mutant::LeadWhileStalled) {
+            return None;
+        }
+        let receiver = self.shard.0.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        let is_able = |id: &u64| peers.contains(&ReplicaId(*id).node());
+        let is_quorum =
+            |set: &BTreeSet<u64>| set.iter().filter(|id| is_able(id)).count() > set.len() / 2;
+        if !membership.get_joint_config().iter().all(is_quorum) {
+            return None;
+        }
+        let matched = |id: &u64| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
+        let mut able: Vec<u64> = membership.voter_ids().filter(is_able).collect();
+        // Among equals, consecutive shards go to different nodes.
+        let first = usize::try_from(self.shard.id().0).unwrap_or(0).checked_rem(able.len())?;
+        able.rotate_left(first);
+        able.into_iter().max_by_key(matched).map(ReplicaId)
+    }
+}
+
+#[cfg(test)]
+#[path = "stall_test.rs"]
+mod tests;
