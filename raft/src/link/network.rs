@@ -212,7 +212,10 @@ impl Network {
                     let next = if result.is_ok() { Some(state) } else { None };
                     Some((Ok(result), next))
                 }
-                Err(error) => Some((Err(error), None)),
+                Err(error) => {
+                    crate::syncs::pause_after(error.to_string()).await;
+                    Some((Err(error), None))
+                }
             }
         }))
     }

@@ -25,6 +25,7 @@ use crate::reversion;
 use crate::shard::Shard;
 use crate::snapshot::ReceiveError;
 use crate::snapshot::Snapshot;
+use crate::syncs;
 use crate::types::{AppendRequest, AppendResult, SpaceNeed, Types, append_need};
 
 /// How long a peer may take to say who it is.
@@ -156,6 +157,9 @@ impl RaftRpc for RaftService {
         }
         self.check_cluster(&head.cluster_id)?;
         let shard = self.shard_of(head.shard, head.to).map_err(Status::failed_precondition)?;
+        if shard.0.progress.is_refusing() {
+            return Err(Status::unavailable(syncs::REFUSAL));
+        }
         let damaged = |error: codec::DecodeError| Status::invalid_argument(error.to_string());
         let vote = codec::decode_vote(head.vote).map_err(damaged)?;
         let meta = codec::decode_meta(head.meta).map_err(damaged)?;
@@ -244,12 +248,18 @@ impl Reader {
             Ok(shard) => shard,
             Err(why) => return self.refuse(&frame, why),
         };
+        if shard.0.progress.is_refusing() {
+            return self.refuse_stalled(&shard, kind, &frame);
+        }
         match kind {
             FrameKind::Append if frame.sequence > 0 => self.append(shard, frame),
-            FrameKind::Append => self.call(heartbeat(self.service.node.clone(), shard, frame)),
-            FrameKind::Vote => self.call(vote(shard, frame, false)),
-            FrameKind::PreVote => self.call(vote(shard, frame, true)),
-            FrameKind::TransferLeader => self.call(transfer(shard, frame)),
+            FrameKind::Append => {
+                let node = self.service.node.clone();
+                self.call_shard(frame, |frame| heartbeat(node, shard, frame));
+            }
+            FrameKind::Vote => self.call_shard(frame, |frame| vote(shard, frame, false)),
+            FrameKind::PreVote => self.call_shard(frame, |frame| vote(shard, frame, true)),
+            FrameKind::TransferLeader => self.call_shard(frame, |frame| transfer(shard, frame)),
             FrameKind::Close
             | FrameKind::Unspecified
             | FrameKind::AppendReply
@@ -264,6 +274,28 @@ impl Reader {
 
     fn call(&mut self, call: impl Future<Output = Frame> + Send + 'static) {
         self.calls.push(Box::pin(call));
+    }
+
+    /// A call that may wait for the disk. It ends when its sender has given up, or the calls of a
+    /// stalled shard would use up [`CALLS_MAX`] and block the link.
+    fn call_shard<F>(&mut self, frame: Frame, call: impl FnOnce(Frame) -> F)
+    where
+        F: Future<Output = Frame> + Send + 'static,
+    {
+        let limit = Duration::from_millis(self.service.node.0.options.append_timeout_ms);
+        let late = answer(&frame, FrameKind::Error, Bytes::from_static(b"timed out"));
+        self.call(tokio::time::timeout(limit, call(frame)).map(|reply| reply.unwrap_or(late)));
+    }
+
+    /// See [`crate::stall`].
+    fn refuse_stalled(&mut self, shard: &Shard, kind: FrameKind, frame: &Frame) {
+        if kind == FrameKind::Append
+            && frame.sequence == 0
+            && let Ok(heartbeat) = codec::decode_append(frame.body.clone(), Vec::new())
+        {
+            shard.0.progress.hear_leader(ReplicaId(frame.from), heartbeat.vote.leader_id.term);
+        }
+        self.refuse(frame, syncs::REFUSAL.to_owned());
     }
 
     fn refuse(&mut self, frame: &Frame, why: String) {
