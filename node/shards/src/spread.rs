@@ -101,6 +101,10 @@ impl Node {
             if let Some(index) = self.catalog_index(request, deadline).await
                 && let Some(replica) = self.raft.shard(ShardId::CATALOG)
             {
+                // Its copy stands still until its disk recovers.
+                if replica.is_withdrawn() && replica.applied().0 < index {
+                    return Err(Error::not_caught_up());
+                }
                 let reached = replica.wait_applied(LogIndex(index));
                 if tokio::time::timeout_at(deadline, reached).await.is_ok() {
                     return Ok(());
