@@ -249,6 +249,10 @@ impl Cluster {
         };
         match Action::try_from(request.action) {
             Ok(Action::TransferLeader) => {
+                if self.is_known_stalled(replica.node()) {
+                    let why = format!("the disk of node {} is stalled", replica.node());
+                    return Err(failed(ControlError::Refused(why)));
+                }
                 let mut role = shard.watch();
                 shard.transfer_leader(replica).await.map_err(failed)?;
                 let taken = role.wait_for(|role| role.leader == Some(replica));

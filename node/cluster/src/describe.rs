@@ -33,6 +33,8 @@ pub struct NodeDescription {
     pub version: String,
     /// The disk with its data, where it has said.
     pub disk: Option<DiskSpace>,
+    /// Its syncs take longer than `raft.sync_stall_ms`.
+    pub disk_stalled: bool,
 }
 
 impl NodeDescription {
@@ -83,7 +85,7 @@ pub struct ShardDescription {
     pub has_quorum: bool,
     /// It has a quorum, and one more failure takes it away, though it is made to survive one.
     pub at_risk: bool,
-    /// Replicas are missing, can't be reached, or haven't caught up.
+    /// Replicas are missing, can't be reached, are stalled, or haven't caught up.
     pub under_replicated: bool,
 }
 
@@ -208,6 +210,7 @@ fn of_node(node: &Node, around: &Around) -> NodeDescription {
         unreachable_since_ms,
         clock_offset_ms: None,
         version: report.map_or_else(String::new, |report| report.version.clone()),
+        disk_stalled: report.is_some_and(|report| report.disk_stalled),
         disk: report.filter(|report| report.total_bytes > 0 || report.low_disk).map(|report| {
             let (free_bytes, total_bytes) = (report.free_bytes, report.total_bytes);
             DiskSpace { free_bytes, total_bytes, low: report.low_disk }
@@ -232,7 +235,11 @@ fn of_shard(placement: &Placement, led: Led<'_>, around: &Around, wanted: u32) -
         .collect();
     let so_many = |is: fn(ReplicaState) -> bool| replicas.iter().filter(|r| is(r.state)).count();
     let there = so_many(|state| state != ReplicaState::Unreachable);
-    let well = so_many(|state| state == ReplicaState::CaughtUp);
+    let is_stalled =
+        |node: NodeId| around.reports.get(&node).is_some_and(|report| report.disk_stalled);
+    let is_well =
+        |r: &&ReplicaDescription| r.state == ReplicaState::CaughtUp && !is_stalled(r.node);
+    let well = replicas.iter().filter(is_well).count();
     let quorum = replicas.len() / 2 + 1;
     // A leader elsewhere may reach those that this node can't, and the other way round.
     let leads_elsewhere = led.leader != Some(around.by);

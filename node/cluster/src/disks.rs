@@ -2,10 +2,14 @@
 //!
 //! A node with low disk space reports it to the others in each round, and they answer with their
 //! own state. While all nodes have space, nothing is sent.
+//!
+//! A node with a stalled disk reports in the same way. The answers tell its Raft which nodes can
+//! take over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_proto::node::DiskState;
@@ -19,11 +23,14 @@ use super::lead::{CLOSE_ENTRIES, lag};
 /// A node's report is valid for so many rounds.
 const VALID_ROUNDS: u32 = 5;
 
+/// The longest interval between the reports of a stalled node.
+const STALL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// What the other nodes have reported.
 #[derive(Default)]
 pub(super) struct Disks {
-    /// Whether a node's disk space is low, and when it said so.
-    reports: Mutex<BTreeMap<NodeId, (bool, Instant)>>,
+    /// The last report of each node, and its time.
+    reports: Mutex<BTreeMap<NodeId, (DiskState, Instant)>>,
     /// The last report of this node said that its disk space is low.
     reported_low: AtomicBool,
 }
@@ -32,24 +39,56 @@ impl Cluster {
     /// Takes the disk state of another node, and returns that of this one.
     pub fn exchange_disk_state(&self, theirs: &DiskState) -> DiskState {
         self.save_report(theirs);
+        if theirs.stalled {
+            self.0.raft.probe_disk();
+        }
         self.own_disk_state()
     }
 
     fn save_report(&self, state: &DiskState) {
         let mut reports = self.0.disks.reports.lock().expect("nothing panics under this lock");
-        reports.insert(NodeId(state.node_id), (state.low, Instant::now()));
+        reports.insert(NodeId(state.node_id), (*state, Instant::now()));
     }
 
     fn own_disk_state(&self) -> DiskState {
         let disk = self.0.raft.check_disk();
-        DiskState { node_id: self.0.node.0, free_bytes: disk.free, low: disk.low }
+        DiskState {
+            node_id: self.0.node.0,
+            free_bytes: disk.free,
+            low: disk.low,
+            stalled: self.0.raft.is_disk_stalled(),
+            responsive: self.0.raft.is_disk_responsive(),
+        }
+    }
+
+    fn recent_report(&self, node: NodeId) -> Option<DiskState> {
+        let valid = self.0.options.check() * VALID_ROUNDS;
+        let reports = self.0.disks.reports.lock().expect("nothing panics under this lock");
+        reports.get(&node).filter(|(_, at)| at.elapsed() < valid).map(|(state, _)| *state)
     }
 
     /// Whether a node's disk space is low; `None` without a recent report.
     fn has_low_disk(&self, node: NodeId) -> Option<bool> {
-        let valid = self.0.options.check() * VALID_ROUNDS;
-        let reports = self.0.disks.reports.lock().expect("nothing panics under this lock");
-        reports.get(&node).filter(|(_, at)| at.elapsed() < valid).map(|(low, _)| *low)
+        self.recent_report(node).map(|state| state.low)
+    }
+
+    /// Whether a node has reported a stalled disk. It is given no leaderships then.
+    pub(super) fn is_known_stalled(&self, node: NodeId) -> bool {
+        self.recent_report(node).is_some_and(|state| state.stalled)
+    }
+
+    /// Reports a stall of this node's disk, and its end. Never returns.
+    pub(super) async fn report_stalls(self) {
+        let mut was_stalled = false;
+        loop {
+            let is_stalled = self.0.raft.is_disk_stalled();
+            if is_stalled || was_stalled {
+                let responsive = self.report_disk_state(self.own_disk_state()).await;
+                self.0.raft.set_responsive_peers(responsive);
+            }
+            was_stalled = is_stalled;
+            tokio::time::sleep(self.0.options.check().min(STALL_INTERVAL)).await;
+        }
     }
 
     /// Whether a node has reported low disk space.
@@ -73,7 +112,8 @@ impl Cluster {
         }
     }
 
-    async fn report_disk_state(&self, own: DiskState) {
+    /// Returns the nodes that have answered that their disks are responsive.
+    async fn report_disk_state(&self, own: DiskState) -> BTreeSet<NodeId> {
         let nodes = self.known_nodes().into_iter();
         let others = nodes.filter(|(node, _)| *node != self.0.node && self.0.raft.reachable(*node));
         let requests = others.map(|(node, address)| {
@@ -84,9 +124,15 @@ impl Cluster {
                 tokio::time::timeout(self.0.options.check(), answer).await.ok()?.ok()
             }
         });
+        let mut responsive = BTreeSet::new();
         for answer in join_all(requests).await.into_iter().flatten() {
-            self.save_report(answer.get_ref());
+            let state = answer.get_ref();
+            self.save_report(state);
+            if state.responsive {
+                responsive.insert(NodeId(state.node_id));
+            }
         }
+        responsive
     }
 
     /// Transfers the leadership of a shard to a node that has space, if there is one.
@@ -94,7 +140,9 @@ impl Cluster {
         let status = shard.status();
         let has_space = |replica: &ReplicaId| {
             let node = replica.node();
-            self.has_low_disk(node) == Some(false) && self.0.raft.reachable(node)
+            self.has_low_disk(node) == Some(false)
+                && !self.is_known_stalled(node)
+                && self.0.raft.reachable(node)
         };
         let Some(to) = transfer_target(&status, has_space) else { return };
         match shard.transfer_leader(to).await {

@@ -141,7 +141,7 @@ impl Cluster {
                 shard.change_voters(wanted.clone(), retain).await.map_err(text)?;
             }
             if !wanted.contains(&shard.replica())
-                && let Some(to) = closest(&shard.status(), &wanted)
+                && let Some(to) = self.successor(&shard.status(), &wanted)
             {
                 // Best effort: the group elects a leader in any case.
                 let _ = shard.transfer_leader(to).await;
@@ -231,6 +231,12 @@ impl Cluster {
         }
     }
 
+    /// The replica that takes over best, without those on stalled disks.
+    fn successor(&self, status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
+        let able = among.iter().copied().filter(|replica| !self.is_known_stalled(replica.node()));
+        closest(status, &able.collect())
+    }
+
     /// Hands all leaderships of this node to others: before it stops.
     pub async fn hand_over(&self) {
         for shard in self.0.raft.shards() {
@@ -242,7 +248,7 @@ impl Cluster {
                 status.voters.iter().copied().filter(|r| *r != shard.replica()).collect();
             let reachable: BTreeSet<ReplicaId> =
                 others.into_iter().filter(|r| self.0.raft.reachable(r.node())).collect();
-            if let Some(to) = closest(&status, &reachable)
+            if let Some(to) = self.successor(&status, &reachable)
                 && shard.transfer_leader(to).await.is_ok()
             {
                 let mut role = shard.watch();

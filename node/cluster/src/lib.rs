@@ -272,7 +272,10 @@ impl Cluster {
         self.check_catalog_replica().await;
         Box::pin(self.check_suspended()).await;
         self.check_replicas().await;
-        peers.look(&self.0.raft, &self.known_nodes());
+        // After a stall, a node waits for its leaderships as long as after a restart.
+        let mut nodes = self.known_nodes();
+        nodes.retain(|node, _| !self.is_known_stalled(*node));
+        peers.look(&self.0.raft, &nodes);
         self.check_groups();
         self.check_disks().await;
         self.check_leaders(peers).await;

@@ -1,5 +1,9 @@
 //! What the nodes of a cluster say when some of them can't be reached.
 
+use std::time::Duration;
+
+use kontiki_storage::memory::Device;
+
 use super::cluster::{TestCluster, three};
 use super::node::eventually;
 use crate::cluster::{ClusterDescription, ProblemKind, ReplicaState};
@@ -68,4 +72,22 @@ async fn two_nodes_stay_ready_without_the_third() {
         assert_eq!(away.expect("a voter").state, ReplicaState::Unreachable);
         assert!(broker.warning().is_some_and(|text| text.contains("node 1")));
     }
+}
+
+#[tokio::test]
+async fn a_node_with_a_stalled_disk_is_reported_and_leads_nothing() {
+    let cluster = three(Options::default()).await;
+    let stalled = cluster.broker(1);
+    cluster.nodes[&1].disk.faults().set_sync_delay(Device::Rows, Duration::from_secs(3_600));
+    stalled.node().raft.probe_disk();
+    for node in 1..=3 {
+        let knows = || {
+            let seen = cluster.broker(node).overview();
+            let led_by_others = seen.shards.iter().all(|it| it.leader.is_some_and(|id| id.0 != 1));
+            led_by_others && !seen.is_whole() && kinds(&seen).contains(&ProblemKind::DiskStalled)
+        };
+        eventually("the others have taken over", knows).await;
+    }
+    let says_why = || stalled.is_ready().is_err_and(|why| why.contains("stalled"));
+    eventually("it sends clients elsewhere", says_why).await;
 }

@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kontiki_domain::catalog::NodeState;
-use kontiki_storage::id::NodeId;
+use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 
 pub use self::figures::Figures;
@@ -105,12 +105,18 @@ impl Cluster {
             let why = self.0.waits_for.lock().expect("nothing panics under this lock").clone();
             return Err(format!("this node isn't in a cluster yet: {why}"));
         }
+        if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.is_withdrawn()) {
+            return Err("the disk of this node is stalled: use another node".to_owned());
+        }
         self.0.health.latest().ready.clone()?;
         self.0.shards.catalog.require_current().map_err(|error| error.detail)
     }
 
     /// Looks at everything, again and again. Ends never.
     pub(crate) async fn watch_health(&self) {
+        // A task of its own, because the caller's task also syncs the disk. It ends with the set.
+        let mut tasks = tokio::task::JoinSet::new();
+        tasks.spawn(self.clone().report_stalls());
         let asks = async {
             loop {
                 self.ask_others().await;

@@ -28,6 +28,8 @@ pub enum ProblemKind {
     NoLeader,
     /// A node can't be reached.
     NodeUnreachable,
+    /// A node's syncs take longer than `raft.sync_stall_ms`.
+    DiskStalled,
     /// Shards stop when one more of their nodes fails.
     AtRisk,
     /// A node accepts no new records.
@@ -56,6 +58,7 @@ impl ProblemKind {
             Self::NoQuorum => "no_quorum",
             Self::NoLeader => "no_leader",
             Self::NodeUnreachable => "node_unreachable",
+            Self::DiskStalled => "disk_stalled",
             Self::AtRisk => "at_risk",
             Self::LowDisk => "low_disk",
             Self::Rebuilding => "rebuilding",
@@ -74,6 +77,7 @@ impl ProblemKind {
         match self {
             Self::NoQuorum | Self::NoLeader => Severity::Critical,
             Self::NodeUnreachable
+            | Self::DiskStalled
             | Self::AtRisk
             | Self::LowDisk
             | Self::Rebuilding
@@ -200,6 +204,13 @@ fn of_node(node: &NodeDescription, seen: &ClusterDescription, problems: &mut Vec
              cluster remove-node {id}`, after a new node has joined where there are only three"
         );
         add(ProblemKind::NodeUnreachable, text, advice);
+    }
+    if node.disk_stalled {
+        let text =
+            format!("the disk of node {id} is stalled: syncs take longer than raft.sync_stall_ms");
+        let advice = "check the disk and the kernel's log, and repair or replace the disk; nodes \
+                      with responsive disks take over meanwhile, where they are a majority";
+        add(ProblemKind::DiskStalled, text, advice.to_owned());
     }
     if let Some(disk) = node.disk.filter(|disk| disk.low) {
         let text = format!(

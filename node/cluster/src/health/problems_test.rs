@@ -16,6 +16,7 @@ fn node(node: u32) -> NodeDescription {
         clock_offset_ms: None,
         version: String::new(),
         disk: None,
+        disk_stalled: false,
     }
 }
 

@@ -140,6 +140,7 @@ impl Cluster {
             low_disk: disk.low,
             removed: false,
             other_disk: false,
+            disk_stalled: self.0.raft.is_disk_stalled(),
         }
     }
 }

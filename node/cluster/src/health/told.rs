@@ -78,6 +78,7 @@ fn key(problem: &Problem) -> Key {
     match kind {
         ProblemKind::NoQuorum => (*kind, Vec::new(), shards.clone()),
         ProblemKind::NodeUnreachable
+        | ProblemKind::DiskStalled
         | ProblemKind::LowDisk
         | ProblemKind::Rebuilding
         | ProblemKind::Behind

@@ -284,6 +284,7 @@ mod tests {
             unreachable_since_ms: None,
             version: "0.1.0".to_owned(),
             disk: Some(DiskSpace { free_bytes: 1, total_bytes: 2, low: false }),
+            disk_stalled: false,
         };
         let problem = Problem {
             kind: ProblemKind::NoLeader,
