@@ -132,16 +132,19 @@ groups:
           summary: The disk of node {{ or $labels.pod $labels.instance }} will be full within 4 hours
           runbook_url: docs/runbooks/disk-space.md
 
-      # A quorum on ordinary disks takes some milliseconds.
+      # A quorum on ordinary disks takes some milliseconds. Only a stalled disk names a node.
       - alert: KontikiWritesSlow
         expr: |
           histogram_quantile(0.99,
             sum without (instance, pod) (rate(kontiki_raft_replicate_seconds_bucket[5m]))
           ) > 0.25
+            or kontiki_raft_disk_stalled == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: One write in a hundred takes longer than {{ $value | humanizeDuration }}
+          summary: >-
+            {{ with or $labels.pod $labels.instance }}The disk of node {{ . }} is stalled{{ else -}}
+            One write in a hundred takes longer than {{ $value | humanizeDuration }}{{ end }}
           runbook_url: docs/runbooks/slow-writes.md
 
   - name: kontiki-clients

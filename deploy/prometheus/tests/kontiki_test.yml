@@ -234,6 +234,19 @@ tests:
               summary: The disk of node a will be full within 4 hours
               runbook_url: docs/runbooks/disk-space.md
 
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_raft_disk_stalled{instance="a"}', values: 1x20}
+      - {series: 'kontiki_raft_disk_stalled{instance="b"}', values: 1 1 0x18}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: KontikiWritesSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: The disk of node a is stalled
+              runbook_url: docs/runbooks/slow-writes.md
+
   # Of 1,000 writes, 20 take longer than 0.2 s, and 5.
   - interval: 1m
     input_series:
