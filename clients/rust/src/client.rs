@@ -30,8 +30,8 @@ pub struct Client {
 #[derive(Debug)]
 struct Shared {
     options: Arc<Options>,
-    pool: Pool,
-    metadata: Metadata,
+    pool: Arc<Pool>,
+    metadata: Arc<Metadata>,
     refreshing: AtomicBool,
     trouble: Trouble,
 }
@@ -81,9 +81,9 @@ impl Client {
         security: Security,
     ) -> Result<Self, Error> {
         options.validate()?;
-        let metadata = Metadata::new(&options);
+        let metadata = Arc::new(Metadata::new(&options));
         let options = Arc::new(options);
-        let pool = Pool::new(options.clone(), connect, security);
+        let pool = Arc::new(Pool::new(options.clone(), connect, security, metadata.clone()));
         let refreshing = AtomicBool::new(false);
         let trouble = Trouble::default();
         Ok(Self { shared: Arc::new(Shared { options, pool, metadata, refreshing, trouble }) })
@@ -161,7 +161,7 @@ impl Client {
         &self.shared.metadata
     }
 
-    pub(crate) fn pool(&self) -> &Pool {
+    pub(crate) fn pool(&self) -> &Arc<Pool> {
         &self.shared.pool
     }
 
@@ -187,6 +187,10 @@ impl Client {
             )
             .await?;
         self.cache().learn(&answer);
+        // A node that is cut off from the others answers, but never learns of the new leader.
+        if answer.topics.iter().flat_map(|topic| &topic.partitions).any(|info| info.leader == 0) {
+            self.cache().prefer_next();
+        }
         Ok(answer)
     }
 
@@ -209,13 +213,19 @@ impl Client {
 
     /// Asks about one topic in the background, unless that is under way already.
     pub(crate) fn refresh_soon(&self, topic: &Arc<str>) {
-        if self.shared.refreshing.swap(true, Ordering::AcqRel) {
+        self.refresh_all_soon(std::slice::from_ref(topic));
+    }
+
+    /// As [`Client::refresh_soon`], for several topics in one request.
+    pub(crate) fn refresh_all_soon(&self, topics: &[Arc<str>]) {
+        if topics.is_empty() || self.shared.refreshing.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (client, topic) = (self.clone(), topic.clone());
+        let (client, topics) = (self.clone(), topics.to_vec());
         tokio::spawn(async move {
-            if let Err(error) = client.refresh(&topic).await {
-                tracing::debug!(%topic, %error, "metadata could not be refreshed");
+            let names: Vec<&str> = topics.iter().map(|topic| &**topic).collect();
+            if let Err(error) = client.metadata(&names).await {
+                tracing::debug!(?topics, %error, "metadata could not be refreshed");
             }
             client.shared.refreshing.store(false, Ordering::Release);
         });

@@ -17,6 +17,7 @@
 mod admin;
 mod backoff;
 mod client;
+mod connection;
 mod consumer;
 mod error;
 mod group;

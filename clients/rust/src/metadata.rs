@@ -109,6 +109,21 @@ impl Metadata {
         }
     }
 
+    /// Makes the node after the preferred one, by id, the first to be asked.
+    pub(crate) fn prefer_next(&self) {
+        self.write(|state| {
+            let now = Instant::now();
+            let mut nodes: Vec<_> = state.nodes.iter().collect();
+            nodes.retain(|(_, address)| state.avoided.get(*address).is_none_or(|end| *end <= now));
+            nodes.sort_unstable_by_key(|(id, _)| **id);
+            let current = nodes.iter().position(|(_, its)| state.preferred.as_ref() == Some(*its));
+            let next = current.and_then(|index| nodes.get(index + 1)).or(nodes.first());
+            if let Some(address) = next.map(|(_, address)| Arc::clone(address)) {
+                state.preferred = Some(address);
+            }
+        });
+    }
+
     /// It didn't answer: others are asked first for a while.
     pub(crate) fn avoid(&self, address: &Arc<str>) {
         self.write(|state| {

@@ -83,3 +83,15 @@ async fn a_topic_that_is_gone_is_forgotten() {
     assert_eq!(metadata.partitions("t"), None);
     assert!(metadata.is_stale("t"));
 }
+
+#[test]
+fn the_preferred_node_rotates_over_those_that_answer() {
+    let metadata = metadata();
+    metadata.learn(&answer(1, 0, 1));
+    metadata.prefer(&Arc::from("node-1:1"));
+    metadata.prefer_next();
+    assert_eq!(&*metadata.candidates()[0], "node-2:1");
+    metadata.avoid(&Arc::from("node-1:1"));
+    metadata.prefer_next();
+    assert_eq!(&*metadata.candidates()[0], "node-2:1");
+}

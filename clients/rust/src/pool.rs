@@ -1,18 +1,27 @@
 //! One connection for each node, made when it is first needed.
 
+mod watchdog;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kontiki_proto::v1;
+use tokio::time::Instant;
 use tonic::transport::Endpoint;
 
+use crate::connection::{Connection, Tasks};
+use crate::metadata::Metadata;
 use crate::security::Channel;
 use crate::{Error, Options, Security};
 
 /// What an HTTP/2 stream and connection may have under way, so that large batches aren't held up.
 const WINDOW_BYTES: u32 = 8 << 20;
+/// Calls to a silent node fail unsent for this long, unless it answers a probe earlier.
+const QUARANTINE: Duration = Duration::from_secs(10);
+/// A younger connection is not redialed, so that many refused partitions cause one redial.
+const REDIAL_AGE: Duration = Duration::from_secs(1);
 
 /// The connections of a client.
 #[derive(Debug)]
@@ -21,6 +30,9 @@ pub(crate) struct Pool {
     connect: Arc<dyn Connect>,
     security: Security,
     channels: Mutex<HashMap<Arc<str>, Channel>>,
+    metadata: Arc<Metadata>,
+    /// Silent nodes, each with the end of its quarantine.
+    quarantined: Mutex<HashMap<Arc<str>, Instant>>,
 }
 
 impl Pool {
@@ -28,33 +40,64 @@ impl Pool {
         options: Arc<Options>,
         connect: Arc<dyn Connect>,
         security: Security,
+        metadata: Arc<Metadata>,
     ) -> Self {
-        Self { options, connect, security, channels: Mutex::new(HashMap::new()) }
+        let (channels, quarantined) = (Mutex::default(), Mutex::default());
+        Self { options, connect, security, channels, metadata, quarantined }
     }
 
     /// A connection to a node, which stands at this moment or did so a moment ago.
     ///
     /// # Errors
     /// UNAVAILABLE, where it can't be made: nothing was sent then.
-    pub(crate) async fn get(&self, address: &Arc<str>) -> Result<Channel, Error> {
+    pub(crate) async fn get(self: &Arc<Self>, address: &Arc<str>) -> Result<Channel, Error> {
         if let Some(channel) = self.channels().get(address) {
             return Ok(channel.clone());
         }
+        // The kernel of a frozen process still accepts connections; a call sent over one would
+        // end with an unknown outcome.
+        if self.quarantined().get(address).is_some_and(|end| *end > Instant::now()) {
+            let message = format!("{address} can't be reached: it has stopped answering");
+            return Err(Error::new(v1::ErrorKind::Unavailable, message));
+        }
         let channel = self.connect(address).await?;
+        let connection = Arc::downgrade(&channel.connection);
+        tokio::spawn(watchdog::run(Arc::downgrade(self), address.clone(), connection));
         let mut channels = self.channels();
         if channels.len() >= self.options.connections_max {
             // Whoever uses it keeps it until it is done.
             let any = channels.keys().next().cloned();
             any.and_then(|any| channels.remove(&any));
         }
-        channels.insert(address.clone(), channel.clone());
-        Ok(channel)
+        // Concurrent callers share the first connection, so that `redial` reaches all of them.
+        Ok(channels.entry(address.clone()).or_insert(channel).clone())
     }
 
     /// Forgets a connection that broke: the next one is made anew, and a failure to make it is told
     /// from a failure of a request.
     pub(crate) fn discard(&self, address: &str) {
-        self.channels().remove(address);
+        if let Some(channel) = self.channels().remove(address) {
+            channel.connection.retire();
+        }
+    }
+
+    /// Replaces a connection that may lead to another node than its address does now. Open calls
+    /// finish; the next one resolves the name and connects again.
+    pub(crate) fn redial(&self, address: &str) {
+        let opened_at = self.channels().get(address).map(|channel| channel.connection.opened_at);
+        if opened_at.is_some_and(|opened_at| opened_at.elapsed() >= REDIAL_AGE) {
+            self.discard(address);
+        }
+    }
+
+    fn quarantine(&self, address: &Arc<str>) {
+        self.quarantined().insert(address.clone(), Instant::now() + QUARANTINE);
+        self.metadata.avoid(address);
+        self.discard(address);
+    }
+
+    fn quarantined(&self) -> std::sync::MutexGuard<'_, HashMap<Arc<str>, Instant>> {
+        self.quarantined.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn connect(&self, address: &Arc<str>) -> Result<Channel, Error> {
@@ -65,8 +108,10 @@ impl Pool {
         };
         let keepalive = Duration::from_millis(options.keepalive_ms);
         let timeout = Duration::from_millis(options.connect_timeout_ms);
+        let tasks = Tasks::new();
         let endpoint = (self.security.endpoint(address))
             .map_err(|error| failed(reasons(&error)))?
+            .executor(tasks.clone())
             .connect_timeout(timeout)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(keepalive)
@@ -76,7 +121,7 @@ impl Pool {
             .initial_connection_window_size(WINDOW_BYTES);
         let connected = self.connect.connect(endpoint);
         match tokio::time::timeout(timeout, connected).await {
-            Ok(Ok(channel)) => Ok(self.security.channel(channel)),
+            Ok(Ok(channel)) => Ok(self.security.channel(Arc::new(Connection::new(channel, tasks)))),
             Ok(Err(error)) => Err(failed(reasons(&error))),
             Err(_) => Err(failed(format!("no answer within {} ms", timeout.as_millis()))),
         }

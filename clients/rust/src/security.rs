@@ -8,14 +8,16 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt;
 use kontiki_proto::v1;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
-use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::Error;
+use crate::connection::Connection;
 
 /// How often the file of a token is looked at.
 const TOKEN_AGE: Duration = Duration::from_secs(10);
@@ -151,8 +153,8 @@ impl Security {
     }
 
     /// A connection whose calls say who makes them.
-    pub(crate) fn channel(&self, channel: tonic::transport::Channel) -> Channel {
-        Channel { channel, proof: self.proof.clone() }
+    pub(crate) fn channel(&self, connection: Arc<Connection>) -> Channel {
+        Channel { transport: connection.transport.clone(), connection, proof: self.proof.clone() }
     }
 }
 
@@ -195,26 +197,27 @@ impl TokenFile {
 /// A connection to a node.
 #[derive(Clone)]
 pub(crate) struct Channel {
-    channel: tonic::transport::Channel,
+    transport: tonic::transport::Channel,
+    pub(crate) connection: Arc<Connection>,
     proof: Proof,
 }
 
 impl fmt::Debug for Channel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.channel.fmt(f)
+        self.transport.fmt(f)
     }
 }
 
 impl Service<http::Request<Body>> for Channel {
     type Response = http::Response<Body>;
     type Error = tonic::transport::Error;
-    type Future = ResponseFuture;
+    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Service::poll_ready(&mut self.channel, context)
+        Service::poll_ready(&mut self.transport, context)
     }
 
-    fn call(&mut self, mut request: http::Request<Body>) -> ResponseFuture {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let value = match &self.proof {
             Proof::Nothing => None,
             Proof::Header(value) => Some(value.clone()),
@@ -224,7 +227,16 @@ impl Service<http::Request<Body>> for Channel {
         if let Some(value) = value {
             request.headers_mut().insert(http::header::AUTHORIZATION, value);
         }
-        Service::call(&mut self.channel, request)
+        let open_call = self.connection.begin_call();
+        let response = Service::call(&mut self.transport, request);
+        Box::pin(async move {
+            // The body owns the guard, since a stream is open for as long as its body exists.
+            let hold = move |status: tonic::Status| {
+                let _ = &open_call;
+                status
+            };
+            response.await.map(|response| response.map(|body| Body::new(body.map_err(hold))))
+        })
     }
 }
 

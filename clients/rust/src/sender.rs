@@ -252,12 +252,13 @@ async fn run(client: Client, queue: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
                 continue;
             }
         };
+        let connection = Arc::clone(&channel.connection);
         let elsewhere = || {
             let cache = client.cache();
             if cache.is_older(&queue, LEADER_AGE) {
                 client.refresh_soon(&queue);
             }
-            cache.near(&queue).is_some_and(|leader| leader != address)
+            connection.is_retired() || cache.near(&queue).is_some_and(|leader| leader != address)
         };
         let mut link = Link::<Send>::new(&client, &address);
         next = match link.serve(&client, channel, first, &mut jobs, elsewhere).await {

@@ -14,7 +14,8 @@ use kontiki_client::{
     Client, Compression, Connect, Connecting, ConsumerOptions, Delivery, Error, NewRecord, Options,
     OutOfRange, Position, Producer, ProducerOptions,
 };
-use tokio::net::TcpSocket;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::watch;
 use tonic::transport::Endpoint;
 
 fn client(cluster: &Cluster) -> Client {
@@ -334,4 +335,58 @@ async fn nodes_that_cant_be_reached_are_said_to_be_unavailable() {
     assert_eq!(error.kind, ErrorKind::Unavailable);
     assert!(error.surely_not_done());
     assert!(error.message.contains(&address), "{error}");
+}
+
+/// Puts a relay before node 1. Each new connection leads to the node whose index is set at that
+/// moment; `None` freezes all connections without closing them.
+async fn relay_before_first_node(cluster: &Cluster, node: usize) -> watch::Sender<Option<usize>> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let nodes = cluster.bootstrap();
+    cluster.world.lock().unwrap().addresses[0] = listener.local_addr().unwrap().to_string();
+    let (control, target) = watch::channel(Some(node));
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = listener.accept().await {
+            let mut target = target.clone();
+            let node = *target.borrow();
+            let mut far = TcpStream::connect(&nodes[node.unwrap_or(0)]).await.unwrap();
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = target.wait_for(Option::is_none) => {}
+                    _ = tokio::io::copy_bidirectional(&mut near, &mut far) => return,
+                }
+                std::future::pending::<()>().await;
+            });
+        }
+    });
+    control
+}
+
+#[tokio::test]
+async fn a_call_leaves_a_silent_node_without_waiting_for_the_keepalive() {
+    let cluster = Cluster::start().await;
+    let relay = relay_before_first_node(&cluster, 0).await;
+    let options = Options {
+        bootstrap: cluster.bootstrap(),
+        keepalive_ms: 3_600_000,
+        request_timeout_ms: 60_000,
+        // Less than the request timeout: a call that waits for that one fails.
+        retry_timeout_ms: 50_000,
+        ..Options::default()
+    };
+    let client = Client::new(options).unwrap();
+    client.metadata(&["t"]).await.unwrap();
+    relay.send_replace(None);
+    client.producer(ProducerOptions::default()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_producer_redials_a_connection_that_leads_to_the_wrong_node() {
+    let cluster = Cluster::start().await;
+    let relay = relay_before_first_node(&cluster, 1).await;
+    let patient = ProducerOptions { delivery_timeout_ms: 30_000, ..options() };
+    let producer = client(&cluster).producer(patient).await.unwrap();
+    relay.send_replace(Some(0));
+    assert_eq!(outcomes(send(&producer, 0..1).await).await, [Ok(0)]);
+    assert!(cluster.world.lock().unwrap().forwarded > 0, "the wrong node was never asked");
 }

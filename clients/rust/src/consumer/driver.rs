@@ -31,7 +31,13 @@ const LOOKUP_MAX: Duration = Duration::from_secs(3);
 /// When a reader had no room for an order.
 const AGAIN: Duration = Duration::from_millis(10);
 /// How often is looked whether a partition is read at its leader.
-const REVIEW: Duration = Duration::from_secs(5);
+const REVIEW: Duration = Duration::from_secs(1);
+/// The greatest age of the metadata of a partition that is read at its leader.
+const LEADER_AGE: Duration = Duration::from_millis(1_500);
+/// A partition returns to a leader that failed at most this often.
+const RETURN_INTERVAL: Duration = Duration::from_secs(5);
+/// The contract's limit on the topics of one metadata request.
+const REVIEW_TOPICS_MAX: usize = 10_000;
 
 /// What the consumer asks for.
 #[derive(Debug)]
@@ -107,6 +113,7 @@ impl Driver {
     /// Runs until the consumer is gone.
     pub(crate) async fn run(mut self) {
         let mut review = tokio::time::interval(REVIEW);
+        let mut returns = tokio::time::interval(RETURN_INTERVAL);
         loop {
             self.place_wanted().await;
             let next = self.next_wanted();
@@ -127,6 +134,12 @@ impl Driver {
                     continue;
                 }
                 _ = review.tick() => self.review(),
+                _ = returns.tick() => {
+                    let placed = self.parts.values_mut();
+                    for part in placed.filter(|part| matches!(part.place, Place::At(_))) {
+                        part.shunned = None;
+                    }
+                }
                 () = tokio::time::sleep_until(at), if next.is_some() => {}
             }
         }
@@ -355,22 +368,25 @@ impl Driver {
     /// Moves partitions that are read elsewhere to their leaders.
     fn review(&mut self) {
         let mut moves = Vec::new();
-        let mut stale = None;
-        for (key, part) in &mut self.parts {
+        let mut stale = Vec::new();
+        for (key, part) in &self.parts {
             let Place::At(address) = &part.place else { continue };
-            part.shunned = None;
             let cache = self.client.cache();
             let leader = cache.leader(&key.0, key.1);
-            if leader.as_ref() != Some(address) && cache.is_older(&key.0, REVIEW / 2)
-                || cache.is_stale(&key.0)
-            {
-                stale = Some(key.0.clone());
+            // A deposed leader that is cut off from the others keeps the stream open and empty,
+            // so the leader is checked even while nothing fails.
+            let age = if leader.as_ref() == Some(address) { LEADER_AGE } else { REVIEW / 2 };
+            if cache.is_older(&key.0, age) || cache.is_stale(&key.0) {
+                stale.push(key.0.clone());
             }
-            if leader.is_some_and(|leader| leader != *address) {
+            if leader != part.shunned && leader.is_some_and(|leader| leader != *address) {
                 moves.push((address.clone(), key.clone(), part.generation));
             }
         }
-        stale.inspect(|topic| self.client.refresh_soon(topic));
+        stale.sort_unstable();
+        stale.dedup();
+        stale.truncate(REVIEW_TOPICS_MAX);
+        self.client.refresh_all_soon(&stale);
         for (address, key, generation) in moves {
             self.order(&address, Order::Close { key, generation });
         }

@@ -73,6 +73,11 @@ impl Router {
         let cache = client.cache();
         match error.kind {
             ErrorKind::NotLeader => {
+                // Unless it names another address, the connection may lead to the wrong node.
+                let hint = error.leader.as_ref().map_or("", |leader| leader.address.as_str());
+                if hint.is_empty() || hint == &*address {
+                    client.pool().redial(&address);
+                }
                 cache.forget_leader(&self.topic, self.partition, &address);
                 if let Some(leader) = &error.leader {
                     cache.learn_leader(&self.topic, self.partition, leader);

@@ -42,12 +42,20 @@ impl Call for Write {
 
 /// It ends when all senders of `jobs` are gone and all is answered.
 pub(crate) async fn run(client: Client, address: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
-    while let Some(first) = jobs.recv().await {
+    let mut next = jobs.recv().await;
+    while let Some(first) = next {
         let error = match client.pool().get(&address).await {
             Ok(channel) => {
                 let mut link = Link::new(&client, &address);
-                let served = link.serve(&client, channel, first, &mut jobs, || false).await;
-                let Err(error) = served else { return };
+                let connection = Arc::clone(&channel.connection);
+                let retired = || connection.is_retired();
+                let error = match link.serve(&client, channel, first, &mut jobs, retired).await {
+                    Ok(kept) => {
+                        next = kept;
+                        continue;
+                    }
+                    Err(error) => error,
+                };
                 client.pool().discard(&address);
                 link.fail(&error);
                 error
@@ -59,5 +67,6 @@ pub(crate) async fn run(client: Client, address: Arc<str>, mut jobs: mpsc::Recei
             }
         };
         tracing::debug!(%address, %error, "a produce stream broke");
+        next = jobs.recv().await;
     }
 }

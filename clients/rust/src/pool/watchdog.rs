@@ -1,0 +1,122 @@
+//! Fails the calls of a connection whose node has gone silent, long before the keepalive does.
+//!
+//! A short keepalive would also break sound connections: its ping waits behind queued data, and
+//! its timer runs while this process is stalled. Here a late probe only raises a suspicion. The
+//! node counts as silent if it does not answer on a new connection either, while another node does.
+
+use std::future::{pending, poll_fn};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::select_all;
+use http_body_util::{BodyExt, Full};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+
+use super::{Pool, QUARANTINE};
+use crate::connection::Connection;
+use crate::security::Channel;
+
+/// The pause between probes of a connection with open calls. Idle connections are not probed.
+const PROBE_INTERVAL: Duration = Duration::from_millis(1_500);
+/// The least time for an answer: first on the connection itself, then on a new one.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// On slow links, the time for an answer is this multiple of the measured round trip.
+const ROUND_TRIPS: u32 = 4;
+/// The final wait is counted in such steps, so that a stall of this process uses up only one.
+const STEP: Duration = Duration::from_millis(100);
+const REDIAL_PAUSE: Duration = Duration::from_millis(500);
+/// Other nodes that are probed for comparison: one of them is sound if a majority of five is.
+const WITNESSES_MAX: usize = 3;
+
+/// Runs until the connection is dropped or aborted.
+pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Connection>) {
+    let mut round_trip = Duration::ZERO;
+    loop {
+        sleep(PROBE_INTERVAL).await;
+        let (Some(pool), Some(connection)) = (pool.upgrade(), connection.upgrade()) else { return };
+        if !connection.has_open_calls() {
+            continue;
+        }
+        let mut witnesses = pool.metadata.candidates();
+        witnesses.retain(|other| *other != address);
+        witnesses.truncate(WITNESSES_MAX);
+        if witnesses.is_empty() {
+            continue;
+        }
+        let sent_at = Instant::now();
+        tokio::select! {
+            biased;
+            _ = probe(pool.security.channel(Arc::clone(&connection))) => {
+                round_trip = sent_at.elapsed().min(PROBE_TIMEOUT);
+                continue;
+            }
+            () = until_silent(&pool, &address, &witnesses, round_trip) => {}
+        }
+        tracing::debug!(%address, "node is silent while others answer; closing its connection");
+        pool.quarantine(&address);
+        connection.abort();
+        let _ = timeout(QUARANTINE, until_reachable(&pool, &address)).await;
+        pool.quarantined().remove(&address);
+        return;
+    }
+}
+
+/// Returns once the node has failed to answer on a new connection although a witness has.
+async fn until_silent(pool: &Pool, address: &Arc<str>, witnesses: &[Arc<str>], usual: Duration) {
+    loop {
+        sleep(PROBE_TIMEOUT).await;
+        let overdue = async {
+            let began = Instant::now();
+            let probes = witnesses.iter().map(|witness| Box::pin(until_answered(pool, witness)));
+            select_all(probes).await;
+            let mut left = PROBE_TIMEOUT.max(began.elapsed().max(usual) * ROUND_TRIPS);
+            while !left.is_zero() {
+                sleep(STEP).await;
+                left = left.saturating_sub(STEP);
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = until_reachable(pool, address) => {}
+            () = overdue => return,
+        }
+    }
+}
+
+/// Probes over a new connection. False: the node closed it, as it does at its connection limit.
+async fn until_reachable(pool: &Pool, address: &Arc<str>) -> bool {
+    loop {
+        if let Ok(channel) = Box::pin(pool.connect(address)).await {
+            return probe(channel).await;
+        }
+        sleep(REDIAL_PAUSE).await;
+    }
+}
+
+async fn until_answered(pool: &Pool, address: &Arc<str>) {
+    if !until_reachable(pool, address).await {
+        pending::<()>().await;
+    }
+}
+
+/// Sends a gRPC health check. Any response counts, a refusal too; false: the connection broke.
+async fn probe(mut channel: Channel) -> bool {
+    // The gRPC frame of an empty message.
+    let body = Body::new(Full::new(Bytes::from_static(&[0; 5])));
+    let request = http::Request::post("/grpc.health.v1.Health/Check")
+        .version(http::Version::HTTP_2)
+        .header(http::header::CONTENT_TYPE, "application/grpc")
+        .header(http::header::TE, "trailers")
+        .body(body)
+        .expect("the path and the headers are constants");
+    if poll_fn(|context| channel.poll_ready(context)).await.is_err() {
+        return false;
+    }
+    let Ok(response) = channel.call(request).await else { return false };
+    // Dropping an unfinished response would reset its stream, and servers limit resets.
+    let _ = response.into_body().collect().await;
+    true
+}
