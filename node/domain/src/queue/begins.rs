@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 use kontiki_storage::id::Offset;
 
+use super::gaps::Gaps;
+
 /// Groups of which something is known: some 40 bytes each. With one more all are forgotten, and
 /// found again.
 const GROUPS_MAX: usize = 1_024;
@@ -45,11 +47,35 @@ pub(super) struct Begins {
     pub expiries: Bound<(i64, Offset)>,
     /// Times at which deduplication ids are forgotten.
     pub seen: Bound<i64>,
+    /// By base offset. New batches lie behind every gap.
+    pub batch_gaps: Gaps,
+    /// By offset.
+    pub mark_gaps: Gaps,
+    /// By [`time_key`].
+    pub expiry_gaps: Gaps,
+    /// There were more than [`GROUPS_MAX`] groups, so one without a bound may not be new.
+    pub has_forgotten_groups: bool,
     ready: BTreeMap<u8, Bound<Offset>>,
     groups: BTreeMap<u64, Bound<Offset>>,
 }
 
+/// A time and an offset as a number that sorts like their key, in which no time is before 1970.
+pub(super) fn time_key((time_ms, offset): (i64, Offset)) -> u128 {
+    (u128::try_from(time_ms).unwrap_or(0) << 64) | u128::from(offset.0)
+}
+
 impl Begins {
+    pub(super) fn put_mark(&mut self, offset: Offset) {
+        self.waiting.put(offset);
+        self.mark_gaps.put(offset.0.into());
+    }
+
+    pub(super) fn put_expiry(&mut self, time_ms: i64, offset: Offset) {
+        // Earlier times share the key of 1970, and sort by offset there.
+        self.expiries.put((time_ms.max(0), offset));
+        self.expiry_gaps.put(time_key((time_ms, offset)));
+    }
+
     /// Of what waits out of order, in a class.
     pub(super) fn ready(&self, class: u8) -> Offset {
         self.ready.get(&class).copied().unwrap_or_default().get()
@@ -79,6 +105,7 @@ impl Begins {
     pub(super) fn group_begins_at(&mut self, group: u64, offset: Offset) {
         if self.groups.len() >= GROUPS_MAX && !self.groups.contains_key(&group) {
             self.groups.clear();
+            self.has_forgotten_groups = true;
         }
         self.groups.insert(group, Bound(offset));
     }

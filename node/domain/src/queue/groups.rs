@@ -168,7 +168,15 @@ pub(super) fn first_of_group(
     work: &mut Work<'_>,
     group: u64,
 ) -> Result<Option<Offset>, Error> {
-    let (from, below) = (queue.begins.group(group), queue.state.cursor);
+    // Each row of a group has a mark.
+    if queue.state.marks == 0 {
+        return Ok(None);
+    }
+    let (mut from, below) = (queue.begins.group(group), queue.state.cursor);
+    if from == Offset(0) && queue.begins.has_forgotten_groups {
+        let first_mark = queue.scan_marks(work, from..below, 1)?.pop();
+        from = first_mark.map_or(below, |(offset, _)| offset);
+    }
     let row = work.first(keys::in_group(work.space, work.id, group, from..below))?;
     let first = row.and_then(|(row_key, _)| keys::offset_of(&row_key));
     queue.begins.group_begins_at(group, first.unwrap_or(from.max(below)));

@@ -41,6 +41,7 @@ mod batches;
 mod begins;
 mod command;
 mod fair;
+mod gaps;
 mod groups;
 mod held;
 mod history;
@@ -52,6 +53,7 @@ pub mod read;
 mod ready;
 mod redrive;
 mod reply;
+mod scans;
 mod shares;
 mod state;
 

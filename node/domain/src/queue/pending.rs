@@ -133,7 +133,8 @@ impl Pending {
         self.catch_up(batch);
         let newest = self.changed.range(range.start.clone()..range.end.clone()).rev();
         let newest = newest.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).next();
-        let mut rest = range.clone();
+        // Stored rows below it don't matter, and may all be tombstones.
+        let mut rest = newest.as_ref().map_or_else(|| range.clone(), |(key, _)| range.after(key));
         // One row first: behind it there may be many that were removed, which cost as much as rows.
         let mut rows = 1;
         loop {
@@ -143,9 +144,6 @@ impl Pending {
             let Some((last, _)) = stored.last() else { return Ok(newest) };
             rest = rest.before(last);
             for (key, value) in stored {
-                if newest.as_ref().is_some_and(|(newest, _)| *newest >= key) {
-                    return Ok(newest);
-                }
                 if !self.changed.contains_key(&key) && !self.is_removed(&key) {
                     return Ok(Some((key, value)));
                 }

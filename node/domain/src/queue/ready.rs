@@ -388,7 +388,7 @@ pub(super) fn wait(queue: &mut Queue, work: &mut Work<'_>, offset: Offset, mark:
     let row = mark.encode();
     work.put(keys::mark(space, id, offset), row.clone());
     queue.state.marks += 1;
-    queue.begins.waiting.put(offset);
+    queue.begins.put_mark(offset);
     match mark.waiting {
         Waiting::InOrder { due_ms } => {
             if let Some(group) = mark.message.group {
@@ -414,7 +414,7 @@ pub(super) fn wait(queue: &mut Queue, work: &mut Work<'_>, offset: Offset, mark:
     }
     if let Some(expires) = mark.message.expires_ms {
         work.put(keys::expiry(space, id, expires, offset), Bytes::new());
-        queue.begins.expiries.put((expires, offset));
+        queue.begins.put_expiry(expires, offset);
         queue.state.wake_at(expires);
     }
 }

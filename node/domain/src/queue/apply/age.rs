@@ -7,11 +7,9 @@
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
-use kontiki_storage::key;
 
 use super::Parts;
 use super::purge::{Why, sweep};
-use crate::partition::decode_batch;
 use crate::queue::batches;
 use crate::queue::mark::Mark;
 use crate::queue::ready::{self, Next};
@@ -150,13 +148,10 @@ pub(super) fn apply(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> 
 /// Returns up to where it is done.
 fn remove(parts: &mut Parts<'_>, left: &mut u32, limit: Limit) -> Result<u64, Error> {
     let newest_ms = parts.work.stamp.time_ms.saturating_sub(limit.span_ms);
-    let (space, id, end) = (parts.work.space, parts.work.id, parts.partition.log_end_offset);
     let mut from = Offset(limit.done_to);
     while *left > 0 {
-        let first = from.max(parts.partition.first_base_offset);
         let mut to = from;
-        for row in parts.work.scan(key::batches(space, id, first, end), BATCHES_AT_ONCE)? {
-            let batch = decode_batch(space.shard, &row)?;
+        for batch in parts.batches_from(from, BATCHES_AT_ONCE)? {
             if batch.row.append_time > newest_ms {
                 break;
             }
@@ -176,15 +171,12 @@ fn remove(parts: &mut Parts<'_>, left: &mut u32, limit: Limit) -> Result<u64, Er
 
 /// When the oldest batch that was not looked at yet is too old.
 pub(super) fn next_due(parts: &mut Parts<'_>) -> Result<Option<i64>, Error> {
-    let (space, id, end) = (parts.work.space, parts.work.id, parts.partition.log_end_offset);
     let mut due: Option<i64> = None;
     for Limit { span_ms, done_to, .. } in parts.limits() {
-        let from = Offset(done_to).max(parts.partition.first_base_offset);
-        if span_ms == UNLIMITED || from >= end {
+        if span_ms == UNLIMITED {
             continue;
         }
-        let row = parts.work.first(key::batches(space, id, from, end))?;
-        let batch = row.map(|row| decode_batch(space.shard, &row)).transpose()?;
+        let batch = parts.batches_from(Offset(done_to), 1)?.pop();
         let at = batch.map(|batch| batch.row.append_time.saturating_add(span_ms));
         due = due.into_iter().chain(at).min();
     }

@@ -11,11 +11,10 @@ use std::ops::Range;
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::{self, queue as keys};
+use kontiki_storage::key::queue as keys;
 
 use super::purge::{Why, sweep};
 use super::{Parts, divert};
-use crate::partition::decode_batch;
 use crate::partition::read::Batch;
 use crate::queue::batches;
 use crate::queue::held::Place;
@@ -116,7 +115,6 @@ struct Candidates {
 
 /// The oldest batches that can be dropped, until they are enough.
 fn candidates(parts: &mut Parts<'_>, needed: u64, more: u64) -> Result<Candidates, Error> {
-    let (space, id) = (parts.work.space, parts.work.id);
     let (mut from, end) = (parts.partition.first_base_offset, parts.partition.log_end_offset);
     let state = &parts.queue.state;
     let (met, moving) = (state.cursor, state.moving());
@@ -125,11 +123,11 @@ fn candidates(parts: &mut Parts<'_>, needed: u64, more: u64) -> Result<Candidate
     // What is free by the batches that were seen, and by those that nothing else goes before.
     let (mut free, mut free_first, mut seen_moving, mut looked_at) = (0, 0, 0, 0);
     while from < end {
-        let rows = parts.work.scan(key::batches(space, id, from, end), BATCHES_AT_ONCE)?;
+        let rows = parts.batches_from(from, BATCHES_AT_ONCE)?;
         if rows.is_empty() {
             break;
         }
-        for row in rows {
+        for batch in rows {
             all.all_leaving = seen_moving == moving;
             let is_compared = !compare || free_first >= needed || looked_at >= COMPARED;
             if free >= needed && is_compared {
@@ -144,7 +142,6 @@ fn candidates(parts: &mut Parts<'_>, needed: u64, more: u64) -> Result<Candidate
                 (from, looked_at) = (met, 0);
                 break;
             }
-            let batch = decode_batch(space.shard, &row)?;
             from = batch.next_offset();
             looked_at += 1;
             let bytes = u64::try_from(batch.row.payload.len()).expect("it fits 64 bits");

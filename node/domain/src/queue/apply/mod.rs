@@ -22,8 +22,10 @@ mod tick;
 mod transferred;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
+use ::bytes::Bytes;
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
@@ -159,6 +161,16 @@ impl<'a> Parts<'a> {
             batches::settle(&mut self.work, self.partition, &self.loaded[&base], messages)?;
         }
         Ok(())
+    }
+
+    /// The first batches that begin at `from` or later, at most `limit`.
+    fn batches_from(&mut self, from: Offset, limit: usize) -> Result<Vec<Batch>, Error> {
+        self.queue.scan_batches(&mut self.work, self.partition, from, limit)
+    }
+
+    /// The first marks in a range of offsets, at most `limit`.
+    fn marks(&mut self, range: Range<Offset>, limit: usize) -> Result<Vec<(Offset, Bytes)>, Error> {
+        self.queue.scan_marks(&mut self.work, range, limit)
     }
 
     /// The batch that contains a message. Its base offset, if known, finds it faster.

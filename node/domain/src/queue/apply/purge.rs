@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::queue as keys;
 
 use super::Parts;
 use crate::partition::{Context, Partitions, Stop};
@@ -148,14 +147,11 @@ fn marked(
     let begin = parts.queue.begins.waiting.get();
     let mut from = start.max(begin);
     while *left > 0 && parts.queue.state.marks > 0 {
-        let range = keys::marks(parts.work.space, parts.work.id, from, before);
-        let rows = parts.work.scan(range, *left as usize)?;
+        let rows = parts.marks(from..before, *left as usize)?;
         if rows.is_empty() {
             break;
         }
-        for (row_key, value) in rows {
-            let offset = keys::offset_of(&row_key);
-            let offset = offset.ok_or_else(|| parts.work.corrupt("message", "a short key"))?;
+        for (offset, value) in rows {
             from = Offset(offset.0 + 1);
             let mut mark = Mark::decode(parts.work.space.shard, &value)?;
             if parts.settings.fifo {

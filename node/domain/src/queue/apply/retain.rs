@@ -3,11 +3,9 @@
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
-use kontiki_storage::key;
 
 use super::Parts;
 use super::purge::{Why, sweep};
-use crate::partition::decode_batch;
 use crate::settings::UNLIMITED;
 
 /// Batches whose age is looked at in one command.
@@ -19,10 +17,8 @@ pub(super) fn apply(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> 
     }
     let newest_ms = parts.work.stamp.time_ms.saturating_sub(parts.settings.retention_ms);
     let from = Offset(parts.queue.state.retained_to);
-    let (space, id, end) = (parts.work.space, parts.work.id, parts.partition.log_end_offset);
     let mut to = from;
-    for row in parts.work.scan(key::batches(space, id, from, end), BATCHES_AT_ONCE)? {
-        let batch = decode_batch(space.shard, &row)?;
+    for batch in parts.batches_from(from, BATCHES_AT_ONCE)? {
         if batch.row.append_time > newest_ms {
             break;
         }
@@ -46,8 +42,6 @@ pub(super) fn next_due(parts: &mut Parts<'_>) -> Result<Option<i64>, Error> {
     if retention_ms == UNLIMITED || from >= end {
         return Ok(None);
     }
-    let (space, id) = (parts.work.space, parts.work.id);
-    let row = parts.work.first(key::batches(space, id, from, end))?;
-    let batch = row.map(|row| decode_batch(space.shard, &row)).transpose()?;
+    let batch = parts.batches_from(from, 1)?.pop();
     Ok(batch.map(|batch| batch.row.append_time.saturating_add(retention_ms)))
 }

@@ -325,14 +325,11 @@ impl Head {
         }
         let now_ms = parts.work.stamp.time_ms;
         while self.marks_left > 0 && self.marks_from < before {
-            let range = keys::marks(parts.work.space, parts.work.id, self.marks_from, before);
-            let rows = parts.work.scan(range, PAGE)?;
+            let rows = parts.marks(self.marks_from..before, PAGE)?;
             if rows.is_empty() {
                 break;
             }
-            for (row_key, value) in rows {
-                let offset = keys::offset_of(&row_key);
-                let offset = offset.ok_or_else(|| parts.work.corrupt("message", "a short key"))?;
+            for (offset, value) in rows {
                 match Mark::decode(parts.work.space.shard, &value)?.waiting {
                     Waiting::InOrder { due_ms } if due_ms.is_none_or(|due| due <= now_ms) => {
                         self.marks_from = offset;

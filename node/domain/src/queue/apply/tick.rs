@@ -254,12 +254,9 @@ fn next_due(parts: &mut Parts<'_>) -> Result<Option<i64>, Error> {
         earlier(first.0);
     }
     if parts.queue.state.marks > 0
-        && let from = parts.queue.begins.expiries.get()
-        && let Some((row_key, _)) = parts.work.first(keys::expiries(space, id, from, far))?
+        && let Some(first) = parts.queue.first_expiry(&mut parts.work)?
     {
-        let first = keys::time_of(&row_key).ok_or_else(|| corrupt_key(parts))?;
-        parts.queue.begins.expiries.begin_at(first);
-        earlier(first.0);
+        earlier(first);
     }
     if parts.queue.state.seen > 0
         && let from = parts.queue.begins.seen.get()

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::{Bench, QUEUE};
-use crate::queue::{Action, Attributes, Command, Grant, QueueSettings, Settlement};
+use crate::queue::{Action, Attributes, Command, Grant, Overflow, QueueSettings, Settlement};
 
 const DELAY_MS: i64 = 1_000;
 
@@ -70,4 +70,84 @@ fn what_was_deleted_is_not_passed_over_again_and_again() {
     });
     assert!(looks <= 10_000, "{looks} for a thousand");
     assert!(passed <= 10_000, "{passed} deleted rows were passed over for a thousand");
+}
+
+/// Tombstones that 100 more rounds pass over after 1,000, behind one message that stays leased.
+fn passed_behind_a_lease(mut bench: Bench, round: impl Fn(&mut Bench)) -> usize {
+    bench.send(1);
+    assert_eq!(bench.offsets(1), [0]);
+    let rounds = |bench: &mut Bench, count: u32| {
+        for _ in 0..count {
+            round(bench);
+            bench.shard.write();
+        }
+    };
+    rounds(&mut bench, 1_000);
+    let (_, passed) = bench.looks(|bench| rounds(bench, 100));
+    assert!(bench.batches() <= 11, "settled batches behind a leased message are removed");
+    passed
+}
+
+fn pass_one(bench: &mut Bench, attributes: Attributes) {
+    bench.send_with(attributes).unwrap();
+    let grants = bench.receive(1);
+    bench.acknowledge_all(&grants);
+}
+
+#[test]
+fn a_full_queue_does_not_scan_what_it_dropped_behind_an_old_lease() {
+    let drops = QueueSettings { overflow: Overflow::DropHead, ..QueueSettings::default() };
+    let by_bytes = Bench::by_batches(QueueSettings { bytes_max: 1_000, ..drops.clone() });
+    let fifo = Bench::new(QueueSettings { fifo: true, length_max: 10, ..drops });
+    for bench in [by_bytes, fifo] {
+        let passed = passed_behind_a_lease(bench, |bench| {
+            bench.send(1);
+        });
+        assert!(passed <= 1_000, "{passed} tombstones for 100 sends");
+    }
+}
+
+#[test]
+fn retention_does_not_scan_what_was_settled_behind_an_old_lease() {
+    let kept = QueueSettings { retention_ms: 3_600_000, ..QueueSettings::default() };
+    for bench in [Bench::new(kept.clone()), Bench::old(kept)] {
+        let passed = passed_behind_a_lease(bench, |bench| {
+            pass_one(bench, Attributes::default());
+            bench.tick();
+        });
+        assert!(passed <= 1_000, "{passed} tombstones for 100 ticks");
+    }
+}
+
+#[test]
+fn a_tick_does_not_scan_the_expiries_of_settled_messages() {
+    let mut bench = Bench::new(QueueSettings::default());
+    // Its mark makes each tick look for expiries.
+    bench.send_with(Attributes { delay_ms: Some(3_600_000), ..Attributes::default() }).unwrap();
+    let rounds = |bench: &mut Bench, count: u32| {
+        for _ in 0..count {
+            for lives_ms in [600_000, 1_000] {
+                let time_to_live_ms = Some(lives_ms);
+                pass_one(bench, Attributes { time_to_live_ms, ..Attributes::default() });
+            }
+            bench.later(1);
+            bench.shard.write();
+            bench.tick();
+        }
+    };
+    rounds(&mut bench, 500);
+    let (_, passed) = bench.looks(|bench| rounds(bench, 100));
+    assert!(passed <= 2_000, "{passed} tombstones for 100 ticks");
+}
+
+#[test]
+fn a_batch_that_is_not_written_yet_is_found_without_a_scan_of_older_ones() {
+    let passed = passed_behind_a_lease(Bench::new(QueueSettings::default()), |bench| {
+        bench.send(2);
+        for _ in 0..2 {
+            let grants = bench.receive(1);
+            bench.acknowledge_all(&grants);
+        }
+    });
+    assert!(passed <= 1_000, "{passed} tombstones for 100 batches");
 }

@@ -1,0 +1,133 @@
+//! Ranges of keys that a scan has found empty, so that later scans skip their tombstones.
+//!
+//! A lower bound ([`super::begins`]) is not enough where one old row stays in front of everything
+//! that was deleted since. Gaps are hints in memory: a scan returns the same rows without them.
+
+use std::ops::Range;
+
+/// Gaps that are kept for one kind of row of one queue, 32 bytes each. The widest ones stay.
+const GAPS_MAX: usize = 32;
+/// A narrower gap is cheaper to scan than to skip.
+const WIDTH_MIN: u128 = 32;
+
+/// A range of keys, each as a number that sorts like the key.
+pub(super) type Span = Range<u128>;
+
+/// Ranges without rows: ascending, and not adjacent.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Gaps(Vec<Span>);
+
+impl Gaps {
+    /// The first `limit` rows of a range. `read` returns the first rows of a part of it, fewer than
+    /// asked only at the part's end, each with the keys that it occupies.
+    pub(super) fn scan<T, E>(
+        &mut self,
+        range: Span,
+        limit: usize,
+        mut read: impl FnMut(Span, usize) -> Result<Vec<(Span, T)>, E>,
+    ) -> Result<Vec<T>, E> {
+        let (mut found, mut at) = (Vec::new(), range.start);
+        while found.len() < limit && at < range.end {
+            let until = match self.0.iter().find(|gap| gap.end > at) {
+                Some(gap) if gap.start <= at => {
+                    at = gap.end;
+                    continue;
+                }
+                Some(gap) => gap.start.min(range.end),
+                None => range.end,
+            };
+            for (span, row) in read(at..until, limit - found.len())? {
+                self.add(at..span.start);
+                at = span.end;
+                found.push(row);
+            }
+            if found.len() < limit && at < until {
+                self.add(at..until);
+                at = until;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Must be called for each new row that may lie in a range that was scanned before.
+    pub(super) fn put(&mut self, key: u128) {
+        if let Some(index) = self.0.iter().position(|gap| gap.contains(&key)) {
+            let gap = self.0.remove(index);
+            self.add(gap.start..key);
+            self.add(key + 1..gap.end);
+        }
+    }
+
+    /// Drops the gaps that end at or before `key`, where no scan is expected any more.
+    pub(super) fn forget_before(&mut self, key: u128) {
+        self.0.retain(|gap| gap.end > key);
+    }
+
+    fn add(&mut self, mut gap: Span) {
+        if gap.is_empty() {
+            return;
+        }
+        self.0.retain(|known| {
+            let is_adjacent = known.start <= gap.end && gap.start <= known.end;
+            if is_adjacent {
+                gap = gap.start.min(known.start)..gap.end.max(known.end);
+            }
+            !is_adjacent
+        });
+        if gap.end - gap.start < WIDTH_MIN {
+            return;
+        }
+        let width = |gap: &Span| gap.end - gap.start;
+        if self.0.len() == GAPS_MAX
+            && let Some(narrowest) = (0..GAPS_MAX).min_by_key(|index| width(&self.0[*index]))
+        {
+            self.0.remove(narrowest);
+        }
+        let index = self.0.partition_point(|known| known.start < gap.start);
+        self.0.insert(index, gap);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::convert::Infallible;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn gaps_never_change_the_result_of_a_scan(
+            steps in prop::collection::vec((0..4_u8, 0..9_000_u128, 1..80_usize), 0..400),
+        ) {
+            let (mut gaps, mut rows) = (Gaps::default(), BTreeSet::new());
+            for (action, key, limit) in steps {
+                let first = |span: Span, limit: usize| -> Vec<u128> {
+                    rows.range(span).copied().take(limit).collect()
+                };
+                match action {
+                    0 => {
+                        let read = |span: Span, limit: usize| {
+                            let page = first(span, limit).into_iter();
+                            Ok::<_, Infallible>(page.map(|key| (key..key + 1, key)).collect())
+                        };
+                        let Ok(found) = gaps.scan(key..key + 5_000, limit, read);
+                        prop_assert_eq!(found, first(key..key + 5_000, limit));
+                    }
+                    1 => {
+                        for gone in first(key..9_000, 1) {
+                            rows.remove(&gone);
+                        }
+                    }
+                    _ => {
+                        rows.insert(key);
+                        gaps.put(key);
+                    }
+                }
+                prop_assert!(gaps.0.len() <= GAPS_MAX);
+            }
+        }
+    }
+}
