@@ -9,7 +9,6 @@
 //!   2  purged      the last log id that was purged
 //!   3  entry       [index u64]
 //!   4  reverted    the replica that has lost entries which it had acknowledged
-//!
 //! family State   [shard u32][generation u32][kind u8]...       a Space is shard and generation
 //!   generation 0, one row per shard
 //!   0  generation  which generation is current
@@ -37,6 +36,7 @@
 //!   24 group       [name] of a consumer group; see [`group`]
 //!   25 group state [name] who its members are, and what they have
 //!   26 committed   [length of name u8][name][topic u64][partition u32] how far a group has come
+//!   31 floor       [] no partition with a lower id can be created any more
 //!   32 to 48: what is waiting or leased in a queue, see [`queue`]; each [partition u64]...
 //!   shard u32::MAX, generation 0: rows of this node alone
 //!   64 identity    [] who this node is
@@ -47,6 +47,7 @@
 //! ```
 
 pub mod access;
+pub mod floor;
 pub mod group;
 pub mod parameter;
 pub mod queue;
@@ -94,6 +95,7 @@ const RESTORED: u8 = 23;
 const GROUP: u8 = 24;
 const GROUP_STATE: u8 = 25;
 const COMMITTED: u8 = 26;
+const FLOOR: u8 = 31;
 
 const IDENTITY: u8 = 64;
 const REPLICA: u8 = 65;
@@ -452,7 +454,7 @@ pub fn all_restored(space: Space) -> KeyRange {
 /// nodes of one cluster is not in its backups. Rows of users lose their secrets on the way.
 #[must_use]
 pub fn is_backed_up(key: &[u8]) -> bool {
-    !matches!(key.first(), None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED)))
+    !matches!(key.first(), None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR)))
 }
 
 /// All rows of a state, as a snapshot copies them.

@@ -260,6 +260,12 @@ pub fn renumbered(space: Space, queue: PartitionId, source: PartitionId) -> Byte
     with_u64(space, RENUMBERED, queue, source.0)
 }
 
+/// All [`origin`] rows of a shard, or all [`renumbered`] ones.
+#[must_use]
+pub fn all_origins(space: Space, renumbered: bool) -> KeyRange {
+    KeyRange::prefix(&state_key(space, if renumbered { RENUMBERED } else { ORIGIN }, 0))
+}
+
 /// A message that waits until another queue takes it.
 #[must_use]
 pub fn parked(space: Space, queue: PartitionId, target: PartitionId, number: u64) -> Bytes {
@@ -322,6 +328,12 @@ pub fn redrives(space: Space, queue: PartitionId) -> KeyRange {
 #[must_use]
 pub fn all_redrives(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, REDRIVE, 0))
+}
+
+/// The part of [`rows_of`] that can outlast a queue's messages, without the queue's own row.
+pub fn lasting_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
+    let kinds = [SEEN, SEEN_UNTIL, ORIGIN, HISTORY, REDRIVE, RENUMBERED];
+    kinds.into_iter().map(move |kind| KeyRange::prefix(&begin(space, kind, queue, 0)))
 }
 
 /// Everything that a queue keeps besides its batches, one range for each kind.
