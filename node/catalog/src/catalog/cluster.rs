@@ -62,6 +62,9 @@ impl FeatureLevel {
     pub const JOURNAL: Self = Self(7);
     /// From this level on, all nodes hold leases on their copies of the catalog.
     pub const CATALOG_LEASES: Self = Self(8);
+    /// From this level on, shards remove the markers of deleted partitions at once, and the rows
+    /// that queues keep about deleted sources.
+    pub const FORGET_DELETED: Self = Self(8);
     /// From this level on, a deleted queue still hands over its messages in transit.
     pub const DRAINING: Self = Self(8);
     /// From this level on, SNS subscriptions outlive their queues, and each FIFO topic has its own

@@ -7,6 +7,7 @@
 pub mod access;
 mod apply;
 pub mod backup;
+mod changes;
 mod cluster;
 mod command;
 mod exchange;

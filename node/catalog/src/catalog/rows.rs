@@ -11,6 +11,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 use minicbor::Decode;
 
 use super::access::{Access, Role, RuleRow, User};
+use super::changes::TopicChanges;
 use super::exchange::{Binding, BindingId, Exchange};
 use super::parameter::{Component, Parameter, ParameterKey};
 use super::restoring::Restoring;
@@ -84,6 +85,7 @@ impl Catalog {
             Ok(())
         })?;
         catalog.restoring = Restoring::load(view, space)?;
+        *catalog.topic_changes = TopicChanges::after(catalog.counters.version);
         Ok(catalog)
     }
 
@@ -182,6 +184,7 @@ impl Catalog {
     pub(super) fn put_topic(&mut self, topic: Topic, batch: &mut WriteBatch) {
         let row_key = key::topic(self.space, topic.topic);
         batch.put(Family::State, row_key, codec::encode(VERSION, &topic));
+        self.topic_changes.record(self.counters.version, topic.topic);
         self.take_topic(topic.topic);
         self.insert_topic(topic);
         self.changed = true;
@@ -189,6 +192,7 @@ impl Catalog {
 
     pub(super) fn remove_topic(&mut self, topic: TopicId, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::topic(self.space, topic));
+        self.topic_changes.record(self.counters.version, topic);
         let former = self.take_topic(topic);
         assert!(former.is_some(), "a topic was removed that isn't there");
         self.changed = true;

@@ -12,6 +12,7 @@ use kontiki_storage::key::Space;
 use minicbor::{Decode, Encode};
 
 use super::access::Access;
+use super::changes::TopicChanges;
 use super::cluster::{CatalogVersion, Cluster};
 use super::exchange::{Binding, BindingId, Destination, Exchange};
 use super::host;
@@ -83,6 +84,9 @@ pub struct Catalog {
     pub(super) label_bytes: usize,
     /// Queues that are deleted but not purged yet.
     pub(super) deleted_queues: u32,
+    /// Active queues by virtual host. A host without any has no entry.
+    host_queues: BTreeMap<String, usize>,
+    pub(super) topic_changes: Box<TopicChanges>,
     partitions: BTreeMap<PartitionId, PartitionRef>,
     /// How many partitions each shard hosts. A shard without any has no entry.
     hosted: BTreeMap<ShardId, u32>,
@@ -114,6 +118,8 @@ impl Catalog {
             collisions: BTreeSet::new(),
             label_bytes: 0,
             deleted_queues: 0,
+            host_queues: BTreeMap::new(),
+            topic_changes: Box::default(),
             partitions: BTreeMap::new(),
             hosted: BTreeMap::new(),
             routes: Box::default(),
@@ -189,6 +195,39 @@ impl Catalog {
     /// The topics that were created with this id or a later one, deleting ones included, by id.
     pub fn topics_from(&self, topic: TopicId) -> impl Iterator<Item = &Topic> {
         self.topics.range(topic..).map(|(_, topic)| topic)
+    }
+
+    /// The topics that were created, changed or marked as deleting after a version, by id, and
+    /// possibly others. All topics if there is no version, or if it is too old.
+    pub fn topics_changed_since(&self, version: Option<CatalogVersion>) -> Vec<&Topic> {
+        let known = version.filter(|version| *version <= self.version());
+        match known.and_then(|version| self.topic_changes.since(version)) {
+            Some(changed) => changed.iter().filter_map(|topic| self.topics.get(topic)).collect(),
+            None => self.topics().collect(),
+        }
+    }
+
+    /// How many active queues a virtual host has.
+    pub fn queues_in_host(&self, host: &str) -> usize {
+        self.host_queues.get(host).copied().unwrap_or(0)
+    }
+
+    /// The id that the next partition gets.
+    pub fn next_partition(&self) -> PartitionId {
+        self.counters.next_partition
+    }
+
+    /// Whether a partition is gone for good. Unlike its absence, this holds in a stale copy too.
+    pub fn is_purged(&self, partition: PartitionId) -> bool {
+        partition < self.next_partition() && !self.partitions.contains_key(&partition)
+    }
+
+    /// The partitions with this id or a later one, those to be purged included, by id.
+    pub fn partitions_from(
+        &self,
+        first: PartitionId,
+    ) -> impl Iterator<Item = (PartitionId, PartitionRef)> {
+        self.partitions.range(first..).map(|(id, place)| (*id, *place))
     }
 
     /// The id that the next topic gets.
@@ -303,6 +342,9 @@ impl Catalog {
             self.collisions.insert((collision_key(&topic.name), topic.topic));
             self.label_bytes += topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
             self.routes.set_resumable(&topic.name, true);
+            if let Some(host) = host_of_queue(&topic) {
+                *self.host_queues.entry(host).or_insert(0) += 1;
+            }
         } else if topic.queue.is_some() {
             self.deleted_queues += 1;
         }
@@ -326,6 +368,13 @@ impl Catalog {
             self.collisions.remove(&(collision_key(&topic.name), topic.topic));
             self.label_bytes -= topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
             self.routes.set_resumable(&topic.name, false);
+            if let Some(host) = host_of_queue(&topic) {
+                let count = self.host_queues.get_mut(&host).expect("counted when it was inserted");
+                *count -= 1;
+                if *count == 0 {
+                    self.host_queues.remove(&host);
+                }
+            }
         } else if topic.queue.is_some() {
             self.deleted_queues -= 1;
         }
@@ -340,4 +389,11 @@ impl Catalog {
         }
         Some(topic)
     }
+}
+
+/// `None` for a topic, and for a queue whose name no client of a virtual host can reach.
+fn host_of_queue(topic: &Topic) -> Option<String> {
+    let (owner, name) = host::split(&topic.name);
+    let is_counted = topic.queue.is_some() && host::native(&owner, name) == topic.name;
+    is_counted.then(|| owner.into_owned())
 }
