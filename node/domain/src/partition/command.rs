@@ -3,7 +3,9 @@
 //! Numbers are only ever appended. A field or variant that is new in a release may be proposed
 //! only once the feature level says that every node understands it.
 
+use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId, SubscriptionId, TopicId};
+use kontiki_storage::key::{Space, queue as keys};
 use minicbor::{Decode, Encode};
 
 use crate::catalog::FeatureLevel;
@@ -126,7 +128,7 @@ pub enum Command {
     },
     /// As [`Command::Append`], while the wall clocks differ from the cluster's time: timestamps
     /// are valid by either. Only from the feature level [`WALL_TIME`](FeatureLevel::WALL_TIME) on.
-    #[n(11)]
+    #[n(13)]
     AppendAt {
         /// The batch.
         #[n(0)]
@@ -135,6 +137,44 @@ pub enum Command {
         #[n(1)]
         wall_ms: i64,
     },
+    /// Raises the shard's creation floor, and removes the markers of deleted partitions below it:
+    /// the floor refuses a late command to create any of them. Answered like [`Command::Expire`].
+    /// Only from the feature level [`FORGET_DELETED`](FeatureLevel::FORGET_DELETED) on.
+    #[n(11)]
+    ForgetDeleted {
+        /// The new floor. Each partition of this shard with a lower id must have been created here,
+        /// or deleted in the catalog.
+        #[cbor(n(0), with = "crate::codec::id")]
+        below: PartitionId,
+        /// How many markers to remove now, at least 1. The floor stops at the next one.
+        #[n(1)]
+        limit: u32,
+    },
+    /// Removes rows that queues keep about sources which can't send any more. Answered like
+    /// [`Command::Expire`]. Only from [`FORGET_DELETED`](FeatureLevel::FORGET_DELETED) on.
+    #[n(12)]
+    ForgetOrigins(#[n(0)] Vec<OriginRow>),
+}
+
+/// Names the row by which a queue recognizes messages that another queue hands over twice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct OriginRow {
+    /// The queue that has the row.
+    #[cbor(n(0), with = "crate::codec::id")]
+    pub queue: PartitionId,
+    /// The queue that the messages came from.
+    #[cbor(n(1), with = "crate::codec::id")]
+    pub source: PartitionId,
+    /// Whether it is the row for messages that were parked for another queue before.
+    #[n(2)]
+    pub renumbered: bool,
+}
+
+impl OriginRow {
+    pub(super) fn key(self, space: Space) -> Bytes {
+        let key = if self.renumbered { keys::renumbered } else { keys::origin };
+        key(space, self.queue, self.source)
+    }
 }
 
 /// Positions that one command may name.

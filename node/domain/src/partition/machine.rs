@@ -21,7 +21,7 @@ use crate::rejection::Rejection;
 use crate::settings::Settings;
 
 /// How long the trace of a deleted partition is kept, in milliseconds: a delayed command to create
-/// it arrives earlier than that.
+/// it arrives earlier than that. [`super::Command::ForgetDeleted`] removes it without waiting.
 pub const DELETED_KEPT_MS: i64 = 24 * 3_600_000;
 
 /// Rows read in one step while a shard is loaded.
@@ -45,6 +45,8 @@ pub struct Partitions {
     pub(crate) queues: Queues,
     /// How commands are applied, see [`super::Command::Follow`].
     pub(crate) level: FeatureLevel,
+    /// No partition with a lower id can be created, see [`super::Command::ForgetDeleted`].
+    pub(crate) floor: PartitionId,
 }
 
 impl Partitions {
@@ -69,7 +71,8 @@ impl Partitions {
         }
         let producers = Producers::load(view, space)?;
         let level = read::level(view, space)?;
-        Ok(Self { space, rows, producers, queues: Queues::load(view, space)?, level })
+        let floor = read::floor(view, space)?;
+        Ok(Self { space, rows, producers, queues: Queues::load(view, space)?, level, floor })
     }
 
     /// The same with what a batch has that is not in the engine yet.
@@ -184,6 +187,7 @@ impl Partitions {
             && self.producers.same(&other.producers)
             && self.queues.same(&other.queues)
             && self.level == other.level
+            && self.floor == other.floor
     }
 
     /// Makes the cache of producers small, so that a test sees what it forgets.

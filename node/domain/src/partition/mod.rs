@@ -19,7 +19,7 @@ mod state;
 
 pub(crate) use self::apply::append::{self, Checked, Giver};
 pub(crate) use self::apply::{Context, Stop};
-pub use self::command::{Append, Command, CommitPosition, POSITIONS_MAX, PositionOf};
+pub use self::command::{Append, Command, CommitPosition, OriginRow, POSITIONS_MAX, PositionOf};
 pub use self::machine::{DELETED_KEPT_MS, Partitions};
 pub(crate) use self::merged::Merged;
 pub use self::position::Position;

@@ -163,6 +163,16 @@ impl Producers {
         self.keep((partition, oldest.1), None);
     }
 
+    /// Frees the cache entries of a deleted partition, which no command reads again.
+    pub(super) fn uncache(&mut self, partition: PartitionId) {
+        let all = (partition, ProducerId(0))..=(partition, ProducerId(u64::MAX));
+        for cache in [&mut self.cache.recent, &mut self.cache.former] {
+            while let Some(id) = cache.range(all.clone()).next().map(|(id, _)| *id) {
+                cache.remove(&id);
+            }
+        }
+    }
+
     fn keep(&mut self, id: Id, state: Option<ProducerState>) {
         self.batch_knows_more |= self.cache.insert(id, state, self.cached_max);
     }

@@ -23,6 +23,10 @@ use crate::stamp::Stamp;
 
 /// Rows read in one step while a shard is loaded.
 const LOAD_ROWS: usize = 4_096;
+/// A range with fewer rows is deleted row by row: a range tombstone slows every later read.
+const DELETED_SINGLY_MAX: usize = 256;
+/// After so many messages, a queue may have too many tombstones to look for its rows.
+const SCANNED_MESSAGES_MAX: u64 = 10_000;
 
 /// The queues of one shard.
 #[derive(Debug, Clone)]
@@ -360,13 +364,45 @@ impl Queues {
         }
     }
 
-    /// Removes everything that a queue keeps besides its batches.
-    pub(crate) fn delete(&mut self, queue: PartitionId, batch: &mut WriteBatch) {
-        if self.queues.remove(&queue).is_some() {
-            for range in keys::rows_of(self.space, queue) {
+    /// Removes everything that a queue keeps besides its batches. `end` is its next offset.
+    pub(crate) fn delete(
+        &mut self,
+        view: &dyn View,
+        batch: &mut WriteBatch,
+        id: PartitionId,
+        end: Offset,
+    ) -> Result<(), Error> {
+        let Some(queue) = self.queues.remove(&id) else { return Ok(()) };
+        let (space, state) = (self.space, &queue.state);
+        if end.0 > SCANNED_MESSAGES_MAX {
+            for range in keys::rows_of(space, id) {
                 batch.delete_range(Family::State, range);
             }
+            Ok(())
+        } else if state.unsettled == 0 && state.marks == 0 && queue.free.is_empty() {
+            batch.delete(Family::State, keys::queue(space, id));
+            keys::lasting_rows_of(space, id).try_for_each(|range| self.clear(view, batch, range))
+        } else {
+            keys::rows_of(space, id).try_for_each(|range| self.clear(view, batch, range))
         }
+    }
+
+    /// Removes the rows of a range, with a range tombstone only if they are many.
+    pub(crate) fn clear(
+        &mut self,
+        view: &dyn View,
+        batch: &mut WriteBatch,
+        range: KeyRange,
+    ) -> Result<(), Error> {
+        let rows = self.pending.0.scan(view, batch, range.clone(), DELETED_SINGLY_MAX)?;
+        if rows.len() == DELETED_SINGLY_MAX {
+            batch.delete_range(Family::State, range);
+        } else {
+            for (row_key, _) in rows {
+                batch.delete(Family::State, row_key);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn parts(&mut self, queue: PartitionId) -> Option<(&mut Queue, &mut Pending)> {

@@ -67,7 +67,8 @@ pub(super) fn apply(
     };
     match (step, asked) {
         (Step::Begin, _) => {
-            if machine.partitions().is_some_and(|partitions| partitions.iter().next().is_some()) {
+            let is_used = |shard: &Partitions| shard.iter().next().is_some() || shard.floor.0 > 0;
+            if machine.partitions().is_some_and(is_used) {
                 let text = format!("shard {} is not empty: found a new cluster", space.shard);
                 return Ok(Err(Rejection::NotRestorable(text)));
             }

@@ -40,6 +40,9 @@ pub(super) fn apply(
             }
         };
     }
+    if partition < machine.floor {
+        return Err(Rejection::PartitionDeleted { partition }.into());
+    }
     settings.validate()?;
     if let Some(queue) = queue {
         queue.validate()?;

@@ -47,9 +47,11 @@ pub(super) fn apply(
     let Context { view, stamp, batch, effects, .. } = context;
     let now_ms = stamp.time_ms;
     let Some(state) = machine.rows.get_mut(&partition) else {
-        // A command to create it may still be under way: this trace refuses it.
-        machine.rows.insert(partition, Box::new(Partitions::never_created(now_ms)));
-        machine.put(partition, batch);
+        // A command to create it may still be under way: the floor or this marker refuses it.
+        if partition >= machine.floor {
+            machine.rows.insert(partition, Box::new(Partitions::never_created(now_ms)));
+            machine.put(partition, batch);
+        }
         return Ok(Reply::PartitionDeleted { remaining: 0 });
     };
     match state.phase {
@@ -57,9 +59,9 @@ pub(super) fn apply(
         Phase::Deleting { .. } => {}
         Phase::Live | Phase::Draining { .. } => {
             state.phase = Phase::Deleting { since_ms: now_ms };
-            batch.delete_range(Family::State, key::positions(machine.space, partition));
+            machine.queues.clear(view, batch, key::positions(machine.space, partition))?;
             if machine.queues.get(partition).is_some() {
-                machine.queues.delete(partition, batch);
+                machine.queues.delete(view, batch, partition, state.log_end_offset)?;
                 effects.push(Effect::QueueChanged { queue: partition });
             }
             effects.push(Effect::PartitionDeleted { partition });
@@ -79,6 +81,12 @@ pub(super) fn apply(
     if remaining == 0 {
         state.phase = Phase::Deleted { since_ms: now_ms };
         state.epochs.clear();
+        machine.producers.uncache(partition);
+        if partition < machine.floor {
+            machine.rows.remove(&partition);
+            batch.delete(Family::State, key::partition(machine.space, partition));
+            return Ok(Reply::PartitionDeleted { remaining });
+        }
     }
     machine.put(partition, batch);
     Ok(Reply::PartitionDeleted { remaining })

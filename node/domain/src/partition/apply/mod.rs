@@ -6,6 +6,7 @@ mod create;
 mod delete;
 mod expire;
 mod follow;
+mod forget;
 mod position;
 mod settings;
 mod trim;
@@ -154,6 +155,10 @@ impl Partitions {
             Command::Expire { limit } => Ok(expire::apply(self, context, *limit)?),
             Command::CommitPositions(positions) => position::commit(self, context, positions),
             Command::ForgetPositions(positions) => position::forget(self, context, positions),
+            Command::ForgetDeleted { below, limit } => {
+                Ok(forget::deleted(self, context, *below, *limit)?)
+            }
+            Command::ForgetOrigins(rows) => Ok(forget::origins(self, context, rows)),
             Command::Follow { level } => follow::apply(self, context, *level),
         }
     }

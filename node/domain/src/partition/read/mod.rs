@@ -13,7 +13,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 
 pub use self::batches::{Limit, Plan, batches_from};
 pub use self::timestamp::{Search, batch_at_timestamp, batch_of_max_timestamp};
-use super::command::PositionOf;
+use super::command::{OriginRow, PositionOf};
 use super::position::Position;
 use super::retention;
 use super::sequence::ProducerState;
@@ -22,6 +22,7 @@ use crate::catalog::FeatureLevel;
 use crate::codec;
 
 const LEVEL_VERSION: u8 = 1;
+const FLOOR_VERSION: u8 = 1;
 
 /// A record batch of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +62,47 @@ pub(super) fn decode_level(shard: ShardId, row: &[u8]) -> Result<FeatureLevel, E
 
 pub(super) fn encode_level(level: FeatureLevel) -> Bytes {
     codec::encode(LEVEL_VERSION, &level)
+}
+
+/// The id below which no partition can be created, and below which none has a marker.
+///
+/// # Errors
+/// Of storage.
+pub fn floor(view: &dyn View, space: Space) -> Result<PartitionId, Error> {
+    let row = view.get(Family::State, &key::floor::row(space))?;
+    let Some(row) = row else { return Ok(PartitionId(0)) };
+    codec::decode(FLOOR_VERSION, &row)
+        .map(PartitionId)
+        .map_err(|fault| Error::corrupt_row(space.shard, "floor", fault.to_string()))
+}
+
+pub(super) fn encode_floor(floor: PartitionId) -> Bytes {
+    codec::encode(FLOOR_VERSION, &floor.0)
+}
+
+/// A shard's origin rows of one kind after `after`, at most `limit`.
+///
+/// # Errors
+/// Of storage.
+pub fn origins(
+    view: &dyn View,
+    space: Space,
+    renumbered: bool,
+    after: Option<OriginRow>,
+    limit: usize,
+) -> Result<Vec<OriginRow>, Error> {
+    let mut range = key::queue::all_origins(space, renumbered);
+    if let Some(after) = after {
+        range = range.after(&after.key(space));
+    }
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let short = || Error::corrupt_row(space.shard, "origin", "its key is too short");
+    let decode = |(row_key, _): &Row| {
+        let queue = key::partition_of(row_key).ok_or_else(short)?;
+        let source = key::queue::target_of(row_key).ok_or_else(short)?;
+        Ok(OriginRow { queue, source, renumbered })
+    };
+    rows.iter().map(decode).collect()
 }
 
 /// The state of a partition, in any phase.

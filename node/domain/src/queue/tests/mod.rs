@@ -7,6 +7,7 @@ mod costs;
 mod done;
 mod draining;
 mod failures;
+mod forgetting;
 mod frozen;
 mod immediate;
 mod limits;
