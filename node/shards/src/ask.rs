@@ -247,6 +247,8 @@ fn served(command: &partition::Command) -> Retries {
         | Command::DeleteRecords { before: Some(_), .. }
         | Command::Expire { .. }
         | Command::ForgetPositions(_)
+        | Command::ForgetDeleted { .. }
+        | Command::ForgetOrigins(_)
         | Command::Follow { .. } => Retries::Safe,
         // They only rise; a reset with a generation is done once.
         Command::CommitPositions(positions) => {
