@@ -3,13 +3,13 @@
 //! The limits count the time for which this leader has seen no progress, not the time since the
 //! deletion: an outage, or the age of a restored backup, must not use them up.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kontiki_domain::catalog::FeatureLevel;
 use kontiki_domain::mutant::{self, Mutant};
-use kontiki_domain::partition::{Command, read};
+use kontiki_domain::partition::{Command, Phase, read};
 use kontiki_domain::queue::read as rows;
 use kontiki_raft::Shard;
 use kontiki_shards::Node;
@@ -30,6 +30,8 @@ pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
 
 /// The next step for a deleted partition.
 pub(crate) enum Next {
+    /// Its rows are gone, and it can't be created again.
+    Done,
     Delete,
     /// Messages are in transit.
     Wait,
@@ -40,7 +42,6 @@ pub(crate) enum Next {
 /// The last progress of a draining queue.
 #[derive(Debug, Clone, Copy)]
 struct Progress {
-    shard: ShardId,
     moving: u64,
     /// All of its messages wait for a queue or exchange that doesn't exist.
     is_target_missing: bool,
@@ -52,7 +53,7 @@ struct Progress {
 /// The draining queues of the shards that this node leads.
 #[derive(Debug, Default)]
 pub(crate) struct Drains {
-    progress: Mutex<HashMap<PartitionId, Progress>>,
+    progress: Mutex<BTreeMap<(ShardId, PartitionId), Progress>>,
     /// Messages that were given up on.
     pub(crate) discarded: Counter,
 }
@@ -60,12 +61,12 @@ pub(crate) struct Drains {
 impl Drains {
     /// Forgets the queues of all other shards.
     pub(crate) fn retain(&self, keep: impl Fn(&ShardId) -> bool) {
-        self.lock().retain(|_, progress| keep(&progress.shard));
+        self.lock().retain(|(shard, _), _| keep(shard));
     }
 
     /// Whether a queue was last seen with messages in transit.
-    pub(crate) fn is_waiting(&self, queue: PartitionId) -> bool {
-        self.lock().contains_key(&queue)
+    pub(crate) fn is_waiting(&self, shard: ShardId, queue: PartitionId) -> bool {
+        self.lock().contains_key(&(shard, queue))
     }
 
     /// The waiting queues of a shard. Those beyond its share are marked to be discarded.
@@ -73,13 +74,14 @@ impl Drains {
         let shards = node.catalog.look(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
         let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
         let mut all = self.lock();
-        let mut waiting: Vec<_> = all.iter_mut().filter(|(_, it)| it.shard == shard).collect();
-        waiting.sort_unstable_by_key(|(queue, progress)| (progress.at, **queue));
+        let of_shard = all.range_mut((shard, PartitionId(0))..=(shard, PartitionId(u64::MAX)));
+        let mut waiting: Vec<_> = of_shard.map(|((_, queue), it)| (*queue, it)).collect();
+        waiting.sort_unstable_by_key(|(queue, progress)| (progress.at, *queue));
         let excess = waiting.len().saturating_sub(share as usize);
         for (rank, (_, progress)) in waiting.iter_mut().enumerate() {
             progress.is_excess = rank < excess;
         }
-        waiting.into_iter().map(|(queue, _)| *queue).collect()
+        waiting.into_iter().map(|(queue, _)| queue).collect()
     }
 
     /// Decides from the rows, so that a queue that waits costs no commands.
@@ -91,19 +93,23 @@ impl Drains {
     ) -> Result<Next, Error> {
         let (view, space) = shard.view();
         let partition = read::partition(view.as_ref(), space, queue)?;
+        let is_purged = match &partition {
+            Some(state) => matches!(state.phase, Phase::Deleted { .. }),
+            None => queue < read::floor(view.as_ref(), space)?,
+        };
         let is_draining = partition.is_some_and(|state| state.draining_since_ms().is_some());
         let state = rows::queue(view.as_ref(), space, queue)?;
         let Some(state) = state.filter(|state| is_draining && state.moving() > 0) else {
-            self.lock().remove(&queue);
-            return Ok(Next::Delete);
+            self.lock().remove(&(shard.id(), queue));
+            return Ok(if is_purged { Next::Done } else { Next::Delete });
         };
         let is_target_missing = state.in_outbox() == 0
             && rows::parked_targets(view.as_ref(), space, queue, None, 2)? == [rows::NOWHERE];
         let moving = state.moving();
         let at = Instant::now();
-        let now = Progress { shard: shard.id(), moving, is_target_missing, at, is_excess: false };
+        let now = Progress { moving, is_target_missing, at, is_excess: false };
         let mut all = self.lock();
-        let last = all.entry(queue).or_insert(now);
+        let last = all.entry((shard.id(), queue)).or_insert(now);
         if (last.moving, last.is_target_missing) != (moving, is_target_missing) {
             *last = now;
         }
@@ -129,7 +135,7 @@ impl Drains {
             .look(|catalog| Some(catalog.topic(catalog.partition(partition)?.topic)?.name.clone()));
         let limit = node.options.timers.purge_rows;
         node.ask_in_time(shard.id(), Command::DeletePartition { partition, limit }).await?;
-        self.lock().remove(&partition);
+        self.lock().remove(&(shard.id(), partition));
         self.discarded.inc_by(messages);
         tracing::warn!(
             queue = name.unwrap_or_default(),
@@ -141,7 +147,7 @@ impl Drains {
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<PartitionId, Progress>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(ShardId, PartitionId), Progress>> {
         self.progress.lock().expect("nothing panics under this lock")
     }
 }

@@ -8,6 +8,7 @@
 //! * [`settings`], [`queue_settings`], `error_classes`: settings as texts
 //! * [`metadata`]: nodes, topics, partitions and who leads them
 //! * `drain`: deleted queues that still hand over messages
+//! * `forget`: the last rows that refer to deleted partitions
 //! * `sizes`: what is in partitions
 //! * `reconcile`: partitions become what the catalog says; `retention`: records leave
 
@@ -20,6 +21,7 @@ mod delete;
 mod describe;
 mod drain;
 mod error_classes;
+mod forget;
 mod list;
 pub mod metadata;
 pub mod queue_settings;
@@ -133,7 +135,8 @@ impl Topics {
     pub async fn run(&self) {
         tokio::join!(
             reconcile::run(&self.node, &self.drains),
-            retention::run(&self.node, &self.retained_batches)
+            retention::run(&self.node, &self.retained_batches),
+            forget::run(&self.node)
         );
     }
 

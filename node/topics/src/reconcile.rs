@@ -5,12 +5,12 @@
 //! Whoever creates or changes a topic does this too; what is done here is what was interrupted.
 //! Memory: some 40 bytes for each partition that this node leads.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
-use kontiki_domain::catalog::{self, Catalog, CatalogVersion};
+use kontiki_domain::catalog::{self, Catalog, CatalogVersion, FeatureLevel};
 use kontiki_domain::partition::{self, read};
 use kontiki_domain::queue::QueueSettings;
 use kontiki_domain::settings::Settings;
@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 use kontiki_shards::{Error, Node, leads, sound};
 
-use crate::AT_ONCE;
 use crate::drain::{self, Drains, Next};
+use crate::{AT_ONCE, forget};
 
 /// How often everything is compared although nothing seems to have changed.
 const ALL_AGAIN: Duration = Duration::from_secs(300);
@@ -37,12 +37,14 @@ pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
 /// What was found to be as it should.
 #[derive(Debug, Default)]
 struct Reconciler {
-    /// The catalog, and the terms in which shards are led, of the last comparison that found
-    /// nothing left to do but to poll draining queues.
-    settled: Option<(CatalogVersion, BTreeMap<ShardId, u64>)>,
+    /// The catalog's version at the last comparison, if that found nothing left to do but to poll
+    /// draining queues. While `terms` stay, only topics that have changed since are compared.
+    settled: Option<CatalogVersion>,
     terms: BTreeMap<ShardId, u64>,
     /// Settings version by partition.
     known: HashMap<ShardId, HashMap<PartitionId, u64>>,
+    /// Shards that have no markers of deleted partitions to remove.
+    unmarked: BTreeSet<ShardId>,
     all_again: Option<Instant>,
 }
 
@@ -67,33 +69,55 @@ impl Reconciler {
         let shards = node.led();
         let term = |shard: &Shard| (shard.id(), shard.role().term);
         let terms: BTreeMap<ShardId, u64> = shards.iter().map(term).collect();
-        let version = node.catalog.look(Catalog::version);
         let now = Instant::now();
         if self.all_again.is_none_or(|at| at <= now) {
             self.all_again = Some(now + ALL_AGAIN);
             self.known.clear();
+            self.unmarked.clear();
             self.settled = None;
         }
-        let state = (version, terms);
-        let is_unchanged = self.settled.as_ref() == Some(&state);
         // What another leader may have changed is looked at anew.
-        let is_same = |id: &ShardId| state.1.get(id).is_some_and(|t| self.terms.get(id) == Some(t));
+        let is_same = |id: &ShardId| terms.get(id).is_some_and(|t| self.terms.get(id) == Some(t));
         self.known.retain(|id, _| is_same(id));
+        self.unmarked.retain(is_same);
         drains.retain(is_same);
-        self.terms.clone_from(&state.1);
+        let since = self.settled.take().filter(|_| self.terms == terms);
+        self.terms = terms;
+        for shard in &shards {
+            self.known.entry(shard.id()).or_default();
+        }
+        let (version, next_partition, mut changed) = node.catalog.look(|catalog| {
+            (catalog.version(), catalog.next_partition(), unsettled(catalog, since, &self.known))
+        });
         let mut settled = true;
         for shard in &shards {
             let waiting = drains.poll(node, shard.id());
-            let items = if is_unchanged {
-                node.catalog.look(|catalog| draining(catalog, &waiting))
-            } else {
+            let mut items = changed.remove(&shard.id()).unwrap_or_default();
+            items.retain(|item| !drains.is_waiting(shard.id(), item.partition));
+            items.extend(node.catalog.look(|catalog| draining(catalog, &waiting)));
+            if since != Some(version) {
                 settled &= follow(node, shard).await;
-                let known = self.known.entry(shard.id()).or_default();
-                node.catalog.look(|catalog| unsettled(catalog, shard.id(), known))
-            };
+            }
             settled &= self.bring(node, shard, drains, &items).await;
+            let floor = self.first_missing(shard.id(), &items).unwrap_or(next_partition);
+            if node.is_at(FeatureLevel::FORGET_DELETED)
+                && !self.unmarked.contains(&shard.id())
+                && forget::markers(node, shard, floor).await
+                && floor == next_partition
+            {
+                self.unmarked.insert(shard.id());
+            }
         }
-        self.settled = settled.then_some(state);
+        self.settled = settled.then_some(version);
+    }
+
+    /// The lowest id that may still have to be created. Active partitions that are not among
+    /// `items` are known to exist.
+    fn first_missing(&self, shard: ShardId, items: &[Item]) -> Option<PartitionId> {
+        let exists =
+            |id: &PartitionId| self.known.get(&shard).is_some_and(|it| it.contains_key(id));
+        let live = items.iter().filter(|item| item.wanted != Wanted::Gone);
+        live.map(|item| item.partition).filter(|id| !exists(id)).min()
     }
 
     /// Brings partitions of a shard to what they should be; returns whether each is, or drains.
@@ -120,13 +144,20 @@ impl Reconciler {
                         known.remove(&item.partition);
                         purged.entry(item.topic).or_default().push(item.partition);
                     }
-                    (false, _) => settled &= drains.is_waiting(item.partition),
+                    (false, _) => settled &= drains.is_waiting(shard.id(), item.partition),
                 }
             }
         }
-        for (topic, partitions) in purged {
+        if !purged.is_empty() {
+            self.unmarked.remove(&shard.id());
+        }
+        let reports = stream::iter(purged).map(|(topic, partitions)| async move {
             let command = catalog::Command::PartitionsPurged { topic, partitions };
-            if let Err(error) = node.ask_catalog(command, node.default_deadline()).await {
+            (topic, node.ask_catalog(command, node.default_deadline()).await)
+        });
+        let mut reports = reports.buffer_unordered(AT_ONCE);
+        while let Some((topic, reported)) = reports.next().await {
+            if let Err(error) = reported {
                 tracing::debug!(%topic, %error, "a purged topic is reported later");
                 settled = false;
             }
@@ -154,16 +185,21 @@ async fn follow(node: &Arc<Node>, shard: &Shard) -> bool {
     }
 }
 
-/// What the catalog says of a shard's partitions, but for what is known to be so.
-fn unsettled(catalog: &Catalog, shard: ShardId, known: &HashMap<PartitionId, u64>) -> Vec<Item> {
-    let mut items = Vec::new();
-    for topic in catalog.topics() {
+/// The work for each shard of `known` that follows from the catalog's changes after a version.
+fn unsettled(
+    catalog: &Catalog,
+    since: Option<CatalogVersion>,
+    known: &HashMap<ShardId, HashMap<PartitionId, u64>>,
+) -> BTreeMap<ShardId, Vec<Item>> {
+    let mut items: BTreeMap<ShardId, Vec<Item>> = BTreeMap::new();
+    for topic in catalog.topics_changed_since(since) {
         let wanted = if topic.is_active() {
             Wanted::Live { settings_version: topic.settings_version }
         } else {
             Wanted::Gone
         };
-        for place in topic.partitions.iter().filter(|place| place.shard == shard) {
+        for place in &topic.partitions {
+            let Some(known) = known.get(&place.shard) else { continue };
             let so = match wanted {
                 Wanted::Live { settings_version } => {
                     known.get(&place.partition).is_some_and(|known| *known >= settings_version)
@@ -171,7 +207,8 @@ fn unsettled(catalog: &Catalog, shard: ShardId, known: &HashMap<PartitionId, u64
                 Wanted::Gone => false,
             };
             if !so {
-                items.push(Item { topic: topic.topic, partition: place.partition, wanted });
+                let item = Item { topic: topic.topic, partition: place.partition, wanted };
+                items.entry(place.shard).or_default().push(item);
             }
         }
     }
@@ -259,6 +296,7 @@ async fn purge(
     match sound(shard, drains.next(node, shard, partition)).await {
         None | Some(Next::Wait) => return Ok(false),
         Some(Next::Discard(messages)) => drains.discard(node, shard, partition, messages).await?,
+        Some(Next::Done) => return Ok(true),
         Some(Next::Delete) => {}
     }
     while leads(shard) {

@@ -2,14 +2,16 @@
 //! producers to forget.
 //!
 //! A round takes at most [`ROUND`], however many partitions there are, and one look is two short
-//! reads of rows. Memory: some 40 bytes for each partition that this node leads.
+//! reads of rows. It follows the catalog, so deleted partitions cost nothing.
+//! Memory: some 40 bytes for each partition that this node leads.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
-use kontiki_domain::partition::{self, DELETED_KEPT_MS, PartitionState, Phase, read};
+use kontiki_domain::catalog::{Catalog, FeatureLevel, Topic};
+use kontiki_domain::partition::{self, PartitionState, read};
 use kontiki_raft::Shard;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
@@ -21,6 +23,9 @@ use crate::AT_ONCE;
 
 /// The longest time in which every partition is looked at once.
 const ROUND: Duration = Duration::from_secs(60);
+/// How often old markers of deleted partitions are removed, in a cluster that is below
+/// [`FeatureLevel::FORGET_DELETED`].
+const MARKERS_EVERY: Duration = Duration::from_secs(3_600);
 
 pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let options = &node.options.timers;
@@ -28,6 +33,7 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let expiry = Duration::from_millis(options.expiry_check_ms);
     let mut sweep = Sweep { retained: retained.clone(), ..Sweep::default() };
     let mut expire_at = Instant::now() + expiry;
+    let mut markers_at = Instant::now() + MARKERS_EVERY;
     loop {
         // Where expiry is asked for more often than retention, partitions are looked at as often.
         tokio::time::sleep(tick.min(expiry)).await;
@@ -36,21 +42,46 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
         let hosted = |shard: &Shard| node.catalog.look(|c| c.partitions_on(shard.id())) as usize;
         let all: usize = shards.iter().map(hosted).sum();
         let mut quota = quota(all, options.partitions_at_once, tick.min(expiry));
-        // At most once around.
-        let mut finished = 0;
-        while quota > 0 && finished < shards.len() {
-            let Some(shard) = sweep.current(&shards) else { break };
-            let looked = sweep.look(node, shard, quota).await;
-            quota -= looked.min(quota);
-            finished += usize::from(sweep.at.is_some_and(|(id, _)| id != shard.id()));
+        // To the end, and at most once more from the beginning.
+        let mut ends_left: u8 = if sweep.next == PartitionId(0) { 1 } else { 2 };
+        while quota > 0 && ends_left > 0 && !shards.is_empty() {
+            let page = quota.min(options.partitions_at_once);
+            let found = node.catalog.look(|catalog| active(catalog, &shards, sweep.next, page));
+            quota -= found.len();
+            let last = found.last().filter(|_| found.len() == page);
+            sweep.next = last.map_or(PartitionId(0), |(id, _)| PartitionId(id.0 + 1));
+            ends_left -= u8::from(last.is_none());
+            sweep.look(node, found).await;
         }
         if Instant::now() >= expire_at {
             expire_at = Instant::now() + expiry;
+            let is_hour_over = Instant::now() >= markers_at;
+            if is_hour_over {
+                markers_at = Instant::now() + MARKERS_EVERY;
+            }
+            let has_markers = is_hour_over && !node.is_at(FeatureLevel::FORGET_DELETED);
             for shard in shards.iter().filter(|shard| leads(shard)) {
-                sweep.expire(node, shard).await;
+                if sweep.take_due(node, shard) || has_markers {
+                    expire(node, shard).await;
+                }
             }
         }
     }
+}
+
+/// The next partitions of active topics on some shards, at most `limit`.
+fn active(
+    catalog: &Catalog,
+    shards: &[Shard],
+    first: PartitionId,
+    limit: usize,
+) -> Vec<(PartitionId, Shard)> {
+    let shards: BTreeMap<ShardId, &Shard> = shards.iter().map(|it| (it.id(), it)).collect();
+    let found = catalog.partitions_from(first).filter_map(|(id, place)| {
+        let shard = *shards.get(&place.shard)?;
+        catalog.topic(place.topic).is_some_and(Topic::is_active).then(|| (id, shard.clone()))
+    });
+    found.take(limit).collect()
 }
 
 /// How many partitions to look at in one tick, so that a round doesn't take too long.
@@ -74,61 +105,44 @@ struct Due {
 struct Sweep {
     /// Batches that were removed.
     retained: Counter,
-    /// Where the round is: the shard, and the last partition of it that was looked at.
-    at: Option<(ShardId, Option<PartitionId>)>,
+    /// The partition with which the round continues.
+    next: PartitionId,
     producers: HashMap<ShardId, HashMap<PartitionId, Due>>,
 }
 
 impl Sweep {
-    /// The shard whose turn it is. They are in the order of their numbers.
-    fn current<'a>(&mut self, shards: &'a [Shard]) -> Option<&'a Shard> {
-        let (id, _) = self.at.unwrap_or_default();
-        let next = shards.iter().filter(|shard| shard.id() >= id).min_by_key(|shard| shard.id());
-        let shard = next.or_else(|| shards.iter().min_by_key(|shard| shard.id()))?;
-        if shard.id() != id {
-            self.at = Some((shard.id(), None));
-        }
-        Some(shard)
-    }
-
-    /// Looks at some partitions of a shard; returns how many.
-    async fn look(&mut self, node: &Arc<Node>, shard: &Shard, quota: usize) -> usize {
-        let page = quota.min(node.options.timers.partitions_at_once);
-        let (_, after) = self.at.unwrap_or_default();
-        let (view, space) = shard.view();
-        let found = read::partitions(view.as_ref(), space, after, page);
-        let Some(found) = sound(shard, found).await else {
-            self.at = Some((ShardId(shard.id().0 + 1), None));
-            return 0;
-        };
-        // Nothing more: the next shard.
-        self.at = match found.last() {
-            Some((last, _)) if found.len() == page => Some((shard.id(), Some(*last))),
-            Some(_) | None => Some((ShardId(shard.id().0 + 1), None)),
-        };
-        let now_ms = shard.time_ms();
-        let retained_ms = now_ms.min(node.time_ms());
-        let count = found.len();
+    /// Applies retention to some partitions.
+    async fn look(&mut self, node: &Arc<Node>, partitions: Vec<(PartitionId, Shard)>) {
         let mut due = Vec::new();
-        for (id, state) in found {
-            let retain = read::retention_due(view.as_ref(), space, id, &state, retained_ms);
-            match sound(shard, retain).await {
-                None => return count,
-                Some(true) => due.push(id),
-                Some(false) => {}
-            }
-            let noted = self.note(shard, id, &state, now_ms);
-            if sound(shard, noted).await.is_none() {
-                return count;
+        for (id, shard) in partitions {
+            let is_due = self.inspect(node, &shard, id);
+            if sound(&shard, is_due).await == Some(true) {
+                due.push((id, shard));
             }
         }
-        let retained = stream::iter(due).map(|id| retain(node, shard, id, &self.retained));
+        let counter = &self.retained;
+        let retained = stream::iter(due)
+            .map(|(id, shard)| async move { retain(node, &shard, id, counter).await });
         retained.buffer_unordered(AT_ONCE).collect::<()>().await;
         tokio::task::yield_now().await;
-        count
     }
 
-    /// Notes when a partition has something to forget.
+    /// Returns whether retention would remove something.
+    fn inspect(
+        &mut self,
+        node: &Node,
+        shard: &Shard,
+        id: PartitionId,
+    ) -> Result<bool, kontiki_storage::Error> {
+        let (view, space) = shard.view();
+        let state = read::partition(view.as_ref(), space, id)?;
+        let Some(state) = state.filter(PartitionState::is_live) else { return Ok(false) };
+        let now_ms = shard.time_ms();
+        self.note(shard, id, &state, now_ms)?;
+        read::retention_due(view.as_ref(), space, id, &state, now_ms.min(node.time_ms()))
+    }
+
+    /// Notes when a partition has a producer to forget.
     fn note(
         &mut self,
         shard: &Shard,
@@ -138,48 +152,44 @@ impl Sweep {
     ) -> Result<(), kontiki_storage::Error> {
         let known = self.producers.entry(shard.id()).or_default();
         let settings_version = state.settings_version;
-        let at_ms = match state.phase {
-            Phase::Draining { .. } | Phase::Deleting { .. } => i64::MAX,
-            Phase::Deleted { since_ms } => since_ms.saturating_add(DELETED_KEPT_MS),
-            Phase::Live => match known.get(&id) {
-                // Who appends later is to be forgotten later.
-                Some(due) if due.settings_version == settings_version && due.at_ms > now_ms => {
-                    due.at_ms
-                }
-                Some(_) | None => {
-                    let (view, space) = shard.view();
-                    let limit = state.settings.producers_max as usize;
-                    let producers = read::producers(view.as_ref(), space, id, limit)?;
-                    let oldest = producers.iter().map(|(_, producer)| producer.last_append_ms());
-                    let oldest = oldest.min().unwrap_or(now_ms);
-                    oldest.saturating_add(state.settings.producer_expiry_ms)
-                }
-            },
-        };
+        // A producer that appends later is forgotten later.
+        let is_valid = |due: &Due| due.settings_version == settings_version && due.at_ms > now_ms;
+        if known.get(&id).is_some_and(is_valid) {
+            return Ok(());
+        }
+        let (view, space) = shard.view();
+        let limit = state.settings.producers_max as usize;
+        let producers = read::producers(view.as_ref(), space, id, limit)?;
+        let oldest = producers.iter().map(|(_, producer)| producer.last_append_ms());
+        let at_ms =
+            oldest.min().unwrap_or(now_ms).saturating_add(state.settings.producer_expiry_ms);
         known.insert(id, Due { settings_version, at_ms });
         Ok(())
     }
 
-    /// Forgets the producers of a shard, if any are due.
-    async fn expire(&mut self, node: &Arc<Node>, shard: &Shard) {
+    /// Drops the notes of deleted partitions and those that are due; returns whether any were due.
+    fn take_due(&mut self, node: &Node, shard: &Shard) -> bool {
         let now_ms = shard.time_ms();
-        let Some(known) = self.producers.get_mut(&shard.id()) else { return };
+        let Some(known) = self.producers.get_mut(&shard.id()) else { return false };
+        node.catalog.look(|catalog| known.retain(|id, _| !catalog.is_purged(*id)));
         let before = known.len();
         // Those that are due are looked at anew in the next round.
         known.retain(|_, due| due.at_ms > now_ms);
-        if known.len() == before {
-            return;
-        }
-        let limit = node.options.timers.expiry_producers;
-        while leads(shard) {
-            let command = partition::Command::Expire { limit };
-            match node.ask_in_time(shard.id(), command).await {
-                Ok(partition::Reply::Expired { more: true, .. }) => {}
-                Ok(_) => return,
-                Err(error) => {
-                    tracing::debug!(shard = %shard.id(), %error, "producers are kept for now");
-                    return;
-                }
+        known.len() < before
+    }
+}
+
+/// Forgets a shard's idle producers and old markers.
+async fn expire(node: &Node, shard: &Shard) {
+    let limit = node.options.timers.expiry_producers;
+    while leads(shard) {
+        let command = partition::Command::Expire { limit };
+        match node.ask_in_time(shard.id(), command).await {
+            Ok(partition::Reply::Expired { more: true, .. }) => {}
+            Ok(_) => return,
+            Err(error) => {
+                tracing::debug!(shard = %shard.id(), %error, "producers are kept for now");
+                return;
             }
         }
     }
