@@ -503,6 +503,11 @@ impl Consumers {
         });
     }
 
+    /// All queues of which anything is known.
+    pub(crate) fn queues(&self) -> Vec<PartitionId> {
+        self.0.lock().expect("nothing panics under this lock").keys().copied().collect()
+    }
+
     /// A queue is gone.
     pub(crate) fn forget(&self, queue: PartitionId) {
         self.0.lock().expect("nothing panics under this lock").remove(&queue);
