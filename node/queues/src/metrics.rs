@@ -54,7 +54,12 @@ impl DeadLetters {
         counts.insert(queue, (Instant::now(), before + messages));
     }
 
-    /// Those of the queues that have a name, at most so many: those that had one last.
+    /// Forgets all other queues.
+    pub(crate) fn retain(&self, is_there: impl Fn(PartitionId) -> bool) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| is_there(*queue));
+    }
+
+    /// Of the queues that have a name, the `most` that had a dead letter last.
     pub(crate) fn shown(
         &self,
         most: usize,

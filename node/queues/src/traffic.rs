@@ -1,8 +1,8 @@
 //! Bytes of messages that came into each queue, and went to consumers, through this node. How many
 //! messages that were is in the totals of the queue, which all its replicas have.
 //!
-//! Memory: some 100 bytes for each queue that had any; those of deleted ones go when somebody
-//! looks.
+//! Memory: some 100 bytes for each queue that had any; those of deleted ones go within
+//! seconds (`unused`).
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,10 +35,15 @@ impl Traffic {
         })
     }
 
+    /// Forgets all other queues.
+    pub(crate) fn retain(&self, is_there: impl Fn(TopicId) -> bool) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| is_there(*queue));
+    }
+
     /// In and out, of the queues that are there.
     pub(crate) fn all(&self, is_there: impl Fn(TopicId) -> bool) -> Vec<(TopicId, [u64; 2])> {
-        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|queue, _| is_there(*queue));
+        self.retain(is_there);
+        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let bytes = |bytes: &Bytes| bytes.0.each_ref().map(|count| count.load(Ordering::Relaxed));
         all.iter().map(|(queue, counts)| (*queue, bytes(counts))).collect()
     }

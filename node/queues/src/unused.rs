@@ -39,20 +39,22 @@ pub const CONSUMED_LABEL: &str = "kontiki.consumed";
 
 pub(super) async fn run(queues: &Arc<Queues>) {
     let mut found: Option<(CatalogVersion, BTreeMap<ShardId, u64>)> = None;
+    let mut pruned: Option<CatalogVersion> = None;
     let (mut find_at, mut tidy_at) = (Instant::now(), Instant::now() + TIDY);
     loop {
         tokio::time::sleep(LOOK).await;
         let shards: BTreeMap<ShardId, Shard> =
             queues.node.led().into_iter().map(|shard| (shard.id(), shard)).collect();
         let now = Instant::now();
-        if now >= find_at {
-            let terms = shards.iter().map(|(id, shard)| (*id, shard.role().term)).collect();
-            let state = (queues.node.catalog.look(Catalog::version), terms);
-            if found.as_ref() != Some(&state) {
-                find(queues, &state.1);
-                found = Some(state);
-                find_at = now + FIND_AGAIN;
-            }
+        let terms: BTreeMap<ShardId, u64> =
+            shards.iter().map(|(id, shard)| (*id, shard.role().term)).collect();
+        found.take_if(|(_, known)| *known != terms);
+        let version = queues.node.catalog.look(Catalog::version);
+        let since = found.as_ref().map(|(version, _)| *version);
+        if now >= find_at && since != Some(version) {
+            find(queues, since, &terms);
+            found = Some((version, terms));
+            find_at = now + FIND_AGAIN;
         }
         // Collected first: the others are to be looked at in time.
         let (mut going, mut labelling) = (Vec::new(), Vec::new());
@@ -70,16 +72,33 @@ pub(super) async fn run(queues: &Arc<Queues>) {
         join_all(labelling).await;
         if now >= tidy_at {
             queues.consumers.tidy(|shard| shards.contains_key(&shard));
+            if pruned.replace(version) != Some(version) {
+                forget_deleted(queues);
+            }
             tidy_at = now + TIDY;
         }
     }
 }
 
-/// Notes the queues that may go by themselves, and forgets those that are gone.
-fn find(queues: &Arc<Queues>, terms: &BTreeMap<ShardId, u64>) {
+/// Frees the memory that this node has for deleted queues.
+fn forget_deleted(queues: &Queues) {
+    let mut gone = queues.consumers.queues();
+    queues.node.catalog.look(|catalog| {
+        gone.retain(|queue| catalog.is_purged(*queue));
+        queues.traffic.retain(|queue| catalog.topic(queue).is_some());
+        queues.metrics.queue.dead_letters.retain(|queue| !catalog.is_purged(queue));
+    });
+    for queue in gone {
+        queues.consumers.forget(queue);
+    }
+}
+
+/// Notes the queues that may go by themselves, among those that changed after a version, and
+/// forgets those that are gone.
+fn find(queues: &Arc<Queues>, since: Option<CatalogVersion>, terms: &BTreeMap<ShardId, u64>) {
     let transient: Vec<_> = queues.node.catalog.look(|catalog| {
-        let topics = catalog.active_topics();
-        let some = topics.filter_map(|topic| {
+        let topics = catalog.topics_changed_since(since).into_iter();
+        let some = topics.filter(|topic| topic.is_active()).filter_map(|topic| {
             let settings = topic.queue.as_ref().filter(|settings| settings.is_transient())?;
             let at = topic.partitions.first()?;
             terms.get(&at.shard).map(|term| (at.partition, at.shard, *term, settings.clone()))
