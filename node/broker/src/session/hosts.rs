@@ -87,6 +87,22 @@ impl Session {
         call.done(self.change_parameters(Command::ClearParameter(key)).await)
     }
 
+    /// How many queues and declared streams a virtual host has, for its limit: whether the client
+    /// may see them or not.
+    ///
+    /// # Errors
+    /// The node's catalog is not current.
+    pub fn queue_count(&self, host: &str) -> Result<usize, Error> {
+        let catalog = &self.rooms.node.catalog;
+        catalog.require_current()?;
+        Ok(catalog.look(|catalog| {
+            let declared = catalog.parameters().of(Component::Stream, Some(host));
+            let topics =
+                declared.filter_map(|row| catalog.topic_named(&host::native(host, &row.key.name)));
+            catalog.queues_in_host(host) + topics.filter(|topic| topic.queue.is_none()).count()
+        }))
+    }
+
     /// The id of a topic that is no queue, if it is there and the client may see it.
     #[must_use]
     pub fn stream_id(&self, name: &str) -> Option<u64> {

@@ -1,5 +1,6 @@
 //! Binding and unbinding of queues, streams and exchanges.
 
+use kontiki_broker::Kind;
 use kontiki_broker::access::{Kind as Thing, Right};
 use kontiki_broker::exchanges::{Argument, Bound, Ends, PatternSyntax, To};
 use kontiki_broker::host::local;
@@ -64,9 +65,34 @@ impl VirtualHost {
     /// # Errors
     /// The node isn't ready.
     pub fn bindings(&self) -> Result<Vec<Binding>, Refusal> {
-        let (mut all, mut ends) = (Vec::new(), Ends { limit: PAGE, ..Ends::default() });
+        self.bindings_between(None, None)
+    }
+
+    /// The same, only from one exchange or to one destination where those are given. No other
+    /// bindings are read.
+    ///
+    /// # Errors
+    /// The node isn't ready.
+    pub fn bindings_between(
+        &self,
+        source: Option<&str>,
+        destination: Option<&Destination>,
+    ) -> Result<Vec<Binding>, Refusal> {
+        let to = destination.map(|destination| match destination {
+            Destination::Exchange(name) => To::Exchange(self.native(name)),
+            Destination::Queue(name) => {
+                let native = self.native(name);
+                let is_stream = self.system.stream_id(&native).is_some();
+                if is_stream { To::Topic(native) } else { To::Queue(native) }
+            }
+        });
+        let source = source.map(|name| self.native(name));
+        let (mut all, mut ends) = (Vec::new(), Ends { source, to, after: 0, limit: PAGE });
         loop {
-            let (page, more) = self.session.list_bindings(&ends)?;
+            let (page, more) = match self.session.list_bindings(&ends) {
+                Err(error) if error.kind == Kind::NotFound => return Ok(Vec::new()),
+                listed => listed?,
+            };
             ends.after = page.last().map_or(0, |last| last.id);
             all.extend(page.into_iter().filter_map(|listed| self.binding(listed.bound)));
             if !more {

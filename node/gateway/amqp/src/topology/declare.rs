@@ -164,7 +164,7 @@ impl VirtualHost {
 
     fn check_room(&self, name: &str) -> Result<(), Refusal> {
         match self.limit("max-queues") {
-            Some(limit) if self.as_system().queues()?.len() >= limit => {
+            Some(limit) if self.system.queue_count(self.name())? >= limit => {
                 Err(Refusal::precondition(format_args!(
                     "cannot declare queue '{name}': queue limit in vhost '{}' ({limit}) is reached",
                     self.name
