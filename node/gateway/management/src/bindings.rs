@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use kontiki_amqp::topology::{Arguments, Binding, Destination, VirtualHost};
+use kontiki_amqp::topology::{Arguments, Binding, Destination, Queue, QueueType, VirtualHost};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ impl Ends {
     }
 
     pub(crate) fn list(&self, host: &VirtualHost) -> Result<Vec<Value>> {
-        matching(host, |binding| self.has(binding))
+        matching(host, Some(&self.source), Some(&self.destination))
     }
 
     pub(crate) fn get(&self, host: &VirtualHost, key: &str) -> Result<Value> {
@@ -53,14 +53,9 @@ impl Ends {
         Ok(host.unbind(self.find(host, key)?).await?)
     }
 
-    fn has(&self, binding: &Binding) -> bool {
-        binding.source == self.source && binding.destination == self.destination
-    }
-
     /// Tools that know a binding without arguments name it by its plain routing key.
     fn find(&self, host: &VirtualHost, key: &str) -> Result<Binding> {
-        let mut all = all(host)?;
-        all.retain(|binding| self.has(binding));
+        let all = between(host, Some(&self.source), Some(&self.destination))?;
         let plain = || all.iter().find(|one| one.key == key && one.arguments.is_empty());
         all.iter()
             .find(|one| properties_key(one) == key)
@@ -73,20 +68,23 @@ impl Ends {
 pub(crate) fn list(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
     let mut all = Vec::new();
     for host in call.all_viewed(host)? {
-        all.extend(matching(&host, |_| true)?);
+        all.extend(matching(&host, None, None)?);
     }
     Ok(all)
 }
 
 pub(crate) fn of_queue(host: &VirtualHost, name: &str) -> Result<Vec<Value>> {
     let queue = Destination::Queue(host.inspect_queue(name)?.name);
-    matching(host, |binding| binding.destination == queue)
+    matching(host, None, Some(&queue))
 }
 
 pub(crate) fn of_exchange(host: &VirtualHost, name: &str, as_source: bool) -> Result<Vec<Value>> {
     let name = host.exchange(exchanges::name(name))?.name;
-    let exchange = Destination::Exchange(name.clone());
-    matching(host, |one| if as_source { one.source == name } else { one.destination == exchange })
+    if as_source {
+        matching(host, Some(&name), None)
+    } else {
+        matching(host, None, Some(&Destination::Exchange(name)))
+    }
 }
 
 pub(crate) fn definition(host: &VirtualHost, binding: &Binding) -> Value {
@@ -100,18 +98,36 @@ pub(crate) fn definition(host: &VirtualHost, binding: &Binding) -> Value {
     })
 }
 
-fn all(host: &VirtualHost) -> Result<Vec<Binding>> {
-    let implicit = host.queues()?.into_iter().map(|queue| Binding {
+/// The bindings with these ends; `None` is any.
+fn between(
+    host: &VirtualHost,
+    source: Option<&str>,
+    destination: Option<&Destination>,
+) -> Result<Vec<Binding>> {
+    let queues = match (source.unwrap_or_default(), destination) {
+        ("", None) => host.queues()?,
+        ("", Some(Destination::Queue(name))) => {
+            // As in the list of all queues, which has no topics that were not declared as streams.
+            let is_listed = |queue: &Queue| queue.kind != QueueType::Stream || queue.is_declared();
+            host.inspect_queue(name).into_iter().filter(is_listed).collect()
+        }
+        _ => Vec::new(),
+    };
+    let implicit = queues.into_iter().map(|queue| Binding {
         source: String::new(),
         destination: Destination::Queue(queue.name.clone()),
         key: queue.name,
         arguments: Arguments::new(),
     });
-    Ok(implicit.chain(host.bindings()?).collect())
+    Ok(implicit.chain(host.bindings_between(source, destination)?).collect())
 }
 
-fn matching(host: &VirtualHost, wanted: impl Fn(&Binding) -> bool) -> Result<Vec<Value>> {
-    Ok(all(host)?.iter().filter(|one| wanted(one)).map(|one| shown(host, one)).collect())
+fn matching(
+    host: &VirtualHost,
+    source: Option<&str>,
+    destination: Option<&Destination>,
+) -> Result<Vec<Value>> {
+    Ok(between(host, source, destination)?.iter().map(|one| shown(host, one)).collect())
 }
 
 fn shown(host: &VirtualHost, binding: &Binding) -> Value {
