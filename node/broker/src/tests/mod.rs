@@ -21,6 +21,7 @@ mod exchanges;
 mod failures;
 mod figures;
 mod foreign;
+mod forgetting;
 mod full_disk;
 mod further_keys;
 mod grouping;
