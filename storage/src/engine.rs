@@ -174,7 +174,8 @@ pub struct EngineStats {
 pub trait Engine: View {
     /// Writes a batch: all of it or nothing, in both families, visible at once. Not durable yet.
     /// Payload bookkeeping in the batch must have been turned into rows, see
-    /// [`Accounting`](crate::Accounting).
+    /// [`Accounting`](crate::Accounting). No concurrent write may put rows into a range that the
+    /// batch deletes: an engine may look them up first, and delete them one by one.
     ///
     /// # Errors
     /// After any error but [`Error::TooLarge`] the engine is poisoned. Low disk space is no error:

@@ -21,6 +21,8 @@ use crate::inventory::Inventory;
 use crate::kept;
 use crate::mark::Mark;
 use crate::options::Options;
+use crate::ranges::SmallRanges;
+use crate::reclaim::{self, DeletedBytes, Reclaimer};
 use crate::recovery::{self, BackgroundSync};
 use crate::reserve::Reserve;
 use crate::suspect;
@@ -32,8 +34,13 @@ use crate::wal::{self, Wal};
 /// What a store takes to open, beside what it replays: its list of files, its options and a log.
 const OPENING_BYTES: u64 = 1 << 20;
 
+/// Free space below which no compaction is requested: one that fills the disk stops all writes.
+const COMPACTION_FREE_BYTES_MIN: u64 = 128 << 20;
+
 /// Rows on disk. Closed when it and all its snapshots are dropped.
 pub struct RocksEngine {
+    /// `None` in tests that run its passes themselves.
+    pub(crate) reclaimer: Option<Reclaimer>,
     pub(crate) store: Arc<Store>,
 }
 
@@ -59,6 +66,7 @@ pub struct Store {
     pub mark: Arc<Mutex<Mark>>,
     wal_bytes: AtomicU64,
     syncs: AtomicU64,
+    pub deleted: DeletedBytes,
 }
 
 impl RocksEngine {
@@ -127,15 +135,29 @@ impl RocksEngine {
             mark,
             wal_bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
+            deleted: DeletedBytes::default(),
         };
         suspect::verify(dir, &store)?;
-        Ok(Arc::new(Self { store: Arc::new(store) }))
+        Self::start(Arc::new(store))
+    }
+
+    fn start(store: Arc<Store>) -> Result<Arc<Self>, Error> {
+        let reclaimer = Reclaimer::start(Arc::clone(&store))
+            .map_err(|e| Error::io("starting the thread that reclaims space", e))?;
+        Ok(Arc::new(Self { reclaimer: Some(reclaimer), store }))
     }
 
     /// The damaged or unreadable file because of which all writes fail, if there is one.
     #[must_use]
     pub fn damage(&self) -> Option<&Error> {
         self.store.damage.get()
+    }
+}
+
+impl Drop for RocksEngine {
+    fn drop(&mut self) {
+        // Snapshots may keep the store open for longer, but nothing is deleted any more.
+        drop(self.reclaimer.take());
     }
 }
 
@@ -149,9 +171,41 @@ fn room_for_opening(dir: &Path, reserve: &Reserve, reserved: u64) -> Result<(), 
     Ok(())
 }
 
+/// Estimated bytes that one batch deletes.
+#[derive(Default)]
+struct Deleted {
+    log: u64,
+    state: u64,
+}
+
+impl Deleted {
+    fn add(&mut self, family: Family, bytes: u64) {
+        match family {
+            Family::Log => self.log += bytes,
+            Family::State => self.state += bytes,
+        }
+    }
+}
+
 impl Store {
     pub fn handle(&self, family: Family) -> &ColumnFamily {
         self.db.cf_handle(family.name()).expect("opened with both families")
+    }
+
+    /// Bytes written to the write-ahead log since the store was opened.
+    pub fn written_bytes(&self) -> u64 {
+        self.wal_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Approximate bytes of a range in sorted files, live or not.
+    pub fn file_bytes(&self, family: Family, range: &KeyRange) -> u64 {
+        let ranges = [rocksdb::Range::new(&range.start, &range.end)];
+        self.db.get_approximate_sizes_cf(self.handle(family), &ranges).into_iter().sum()
+    }
+
+    pub fn can_compact(&self) -> bool {
+        let has_room = self.reserve.free().is_ok_and(|free| free >= COMPACTION_FREE_BYTES_MIN);
+        has_room && self.healthy().is_ok()
     }
 
     fn healthy(&self) -> Result<(), Error> {
@@ -182,11 +236,13 @@ impl Store {
         }
         let mut wait = self.wait_for_room(size)?;
         loop {
-            let changes = self.changes(&batch);
+            let (changes, deleted) = self.changes(&batch);
             let bytes = changes.size_in_bytes() as u64;
             match self.db.write(changes) {
                 Ok(()) => {
                     self.wal_bytes.fetch_add(bytes, Ordering::Relaxed);
+                    self.deleted.add(Family::Log, deleted.log);
+                    self.deleted.add(Family::State, deleted.state);
                     return Ok(Sequence(self.db.latest_sequence_number()));
                 }
                 Err(error) if is_transient(&error) && wait.may_recover(self.reserve.free()?) => {
@@ -206,20 +262,40 @@ impl Store {
         Ok(wait)
     }
 
-    fn changes(&self, batch: &WriteBatch) -> rocksdb::WriteBatch {
+    fn changes(&self, batch: &WriteBatch) -> (rocksdb::WriteBatch, Deleted) {
         let mut changes = rocksdb::WriteBatch::default();
-        for op in batch.ops() {
+        let (mut deleted, mut small) = (Deleted::default(), SmallRanges::default());
+        for (number, op) in batch.ops().iter().enumerate() {
             match op {
                 Op::Put { family, key, value } => changes.put_cf(self.handle(*family), key, value),
-                Op::Delete { family, key } => changes.delete_cf(self.handle(*family), key),
+                Op::Delete { family, key } => {
+                    changes.delete_cf(self.handle(*family), key);
+                    deleted.add(*family, reclaim::ROW_BYTES);
+                }
                 Op::DeleteRange { range, .. } if range.is_empty() => {}
                 Op::DeleteRange { family, range } => {
-                    changes.delete_range_cf(self.handle(*family), &range.start, &range.end);
+                    let handle = self.handle(*family);
+                    // Ranges of the log are long and few: reading them would delay the committer.
+                    let keys = match family {
+                        Family::Log => None,
+                        Family::State => {
+                            small.keys(&self.db, handle, &batch.ops()[..number], range)
+                        }
+                    };
+                    if let Some(keys) = keys {
+                        deleted.add(*family, keys.len() as u64 * reclaim::ROW_BYTES);
+                        for key in keys {
+                            changes.delete_cf(handle, key);
+                        }
+                    } else {
+                        changes.delete_range_cf(handle, &range.start, &range.end);
+                        deleted.add(*family, self.file_bytes(*family, range));
+                    }
                 }
             }
         }
         changes.put_log_data(self.markers.encode(self.synced.load(Ordering::Relaxed)));
-        changes
+        (changes, deleted)
     }
 
     fn sync(&self) -> Result<Sequence, Error> {

@@ -30,6 +30,8 @@ mod inventory;
 mod journal;
 mod kept;
 mod options;
+mod ranges;
+mod reclaim;
 mod recovery;
 mod reserve;
 mod suspect;
@@ -47,3 +49,5 @@ mod damage_test;
 mod engine_test;
 #[cfg(test)]
 mod power_cut_test;
+#[cfg(test)]
+mod space_test;

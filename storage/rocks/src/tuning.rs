@@ -9,6 +9,11 @@ use rocksdb::{
 
 use crate::options::Options;
 
+/// A write buffer is flushed when it has so many range tombstones, which every read pays for, or
+/// when one step of a scan skips so many of its deleted rows. The crate has no setters for these.
+const TOMBSTONE_LIMITS: &str =
+    "memtable_max_range_deletions=500;memtable_op_scan_flush_trigger=32768";
+
 /// For the whole store. Statistics are counted in the returned options.
 pub fn database(options: &Options) -> rocksdb::Options {
     let mut db = rocksdb::Options::default();
@@ -55,7 +60,9 @@ pub fn families(options: &Options, cache: &Cache) -> Vec<ColumnFamilyDescriptor>
 }
 
 fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options {
-    let mut cf = rocksdb::Options::default();
+    let mut cf = rocksdb::Options::default()
+        .get_options_from_string(TOMBSTONE_LIMITS)
+        .expect("the one version of RocksDB that is linked knows these options");
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_cache_index_and_filter_blocks(true);

@@ -1,0 +1,67 @@
+//! Replaces the deletion of a range that has few rows with deletions of those rows.
+//!
+//! RocksDB sorts all range tombstones of a write buffer again after each new one, and every read
+//! pays for them. A point tombstone costs only the reads of its own key, and an empty range needs
+//! no tombstone at all.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kontiki_storage::Family;
+use kontiki_storage::batch::Op;
+use kontiki_storage::engine::KeyRange;
+use rocksdb::{ColumnFamily, DB, ReadOptions};
+
+/// A range with more stored rows, bytes or tombstones than this gets a range tombstone.
+const ROWS_MAX: usize = 256;
+const BYTES_MAX: usize = 256 << 10;
+const TOMBSTONES_MAX: u64 = 1_024;
+
+/// Finds the state rows that the range deletions of one batch remove.
+#[derive(Default)]
+pub struct SmallRanges {
+    /// Keys that the batch has put so far. Collected only when a range is deleted.
+    puts: BTreeSet<Bytes>,
+    /// Operations whose keys have been collected.
+    collected: usize,
+}
+
+impl SmallRanges {
+    /// The keys in a range that is not empty, after the `earlier` operations of the batch. `None`
+    /// if there are too many, or if they can't be read: damaged rows must remain deletable.
+    pub fn keys(
+        &mut self,
+        db: &DB,
+        state: &ColumnFamily,
+        earlier: &[Op],
+        range: &KeyRange,
+    ) -> Option<Vec<Bytes>> {
+        for op in &earlier[self.collected..] {
+            if let Op::Put { family: Family::State, key, .. } = op {
+                self.puts.insert(key.clone());
+            }
+        }
+        self.collected = earlier.len();
+        let mut keys = stored_keys(db, state, range)?;
+        keys.extend(self.puts.range(range.start.clone()..range.end.clone()).cloned());
+        Some(keys)
+    }
+}
+
+fn stored_keys(db: &DB, family: &ColumnFamily, range: &KeyRange) -> Option<Vec<Bytes>> {
+    let mut read = ReadOptions::default();
+    read.set_iterate_upper_bound(range.end.as_ref());
+    read.set_max_skippable_internal_keys(TOMBSTONES_MAX);
+    let mut rows = db.raw_iterator_cf_opt(family, read);
+    rows.seek(&range.start);
+    let (mut keys, mut bytes) = (Vec::new(), 0);
+    while let Some((key, value)) = rows.item() {
+        bytes += value.len();
+        if keys.len() == ROWS_MAX || bytes > BYTES_MAX {
+            return None;
+        }
+        keys.push(Bytes::copy_from_slice(key));
+        rows.next();
+    }
+    rows.status().ok().map(|()| keys)
+}

@@ -1,0 +1,157 @@
+//! Deletions leave no range tombstones that they don't need, and their space returns.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kontiki_storage::engine::{KeyRange, Order};
+use kontiki_storage::{Engine, Family, View, WriteBatch};
+use rocksdb::properties;
+
+use crate::engine_test::{image, numbers, small, sync, with_journal};
+use crate::{RocksEngine, reclaim, wal};
+
+const ROWS: u32 = 12_000;
+
+fn key(n: u32) -> Vec<u8> {
+    n.to_be_bytes().to_vec()
+}
+
+fn range(from: u32, to: u32) -> KeyRange {
+    KeyRange::new(key(from), key(to))
+}
+
+/// 3,000 bytes that don't compress.
+fn value(n: u32) -> Vec<u8> {
+    let next = |x: &u64| Some(x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+    let numbers = std::iter::successors(Some(u64::from(n) << 20), next);
+    numbers.skip(2).take(375).flat_map(|x| (x ^ (x >> 32)).to_le_bytes()).collect()
+}
+
+fn write(engine: &RocksEngine, change: impl FnOnce(&mut WriteBatch)) {
+    let mut batch = WriteBatch::new();
+    change(&mut batch);
+    engine.write(batch).unwrap();
+}
+
+fn buffered(engine: &RocksEngine, family: Family) -> u64 {
+    let (store, name) = (&engine.store, properties::NUM_ENTRIES_ACTIVE_MEM_TABLE);
+    store.db.property_int_value_cf(store.handle(family), name).unwrap().unwrap()
+}
+
+fn pass(engine: &RocksEngine) {
+    reclaim::pass(&engine.store, &|_| Ok(())).unwrap();
+}
+
+/// A store with 36 MB in the files of one family, which RocksDB doesn't compact by itself.
+fn filled(dir: &Path, family: Family) -> Arc<RocksEngine> {
+    let mut engine = with_journal(dir, small());
+    Arc::get_mut(&mut engine).unwrap().reclaimer = None;
+    let store = &engine.store;
+    store.db.set_options_cf(store.handle(family), &[("disable_auto_compactions", "true")]).unwrap();
+    for n in 0..ROWS {
+        write(&engine, |batch| batch.put(family, key(n), value(n)));
+    }
+    sync(&engine);
+    store.db.flush_cf(store.handle(family)).unwrap();
+    pass(&engine);
+    engine
+}
+
+fn file_bytes(engine: &RocksEngine) -> u64 {
+    engine.store.db.live_files().unwrap().iter().map(|file| file.size as u64).sum()
+}
+
+#[test]
+fn deleting_an_empty_range_writes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    for n in 0..100 {
+        write(&engine, |batch| batch.delete_range(Family::State, range(n, n + 1)));
+    }
+    assert_eq!(buffered(&engine, Family::State), 0);
+}
+
+#[test]
+fn a_range_deletion_covers_earlier_puts_of_its_batch_and_no_later_ones() {
+    // Below and above the number of rows that are deleted one by one.
+    for stored in [3, 1_000] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(dir.path(), small()).unwrap();
+        write(&engine, |batch| (9..9 + stored).for_each(|n| batch.put(Family::State, key(n), "")));
+        write(&engine, |batch| {
+            batch.put(Family::State, key(2_000), "");
+            batch.put(Family::Log, key(2_000), "");
+            batch.put(Family::State, key(3_000), "");
+            batch.delete_range(Family::State, range(10, 3_000));
+            batch.put(Family::State, key(11), "");
+            batch.put(Family::State, key(4_000), "");
+            batch.delete_range(Family::State, range(4_000, 4_001));
+        });
+        assert_eq!(numbers(&*engine, Family::State, Order::Forward), [9, 11, 3_000]);
+        assert_eq!(numbers(&*engine, Family::Log, Order::Forward), [2_000]);
+    }
+}
+
+#[test]
+fn a_write_buffer_holds_few_range_tombstones() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    for n in 0..1_400 {
+        write(&engine, |batch| batch.delete_range(Family::Log, range(n, n + 1)));
+    }
+    assert!(buffered(&engine, Family::Log) <= 500);
+}
+
+#[test]
+fn the_space_of_deleted_rows_returns_and_the_others_survive_a_crash() {
+    for family in Family::ALL {
+        let dir = tempfile::tempdir().unwrap();
+        let open = dir.path().join("open");
+        let engine = filled(&open, family);
+        let kept: Vec<u32> = match family {
+            Family::Log => (ROWS - 120..ROWS).collect(),
+            Family::State => (0..ROWS).step_by(100).collect(),
+        };
+        write(&engine, |batch| match family {
+            Family::Log => batch.delete_range(family, range(0, ROWS - 120)),
+            Family::State => {
+                (0..ROWS).filter(|n| n % 100 > 0).for_each(|n| batch.delete(family, key(n)));
+            }
+        });
+        sync(&engine);
+        assert!(file_bytes(&engine) > 30 << 20);
+        pass(&engine);
+        assert!(file_bytes(&engine) < 4 << 20, "{} bytes", file_bytes(&engine));
+
+        // Obsolete files are removed in the background, and must not vanish during the copy.
+        engine.store.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
+        assert!(wal::bytes(&open) < 16 << 20);
+        let crashed = RocksEngine::open(&image(&open, &dir.path().join("crash")), small()).unwrap();
+        assert_eq!(numbers(&*crashed, family, Order::Forward), kept);
+        for n in kept {
+            assert_eq!(crashed.get(family, &key(n)).unwrap().unwrap(), value(n));
+        }
+    }
+}
+
+#[test]
+fn files_that_are_mostly_live_are_not_rewritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = filled(dir.path(), Family::State);
+    let before = engine.stats().compaction_bytes;
+    write(&engine, |batch| (0..ROWS).step_by(5).for_each(|n| batch.delete(Family::State, key(n))));
+    pass(&engine);
+    assert_eq!(buffered(&engine, Family::State), 0, "the pass was due");
+    assert!(engine.stats().compaction_bytes - before < 1 << 20);
+}
+
+#[test]
+fn a_store_whose_compactions_were_cancelled_closes_with_all_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = with_journal(dir.path(), small());
+    write(&engine, |batch| batch.put(Family::State, key(1), ""));
+    engine.store.db.cancel_all_background_work(false);
+    drop(engine);
+    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    assert_eq!(numbers(&*engine, Family::State, Order::Forward), [1]);
+}
