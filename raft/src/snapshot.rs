@@ -185,15 +185,32 @@ impl Staging {
     /// interrupted transfer has left there. `None`: another one is coming in, or waits to be
     /// installed.
     pub(crate) fn begin(&self, shard: ShardId) -> Result<Option<Incoming>, Error> {
-        let all = Arc::clone(&self.coming);
-        if !all.lock().expect("nothing panics under this lock").insert(shard) {
-            return Ok(None);
-        }
-        let coming = Coming { shard, all };
+        let Some(coming) = self.reserve(shard) else { return Ok(None) };
         let current = current_space(self.engine.as_ref(), shard)?;
         let space = Space { shard, generation: current.generation + 1 };
         self.clear(space)?;
         Ok(Some(Incoming { staging: self.clone(), space, coming, crc: 0, rows: 0 }))
+    }
+
+    fn reserve(&self, shard: ShardId) -> Option<Coming> {
+        let is_free = self.coming.lock().expect("nothing panics under this lock").insert(shard);
+        is_free.then(|| Coming { shard, all: Arc::clone(&self.coming) })
+    }
+
+    /// Removes the state that an interrupted transfer, or a crash during a switch, has left beside
+    /// the current one. The replica must not be created or dropped meanwhile.
+    pub(crate) fn discard_stale(&self, shard: ShardId) -> Result<(), Error> {
+        let Some(_coming) = self.reserve(shard) else { return Ok(()) };
+        let current = current_space(self.engine.as_ref(), shard)?.generation;
+        let beside = [current.saturating_sub(1), current + 1];
+        for generation in beside.into_iter().filter(|number| *number >= key::FIRST_GENERATION) {
+            let space = Space { shard, generation };
+            let (rows, one) = (key::space_rows(space), ScanLimit::rows(1));
+            if !self.engine.scan(Family::State, rows, Order::Forward, one)?.is_empty() {
+                self.clear(space)?;
+            }
+        }
+        Ok(())
     }
 
     fn clear(&self, space: Space) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! Once a second: purges logs, lets go of memory, and moves live payloads out of sparse segments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -8,13 +8,14 @@ use kontiki_storage::compaction::Compactor;
 use kontiki_storage::id::{ReplicaId, SegmentId, ShardId};
 use openraft::async_runtime::watch::WatchReceiver as _;
 
+use crate::log::retention::{LogStatus, Member, Retention};
 use crate::node::{Inner, RaftNode};
 use crate::shard::Shard;
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Purging less than this isn't worth a row.
-const PURGE_ENTRIES_MIN: u64 = 256;
+/// Rounds between searches for the rows of abandoned snapshots.
+const DISCARD_ROUNDS: u32 = 15;
 
 /// With low disk space, logs keep no more than this; followers that lag more need a snapshot.
 const LOW_ENTRIES_KEEP: u64 = 1_000;
@@ -22,16 +23,28 @@ const LOW_BYTES_KEEP: u64 = 16 << 20;
 
 pub(crate) async fn run(node: Weak<Inner>) {
     let mut compactor: Option<Compactor> = None;
-    loop {
+    let mut retentions: BTreeMap<ShardId, (ReplicaId, Retention)> = BTreeMap::new();
+    for round in (1..=DISCARD_ROUNDS).cycle() {
         tokio::time::sleep(EVERY).await;
         let Some(node) = node.upgrade().map(RaftNode) else { return };
         let shards = node.shards();
+        retentions.retain(|id, (replica, _)| {
+            node.shard(*id).is_some_and(|shard| shard.replica() == *replica)
+        });
+        let leaders = shards.iter().filter(|shard| shard.role().leads).count();
+        let mut held = 0;
         for shard in shards.iter().filter(|shard| !shard.has_failed()) {
-            purge(&node, shard).await;
+            let new = || (shard.replica(), Retention::default());
+            let (_, retention) = retentions.entry(shard.id()).or_insert_with(new);
+            held += purge(&node, shard, retention, leaders).await;
         }
+        node.0.metrics.catch_up_entries.set(held);
         report(&node, &shards);
+        if round == DISCARD_ROUNDS {
+            discard_stale(&node);
+        }
         let compactor = compactor.get_or_insert_with(|| new_compactor(&node));
-        compact(&node, &shards, compactor).await;
+        compact(&node, compactor).await;
     }
 }
 
@@ -57,68 +70,116 @@ fn report(node: &RaftNode, shards: &[Shard]) {
 }
 
 /// Purges what is applied and beyond what followers may still need, and drops from memory what all
-/// followers have.
-async fn purge(node: &RaftNode, shard: &Shard) {
-    let options = &node.0.options;
-    let applied = shard.applied().0;
-    let (snapshot, slowest) = {
-        let receiver = shard.0.raft.metrics();
-        let metrics = receiver.borrow_watched();
-        let matched = metrics.replication.iter().flatten();
-        let slowest = matched
-            .filter(|(id, _)| ReplicaId(**id) != shard.replica())
-            .map(|(_, at)| at.as_ref().map_or(0, |at| at.index))
-            .min();
-        (metrics.snapshot.map_or(0, |id| id.index), slowest)
-    };
-    let log = &shard.0.log;
-    log.trim_tail(slowest.unwrap_or(applied).min(applied));
-    let (first, _) = log.bounds();
-    let (mut entries, mut bytes) = (options.log_entries_keep, options.log_bytes_keep);
-    if node.0.intake.free_bytes() < options.free_bytes_propose_min {
-        (entries, bytes) = (entries.min(LOW_ENTRIES_KEEP), bytes.min(LOW_BYTES_KEEP));
+/// followers have. Returns the entries that stay only for followers that are catching up.
+async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leaders: usize) -> u64 {
+    let (log, bytes_max) = (&shard.0.log, catch_up_bytes_max(node, leaders));
+    let status = log_status(node, shard, bytes_max);
+    let matched = status.members.iter().map(|member| member.matched.unwrap_or(0));
+    let slowest = matched.min().filter(|_| status.leads);
+    log.trim_tail(slowest.unwrap_or(status.applied).min(status.applied));
+    let decision = retention.decide(&status, &log.transfers, &node.0.options);
+    for follower in &decision.overrun {
+        node.0.metrics.catch_up_overruns.inc();
+        tracing::warn!(shard = %shard.id(), %follower, bytes_max,
+            "a follower catches up too slowly for the log that can be kept, and needs a new \
+             snapshot; raise raft.log_bytes_catch_up_max, free disk space, or reduce the writes");
     }
-    let target = log.purge_target(applied, entries, bytes);
-    if target < first + PURGE_ENTRIES_MIN {
-        return;
+    // openraft purges only up to its last snapshot, which costs nothing to take.
+    let snapshot = shard.0.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
+    let (trigger, target) = (shard.0.raft.trigger(), decision.purge.min(snapshot));
+    let mut done = Ok(());
+    if target > status.purged {
+        log.set_purge_requested(target);
+        done = trigger.purge_log(target).await;
     }
-    let trigger = shard.0.raft.trigger();
-    let done =
-        if snapshot < target { trigger.snapshot().await } else { trigger.purge_log(target).await };
+    if snapshot < decision.purge {
+        done = done.and(trigger.snapshot().await);
+    }
     if let Err(error) = done {
         tracing::debug!(shard = %shard.id(), %error, "the replica stops");
     }
+    decision.held
+}
+
+/// The log that one of `leaders` shards may keep for a follower. Together they leave half of the
+/// space that is free before the disk counts as filling up.
+fn catch_up_bytes_max(node: &RaftNode, leaders: usize) -> u64 {
+    let options = &node.0.options;
+    let filling = options.free_bytes_propose_min.saturating_mul(2);
+    let spare = node.0.intake.free_bytes().saturating_sub(filling);
+    options.log_bytes_catch_up_max.min(spare / leaders.max(1) as u64)
+}
+
+fn log_status(node: &RaftNode, shard: &Shard, catch_up_bytes: u64) -> LogStatus {
+    let (options, log) = (&node.0.options, &shard.0.log);
+    let applied = shard.applied().0;
+    let is_disk_low = node.0.intake.free_bytes() < options.free_bytes_propose_min;
+    let (mut entries, mut bytes) = (options.log_entries_keep, options.log_bytes_keep);
+    if is_disk_low {
+        (entries, bytes) = (entries.min(LOW_ENTRIES_KEEP), bytes.min(LOW_BYTES_KEEP));
+    }
+    let metrics = shard.0.raft.metrics().borrow_watched().clone();
+    let member = |id: ReplicaId| {
+        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id.0)?);
+        Member { id, matched: matched.map(|at| at.index), reachable: node.reachable(id.node()) }
+    };
+    let ids = metrics.membership_config.membership().nodes().map(|(id, _)| ReplicaId(*id));
+    let members = ids.filter(|id| *id != shard.replica()).map(member).collect();
+    LogStatus {
+        leads: metrics.replication.is_some(),
+        purged: log.bounds().0.saturating_sub(1).max(log.purge_requested()),
+        applied,
+        window: log.purge_target(applied, entries, bytes),
+        bound: log.purge_target(applied, u64::MAX, catch_up_bytes.max(bytes)),
+        is_disk_low,
+        members,
+    }
+}
+
+fn discard_stale(node: &RaftNode) {
+    let Ok(_turn) = node.0.turn.try_lock() else { return };
+    for shard in node.shards().iter().filter(|shard| !shard.has_failed()) {
+        if let Err(error) = node.0.staging.discard_stale(shard.id()) {
+            tracing::warn!(shard = %shard.id(), %error, "removing an abandoned snapshot failed");
+        }
+    }
+}
+
+/// The sealed segments that no log refers to, and all replicas. `None`: not known now.
+fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
+    // The list first: what is appended from here on is in later segments.
+    let sealed = node.0.staging.payloads.segments().into_iter().filter(|segment| segment.sealed);
+    let mut candidates: BTreeSet<SegmentId> = sealed.map(|segment| segment.id).collect();
+    if candidates.is_empty() {
+        return None;
+    }
+    // A replica that is being dropped is not listed any more, but its log is still stored.
+    let shards = node.0.turn.try_lock().ok().map(|_turn| node.shards())?;
+    if node.has_unopened_log() {
+        return None;
+    }
+    let mut is_complete = true;
+    for shard in &shards {
+        let referenced = shard.0.log.segments().unwrap_or_else(|error| {
+            tracing::error!(shard = %shard.id(), %error, "a log can't be read");
+            None
+        });
+        is_complete &= referenced.is_some();
+        for segment in referenced.into_iter().flatten() {
+            candidates.remove(&segment);
+        }
+    }
+    is_complete.then_some((candidates, shards))
 }
 
 /// Moves on with compaction by one bounded step.
-async fn compact(node: &RaftNode, shards: &[Shard], compactor: &mut Compactor) {
-    // The list first: what is appended from here on is in later segments.
-    let sealed = node.0.staging.payloads.segments();
-    if sealed.iter().all(|segment| !segment.sealed) || node.has_unopened_log() {
-        return;
-    }
-    let mut floor: Option<SegmentId> = None;
-    for shard in shards {
-        match shard.0.log.oldest_segment() {
-            Ok(Some(segment)) => {
-                floor = Some(floor.map_or(segment, |floor| floor.min(segment)));
-            }
-            Ok(None) => {}
-            Err(error) => {
-                tracing::error!(shard = %shard.id(), %error, "a log can't be read");
-                // Otherwise it would block compaction for ever.
-                if shard.0.log.is_corrupt() && !shard.has_failed() {
-                    shard.suspend("its log is damaged or unreadable").await;
-                }
-                return;
-            }
+async fn compact(node: &RaftNode, compactor: &mut Compactor) {
+    let Some((candidates, shards)) = candidates(node) else {
+        // Otherwise an unreadable log would block compaction for ever.
+        for shard in node.shards().iter().filter(|it| it.0.log.is_corrupt() && !it.has_failed()) {
+            shard.suspend("its log is damaged or unreadable").await;
         }
-    }
-    let newest = sealed.iter().filter(|segment| segment.sealed).map(|segment| segment.id).max();
-    let limit = newest.map(|newest| SegmentId(newest.0 + 1));
-    let floor = match (floor, limit) {
-        (Some(floor), Some(limit)) => Some(floor.min(limit)),
-        (floor, limit) => floor.or(limit),
+        return;
     };
     let locks: BTreeMap<ShardId, crate::replica::ApplyLock> =
         shards.iter().map(|shard| (shard.id(), shard.apply_lock())).collect();
@@ -128,7 +189,7 @@ async fn compact(node: &RaftNode, shards: &[Shard], compactor: &mut Compactor) {
         let _guard = lock.lock().expect("no code panics while it holds the apply lock");
         change();
     };
-    match compactor.step(floor, &with_lock).await {
+    match compactor.step(&candidates, &with_lock).await {
         Ok(progress) => {
             node.0.metrics.compacted_bytes.inc_by(progress.moved_bytes);
             for shard in progress.damaged {
@@ -141,3 +202,7 @@ async fn compact(node: &RaftNode, shards: &[Shard], compactor: &mut Compactor) {
         Err(error) => tracing::error!(%error, "compaction failed"),
     }
 }
+
+#[cfg(test)]
+#[path = "upkeep_test.rs"]
+mod tests;

@@ -95,8 +95,8 @@ impl Compactor {
         Self { engine, payloads, accounting, options, dead: Mutex::default() }
     }
 
-    /// One bounded step over the segments below `floor` (the first that a log may refer to; none:
-    /// no log refers to any). Calls must not overlap.
+    /// One bounded step over the sealed segments among `candidates`, to which no log may refer
+    /// once the engine is synced. Calls must not overlap.
     ///
     /// `with_shard_lock` runs a function while nothing else writes applied rows of a shard; where
     /// it doesn't run it, the shard's payloads are left where they are.
@@ -105,11 +105,11 @@ impl Compactor {
     /// Storage errors. Damaged rows and payloads are none: they are in the result.
     pub async fn step(
         &self,
-        floor: Option<SegmentId>,
+        candidates: &BTreeSet<SegmentId>,
         with_shard_lock: &(dyn Fn(ShardId, &mut dyn FnMut()) + Send + Sync),
     ) -> Result<Progress, Error> {
         let mut sealed = self.payloads.segments();
-        sealed.retain(|segment| segment.sealed && floor.is_none_or(|floor| segment.id < floor));
+        sealed.retain(|segment| segment.sealed && candidates.contains(&segment.id));
         let removed_segments = self.remove_dead(&sealed).await?;
         // Before payloads are copied: that may fail for want of the space that these have.
         self.note_dead(&sealed);

@@ -86,8 +86,8 @@ impl World {
         floor: Option<u64>,
         lock: &(dyn Fn(ShardId, &mut dyn FnMut()) + Send + Sync),
     ) -> Result<Progress, Error> {
-        let floor = floor.map(SegmentId);
-        self.compactor.step(floor, lock).now_or_never().expect("nothing here takes time")
+        let candidates = (0..floor.unwrap_or(100)).map(SegmentId).collect();
+        self.compactor.step(&candidates, lock).now_or_never().expect("nothing here takes time")
     }
 
     fn steps(&self) -> Progress {
@@ -245,6 +245,19 @@ fn what_a_log_or_a_pin_needs_stays() {
         ScanLimit::rows(9),
     );
     assert_eq!(refs.unwrap(), []);
+}
+
+#[test]
+fn a_segment_that_a_log_needs_does_not_keep_later_ones() {
+    let world = World::new();
+    world.add(space(), 0..31);
+    world.release(space(), 0..30);
+    let candidates = BTreeSet::from([2, 3, 4].map(SegmentId));
+    for _ in 0..2 {
+        world.compactor.step(&candidates, &|_, change| change()).now_or_never().unwrap().unwrap();
+    }
+    assert_eq!(world.segments(), [1, 4]);
+    world.reopen().check(space(), [30]);
 }
 
 #[test]

@@ -5,10 +5,13 @@
 //! written. Rows are written by the committer only.
 
 mod reader;
+pub(crate) mod retention;
 mod store;
 mod tail;
+pub(crate) mod transfers;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kontiki_storage::engine::{Engine, KeyRange, Order, ScanLimit};
@@ -24,6 +27,10 @@ use crate::codec;
 use crate::committer::CommitQueue;
 use crate::types::{Entry, LogId, Vote};
 use tail::Tail;
+use transfers::Transfers;
+
+/// Scans of stored entries in one search for the segments that they refer to.
+const SEARCH_SCANS: usize = 8;
 
 /// What all logs of a node share.
 #[derive(Clone)]
@@ -43,8 +50,11 @@ pub(crate) struct ShardLog {
     inner: Mutex<Inner>,
     /// Held from writing payloads until the entries that refer to them are in the tail.
     storing: Mutex<()>,
-    /// Where the search for the oldest segment goes on, and the segment found there.
-    searched: Mutex<(u64, Option<SegmentId>)>,
+    /// Entries from before the log was opened whose segments are not known yet.
+    unsearched: Mutex<Range<u64>>,
+    pub(crate) transfers: Transfers,
+    /// The last index that openraft was asked to purge.
+    purge_requested: AtomicU64,
     /// Rows were found damaged.
     corrupt: AtomicBool,
     /// The damage is a failed read.
@@ -82,6 +92,7 @@ impl ShardLog {
         let flushed = last.map_or(0, |id| id.index);
         let tail = Tail::new(context.budget.clone(), flushed + 1);
         let inner = Mutex::new(Inner { purged, last, vote, tail });
+        let unsearched = Mutex::new(0..flushed + 1);
         let (appended, _) = watch::channel(flushed);
         let (flushed, _) = watch::channel(flushed);
         Ok(Arc::new(Self {
@@ -89,7 +100,9 @@ impl ShardLog {
             context,
             inner,
             storing: Mutex::new(()),
-            searched: Mutex::new((0, None)),
+            unsearched,
+            transfers: Transfers::default(),
+            purge_requested: AtomicU64::new(0),
             corrupt: AtomicBool::new(false),
             unreadable: AtomicBool::new(false),
             flushed,
@@ -138,11 +151,23 @@ impl ShardLog {
         (inner.purged.map_or(0, |id| id.index + 1), last)
     }
 
-    /// The index up to which the log may be purged so that about `bytes_keep` bytes and at most
+    /// The index up to which the log may be purged so that about `bytes_keep` bytes and about
     /// `entries_keep` entries before `applied` remain.
     pub(crate) fn purge_target(&self, applied: u64, entries: u64, bytes: u64) -> u64 {
         let by_count = applied.saturating_sub(entries);
+        // Purging a few entries is not worth a row.
+        let by_count = by_count - by_count % tail::SAMPLE_EVERY;
         by_count.max(self.lock().tail.index_before(bytes)).min(applied)
+    }
+
+    /// The last index that is to be purged. openraft postpones a purge for as long as it streams
+    /// earlier entries to a follower, so such a stream has to be ended.
+    pub(crate) fn purge_requested(&self) -> u64 {
+        self.purge_requested.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_purge_requested(&self, index: u64) {
+        self.purge_requested.fetch_max(index, Ordering::Relaxed);
     }
 
     /// Lets go of the tail's memory up to an index: nobody is expected to need it.
@@ -151,38 +176,34 @@ impl ShardLog {
         self.lock().tail.trim(index.min(flushed));
     }
 
-    /// The oldest segment that an entry of this log refers to; `None`: none does. Segments that
-    /// were begun after the call are not considered.
-    pub(crate) fn oldest_segment(&self) -> std::io::Result<Option<SegmentId>> {
+    /// The segments that entries of this log refer to, or would after a sync of the engine and a
+    /// crash. Segments that were begun after the call are not considered.
+    ///
+    /// `None`: not known yet, since each call reads only some of the entries that were stored
+    /// before the log was opened.
+    pub(crate) fn segments(&self) -> std::io::Result<Option<Vec<SegmentId>>> {
         // Whoever has stored payloads before has put their entries into the tail after this.
         drop(self.storing.lock().expect("no code panics while it stores payloads"));
-        let (first, _) = self.bounds();
-        let mut searched = self.searched.lock().expect("no code panics during a search");
-        if searched.0 < first {
-            *searched = (first, None);
-        }
-        let in_tail = self.lock().tail.first();
-        while searched.1.is_none() && searched.0 < in_tail {
-            let rows = self.rows(searched.0, in_tail)?;
-            if rows.is_empty() {
-                searched.0 = in_tail;
+        // Not from memory: a purge may still be waiting for the committer.
+        let purged = self.context.engine.get(Family::Log, &key::raft_purged(self.shard));
+        let purged = purged.map_err(|error| self.io(error))?.map(codec::decode_log_id);
+        let purged = purged.transpose().map_err(|error| self.damaged(&error))?;
+        let first = purged.map_or(0, |id| id.index + 1);
+        let mut unsearched = self.unsearched.lock().expect("no code panics during a search");
+        unsearched.start = unsearched.start.max(first);
+        for _ in 0..SEARCH_SCANS {
+            if unsearched.is_empty() {
+                break;
             }
-            for (_, row) in rows {
+            let mut next = unsearched.end;
+            for (_, row) in self.rows(unsearched.start, unsearched.end)? {
                 let entry = codec::decode_row(row).map_err(|error| self.damaged(&error))?;
-                searched.0 = entry.log_id.index;
-                searched.1 = reader::segment_of(&entry);
-                if searched.1.is_some() {
-                    break;
-                }
-                searched.0 += 1;
+                self.lock().tail.note_segments(&entry);
+                next = entry.log_id.index + 1;
             }
+            unsearched.start = next;
         }
-        if searched.1.is_some() {
-            return Ok(searched.1);
-        }
-        let inner = self.lock();
-        let from = inner.tail.first();
-        Ok(inner.tail.range(from, u64::MAX).find_map(reader::segment_of))
+        Ok(unsearched.is_empty().then(|| self.lock().tail.segments_from(first)))
     }
 
     /// For [`Mutant::ApplyTwiceAfterCrash`]: the log id before another, where its entry and the

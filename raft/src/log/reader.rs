@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 
 use futures_util::stream::{self, Stream};
 use kontiki_storage::engine::{Order, ScanLimit};
-use kontiki_storage::id::SegmentId;
 use kontiki_storage::{Family, View, key};
 use openraft::{OptionalSend, RaftLogReader};
 
@@ -129,13 +128,6 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
         Bound::Unbounded => u64::MAX,
     };
     (from, to)
-}
-
-/// The first segment that an entry's payloads are in.
-pub(crate) fn segment_of(entry: &Entry) -> Option<SegmentId> {
-    let EntryPayload::Normal(proposal) = &entry.payload else { return None };
-    let payloads = proposal.commands.iter().flat_map(|command| &command.payloads);
-    payloads.filter_map(|payload| payload.location.map(|location| location.segment)).min()
 }
 
 impl RaftLogReader<Types> for LogReader {

@@ -2,9 +2,11 @@
 //!
 //! Entries that are not durable yet are always here; durable ones as long as the budget allows.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+
+use kontiki_storage::id::SegmentId;
 
 use crate::types::{Entry, entry_size};
 
@@ -29,8 +31,9 @@ impl TailBudget {
     }
 }
 
-/// Every so many entries, the log's size so far is noted.
-const SAMPLE_EVERY: u64 = 256;
+/// Every so many entries, or bytes, the log's size so far is noted.
+pub(super) const SAMPLE_EVERY: u64 = 256;
+const SAMPLE_BYTES: u64 = 4 << 20;
 
 pub(crate) struct Tail {
     budget: Arc<TailBudget>,
@@ -40,12 +43,14 @@ pub(crate) struct Tail {
     /// Bytes appended since the log was opened, and that count at some indexes.
     appended_bytes: u64,
     samples: VecDeque<(u64, u64)>,
+    /// Segments that entries of the log refer to, in memory or not, each with the last such index.
+    segments: BTreeMap<SegmentId, u64>,
 }
 
 impl Tail {
     pub(crate) fn new(budget: Arc<TailBudget>, next: u64) -> Self {
-        let samples = VecDeque::new();
-        Self { budget, entries: VecDeque::new(), first: next, appended_bytes: 0, samples }
+        let (samples, segments) = (VecDeque::new(), BTreeMap::new());
+        Self { budget, entries: VecDeque::new(), first: next, appended_bytes: 0, samples, segments }
     }
 
     pub(crate) fn first(&self) -> u64 {
@@ -65,11 +70,30 @@ impl Tail {
         assert_eq!(index, self.next(), "a log has no holes");
         let size = entry_size(&entry);
         self.budget.used.fetch_add(size, Ordering::Relaxed);
+        let before = self.appended_bytes;
         self.appended_bytes += entry_bytes(&entry);
-        if index.is_multiple_of(SAMPLE_EVERY) {
+        let crosses = before / SAMPLE_BYTES < self.appended_bytes / SAMPLE_BYTES;
+        if crosses || index.is_multiple_of(SAMPLE_EVERY) {
             self.samples.push_back((index, self.appended_bytes));
         }
+        self.note_segments(&entry);
         self.entries.push_back(entry);
+    }
+
+    /// Notes the segments that an entry refers to.
+    pub(crate) fn note_segments(&mut self, entry: &Entry) {
+        let crate::types::EntryPayload::Normal(proposal) = &entry.payload else { return };
+        let payloads = proposal.commands.iter().flat_map(|command| &command.payloads);
+        for location in payloads.filter_map(|payload| payload.location) {
+            let last = self.segments.entry(location.segment).or_default();
+            *last = entry.log_id.index.max(*last);
+        }
+    }
+
+    /// The segments that entries from `first` on refer to. Forgets the others.
+    pub(crate) fn segments_from(&mut self, first: u64) -> Vec<SegmentId> {
+        self.segments.retain(|_, last| *last >= first);
+        self.segments.keys().copied().collect()
     }
 
     /// Entries of `[from, to)` that are in memory; `from` must not be before [`Self::first`].
@@ -108,6 +132,10 @@ impl Tail {
         }
         while self.samples.back().is_some_and(|(index, _)| *index >= from) {
             self.samples.pop_back();
+        }
+        // A quiet log might never be purged up to the indexes that it had.
+        for last in self.segments.values_mut() {
+            *last = from.saturating_sub(1).min(*last);
         }
     }
 

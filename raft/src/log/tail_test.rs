@@ -77,3 +77,13 @@ fn the_log_is_purged_by_bytes() {
     let kept = 2_560 - tail.index_before(1_000_000);
     assert!((1_000..1_600).contains(&kept), "about a megabyte of 1,000 each stays: {kept}");
 }
+
+#[test]
+fn large_entries_are_purged_by_bytes_too() {
+    let mut tail = Tail::new(TailBudget::new(0), 1);
+    for index in 1..=40 {
+        tail.push(entry(index, 1 << 20));
+        tail.evict(index);
+    }
+    assert!((25..=30).contains(&tail.index_before(10 << 20)));
+}

@@ -1,0 +1,157 @@
+//! Decides how far one shard's log is purged. It does no I/O.
+//!
+//! A log keeps a window of entries and bytes. It keeps more for a follower that is catching up, and
+//! less once all members have had its entries for a while.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use kontiki_storage::id::ReplicaId;
+use tokio::time::Instant;
+
+use super::transfers::Transfers;
+use crate::mutant::{self, Mutant};
+use crate::options::Options;
+
+/// A follower that was sent a snapshot keeps its entries for this long without progress, even if
+/// it is unreachable: another snapshot would cost far more than the wait.
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Purges by age are at least this far apart, since each leaves a range tombstone.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Another replica of the shard, voter or learner.
+#[derive(Clone, Copy)]
+pub(crate) struct Member {
+    pub(crate) id: ReplicaId,
+    /// Its last entry. Only a leader knows it, and only once the member has answered.
+    pub(crate) matched: Option<u64>,
+    pub(crate) reachable: bool,
+}
+
+/// A log at one moment. Indexes to purge are inclusive, and 0 means none.
+pub(crate) struct LogStatus {
+    pub(crate) leads: bool,
+    /// Purged, or about to be.
+    pub(crate) purged: u64,
+    pub(crate) applied: u64,
+    /// Purging up to here leaves the normal window.
+    pub(crate) window: u64,
+    /// Purging up to here leaves as much as a follower that catches up may hold.
+    pub(crate) bound: u64,
+    pub(crate) is_disk_low: bool,
+    pub(crate) members: Vec<Member>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Decision {
+    pub(crate) purge: u64,
+    /// Entries beyond the window that stay for followers.
+    pub(crate) held: u64,
+    /// Followers that make progress, but have fallen behind the bound.
+    pub(crate) overrun: Vec<ReplicaId>,
+}
+
+struct Progress {
+    matched: Option<u64>,
+    at: Instant,
+}
+
+#[derive(Default)]
+pub(crate) struct Retention {
+    progress: BTreeMap<ReplicaId, Progress>,
+    /// The last index that all members had, at some recent times.
+    checkpoints: VecDeque<(Instant, u64)>,
+    /// The same, `log_keep_ms` ago.
+    expired: u64,
+}
+
+impl Retention {
+    /// To be called about once a second.
+    pub(crate) fn decide(
+        &mut self,
+        log: &LogStatus,
+        transfers: &Transfers,
+        options: &Options,
+    ) -> Decision {
+        let member = |id: ReplicaId| log.members.iter().find(|member| member.id == id);
+        self.progress.retain(|id, _| member(*id).is_some());
+        transfers.retain(|id, transfer| {
+            let caught_up = Some(transfer.index.max(log.window));
+            log.leads && member(id).is_some_and(|member| member.matched < caught_up)
+        });
+        let timeout = Duration::from_millis(options.append_timeout_ms.saturating_mul(2));
+        let absent_keep = if log.is_disk_low { 0 } else { options.log_absent_keep_ms };
+        let (mut window, mut shared, mut overrun) = (log.window, log.applied, Vec::new());
+        for member in &log.members {
+            let mut idle = self.idle(log, member);
+            let mut has = if log.leads {
+                member.matched.unwrap_or(log.purged)
+            } else if member.reachable {
+                log.applied
+            } else {
+                // This replica may lead when the member returns.
+                log.purged
+            };
+            let mut is_active = member.reachable && idle <= timeout;
+            if let Some(transfer) = transfers.get(member.id) {
+                has = member.matched.unwrap_or(0).max(transfer.index);
+                idle = idle.min(transfer.progress_at().elapsed());
+                is_active = idle <= REBUILD_TIMEOUT;
+            }
+            if has < log.purged {
+                // It needs a new snapshot whatever is kept.
+                continue;
+            }
+            if is_active || idle < Duration::from_millis(absent_keep) {
+                shared = shared.min(has);
+            }
+            if log.leads && is_active && !mutant::is(Mutant::PurgeDuringSnapshot) {
+                if has >= log.bound {
+                    window = window.min(has);
+                } else {
+                    overrun.push(member.id);
+                }
+            }
+        }
+        let expired = self.expire(shared, Duration::from_millis(options.log_keep_ms));
+        Decision { purge: window.max(expired), held: log.window - window, overrun }
+    }
+
+    /// Time since a member last made progress, or had no need to.
+    fn idle(&mut self, log: &LogStatus, member: &Member) -> Duration {
+        let now = Instant::now();
+        let seen = self.progress.entry(member.id).or_insert(Progress { matched: None, at: now });
+        let has_progressed = if log.leads {
+            member.matched > seen.matched || member.matched >= Some(log.applied)
+        } else {
+            member.reachable
+        };
+        if has_progressed {
+            seen.at = now;
+        }
+        seen.matched = member.matched;
+        now - seen.at
+    }
+
+    /// The last index that all members have had for `keep`, and still have.
+    fn expire(&mut self, shared: u64, keep: Duration) -> u64 {
+        let is_due = self.checkpoints.back().is_none_or(|(at, index)| {
+            shared > *index && at.elapsed() >= CHECKPOINT_INTERVAL
+        });
+        if is_due && shared > self.expired {
+            self.checkpoints.push_back((Instant::now(), shared));
+        }
+        while let Some(&(at, index)) = self.checkpoints.front()
+            && at.elapsed() >= keep
+        {
+            self.expired = index;
+            self.checkpoints.pop_front();
+        }
+        self.expired.min(shared)
+    }
+}
+
+#[cfg(test)]
+#[path = "retention_test.rs"]
+mod tests;

@@ -1,0 +1,61 @@
+//! Snapshots that were sent to followers which have not caught up yet.
+//!
+//! openraft purges the log regardless of them, so the purge policy looks them up here.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use kontiki_storage::id::ReplicaId;
+use tokio::time::Instant;
+
+/// The newest snapshot for one follower.
+#[derive(Clone)]
+pub(crate) struct Transfer {
+    /// The follower needs the entries after this one.
+    pub(crate) index: u64,
+    progress_at: Arc<Mutex<Instant>>,
+}
+
+impl Transfer {
+    /// Notes that the connection has accepted another part.
+    pub(crate) fn advance(&self) {
+        *self.progress_at.lock().expect("nothing panics under this lock") = Instant::now();
+    }
+
+    pub(crate) fn progress_at(&self) -> Instant {
+        *self.progress_at.lock().expect("nothing panics under this lock")
+    }
+
+    /// Returns once the transfer has not advanced for `timeout`.
+    pub(crate) async fn stalled(&self, timeout: Duration) {
+        while self.progress_at().elapsed() < timeout {
+            tokio::time::sleep_until(self.progress_at() + timeout).await;
+        }
+    }
+}
+
+/// The transfers of one shard, by follower.
+#[derive(Default)]
+pub(crate) struct Transfers(Mutex<BTreeMap<ReplicaId, Transfer>>);
+
+impl Transfers {
+    /// Replaces the follower's previous transfer.
+    pub(crate) fn begin(&self, follower: ReplicaId, index: u64) -> Transfer {
+        let transfer = Transfer { index, progress_at: Arc::new(Mutex::new(Instant::now())) };
+        self.lock().insert(follower, transfer.clone());
+        transfer
+    }
+
+    pub(crate) fn get(&self, follower: ReplicaId) -> Option<Transfer> {
+        self.lock().get(&follower).cloned()
+    }
+
+    pub(crate) fn retain(&self, keep: impl Fn(ReplicaId, &Transfer) -> bool) {
+        self.lock().retain(|follower, transfer| keep(*follower, transfer));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Transfer>> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
+}

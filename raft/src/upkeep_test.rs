@@ -1,0 +1,127 @@
+//! Segments return without further writes, and never while a stored log entry refers to them.
+
+use bytes::Bytes;
+use kontiki_storage::id::NodeId;
+use kontiki_storage::key::{self, Space};
+use kontiki_storage::memory::{self, Device, Disk, Keep, MemoryPayloads};
+use kontiki_storage::payload::PayloadRef;
+use kontiki_storage::{Error, Family, View, WriteBatch};
+
+use super::*;
+use crate::{Machine, MachineFactory, Options, Stamp, testing};
+
+const QUIET: ShardId = ShardId(1);
+const BUSY: ShardId = ShardId(2);
+
+/// Keeps no payload, as if each record were deleted at once.
+struct Discard;
+
+impl MachineFactory for Discard {
+    fn create(&self, _: ShardId) -> Box<dyn Machine> {
+        Box::new(Self)
+    }
+}
+
+impl Machine for Discard {
+    fn reload(&mut self, _: &dyn View, _: Space) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        _: &dyn View,
+        _: Stamp,
+        _: &Bytes,
+        _: &[PayloadRef],
+        _: &mut WriteBatch,
+    ) -> Result<Bytes, Error> {
+        Ok(Bytes::new())
+    }
+
+    fn written(&mut self) {}
+}
+
+/// A node that leads two shards. Each segment holds one payload.
+async fn start(disk: &Disk, options: Options) -> RaftNode {
+    let mut parts = testing::parts(NodeId(1), disk);
+    parts.payloads = MemoryPayloads::open(disk, memory::Options { segment_bytes: 8 << 10 });
+    parts.machines = Arc::new(Discard);
+    // A crash fails the node that is still running.
+    parts.fatal = Arc::new(|_| {});
+    parts.options = options;
+    let (node, committer) = RaftNode::start(parts).unwrap();
+    tokio::spawn(committer.run());
+    node.open_replicas().await.unwrap();
+    let replica = ReplicaId::new(NodeId(1), 1);
+    for id in [QUIET, BUSY] {
+        let shard = node.create_replica(id, replica).await.unwrap();
+        node.initialize(id, &[replica]).await.unwrap();
+        shard.watch().wait_for(|role| role.ready).await.unwrap();
+    }
+    node
+}
+
+async fn submit(node: &RaftNode, shard: ShardId, count: usize, bytes: usize) {
+    let shard = node.shard(shard).unwrap();
+    for _ in 0..count {
+        shard.submit(Bytes::from_static(b"c"), vec![vec![1; bytes].into()]).await.unwrap();
+    }
+}
+
+async fn sealed_after(node: &RaftNode, seconds: u64) -> usize {
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
+    node.0.staging.payloads.segments().iter().filter(|segment| segment.sealed).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_log_holds_only_its_own_segments_and_only_for_a_while() {
+    let node = start(&Disk::new(), Options { log_entries_keep: 10, ..Options::default() }).await;
+    submit(&node, QUIET, 1, 5_000).await;
+    submit(&node, BUSY, 20, 5_000).await;
+    submit(&node, BUSY, 300, 10).await;
+    assert_eq!(sealed_after(&node, 8).await, 1);
+    assert_eq!(sealed_after(&node, 30).await, 0);
+    submit(&node, QUIET, 1, 10).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_from_before_a_crash_hold_their_segments() {
+    let disk = Disk::new();
+    let node = start(&disk, Options::default()).await;
+    submit(&node, QUIET, 5, 5_000).await;
+    node.shutdown().await;
+    drop(node);
+    disk.faults().crash(Keep::SYNCED);
+    let node = start(&disk, Options::default()).await;
+    assert_eq!(sealed_after(&node, 10).await, 5);
+    assert_eq!(sealed_after(&node, 30).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_that_waits_for_the_committer_releases_no_segment() {
+    let disk = Disk::new();
+    let node = start(&disk, Options::default()).await;
+    submit(&node, QUIET, 5, 5_000).await;
+    disk.faults().set_sync_delay(Device::Payloads, Duration::from_secs(60));
+    let commits = node.commits().clone();
+    tokio::spawn(async move { commits.write(WriteBatch::new(), true).await });
+    assert_eq!(sealed_after(&node, 50).await, 4, "a crash would bring the entries back");
+    assert_eq!(sealed_after(&node, 30).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rows_of_an_abandoned_snapshot_are_removed() {
+    let node = start(&Disk::new(), Options::default()).await;
+    let (staging, current) = (&node.0.staging, Space::first(QUIET));
+    let next = Space { generation: current.generation + 1, ..current };
+    let incoming = staging.begin(QUIET).unwrap();
+    let mut batch = WriteBatch::new();
+    batch.put(Family::State, key::level(next), "row");
+    staging.engine.write(batch).unwrap();
+    let has = |key: Bytes| staging.engine.get(Family::State, &key).unwrap().is_some();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(has(key::level(next)), "it is still coming in");
+    drop(incoming);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(!has(key::level(next)) && has(key::applied(current)));
+}
