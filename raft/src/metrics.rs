@@ -23,6 +23,8 @@ pub struct Metrics {
     pub(crate) disk_stalled: Gauge,
     pub(crate) applied: Gauge<u64, AtomicU64>,
     pub(crate) compacted_bytes: Counter,
+    pub(crate) catch_up_entries: Gauge<u64, AtomicU64>,
+    pub(crate) catch_up_overruns: Counter,
     pub(crate) clock_offset: Gauge<f64, AtomicU64>,
     pub(crate) elections_won: Counter,
     pub(crate) leader_changes: Counter,
@@ -44,6 +46,8 @@ impl Default for Metrics {
             disk_stalled: Gauge::default(),
             applied: Gauge::default(),
             compacted_bytes: Counter::default(),
+            catch_up_entries: Gauge::default(),
+            catch_up_overruns: Counter::default(),
             clock_offset: Gauge::default(),
             elections_won: Counter::default(),
             leader_changes: Counter::default(),
@@ -78,6 +82,10 @@ impl Metrics {
         raft.register("applied_entries", help, self.applied.clone());
         let help = "Bytes of live payloads moved out of sparse segments";
         raft.register("compacted_bytes", help, self.compacted_bytes.clone());
+        let help = "Log entries kept beyond the normal window for followers that are catching up";
+        raft.register("catch_up_entries", help, self.catch_up_entries.clone());
+        let help = "Times that a follower caught up too slowly and needed a new snapshot";
+        raft.register("catch_up_overruns", help, self.catch_up_overruns.clone());
         let help = "Seconds that this node's clock is ahead of the time of the cluster";
         raft.register("clock_offset_seconds", help, self.clock_offset.clone());
         let help =

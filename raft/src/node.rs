@@ -93,7 +93,7 @@ pub(crate) struct Inner {
     /// Those of them that are only suspended, and since when.
     unopened: Mutex<BTreeMap<ShardId, Instant>>,
     /// Creating and dropping take turns.
-    turn: tokio::sync::Mutex<()>,
+    pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
 impl Inner {

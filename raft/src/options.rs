@@ -59,6 +59,14 @@ pub struct Options {
     pub log_entries_keep: u64,
     /// Bytes of entries that a shard's log keeps after they are applied.
     pub log_bytes_keep: u64,
+    /// Bytes of entries that a leader's log keeps for a follower that is receiving a snapshot or
+    /// catching up; less if the disk is filling up. It must hold the writes during one snapshot.
+    pub log_bytes_catch_up_max: u64,
+    /// Entries that all replicas have are purged after this time, which frees their disk space.
+    pub log_keep_ms: u64,
+    /// A replica that is absent for longer than this no longer keeps entries from being purged,
+    /// and may need a snapshot when it returns.
+    pub log_absent_keep_ms: u64,
     /// Log operations that wait for the disk.
     pub committer_queue_max: usize,
     /// Bytes written before one sync; more wait for the next one.
@@ -104,6 +112,9 @@ impl Default for Options {
             link_message_bytes_max: 80 << 20,
             log_entries_keep: 50_000,
             log_bytes_keep: 512 << 20,
+            log_bytes_catch_up_max: 16 << 30,
+            log_keep_ms: 20_000,
+            log_absent_keep_ms: 900_000,
             committer_queue_max: 65_536,
             commit_bytes_max: 16 << 20,
             sync_stall_ms: 3_000,
