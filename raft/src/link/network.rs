@@ -282,6 +282,10 @@ where
 {
     async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
         let factory = &self.network.factory;
+        if self.sequence > 0 && self.reached < factory.log.purge_requested() {
+            let behind = self.session.lost("it is further behind than the log is kept");
+            return Some(Err(rpc_error(&behind)));
+        }
         let mut late_at = Instant::now() + factory.timeout;
         loop {
             if let Some(answer) = self.unanswered.pass_on() {

@@ -1,6 +1,8 @@
 //! Sends one snapshot of one shard, on a connection of its own.
 
-use futures_util::stream;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt as _};
 use kontiki_proto::node::SnapshotPart;
 use kontiki_proto::node::raft_client::RaftClient;
 use kontiki_proto::node::snapshot_part::Head;
@@ -10,6 +12,10 @@ use super::{NetworkFactory, PeerChannel};
 use crate::codec;
 use crate::snapshot::{Rows, Snapshot, SnapshotData, checksum};
 use crate::types::Vote;
+
+/// A snapshot may take any time, but not this long for one part, or for its installation. It keeps
+/// deleted rows and segments on the disk meanwhile.
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Why a snapshot was not taken over.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +30,8 @@ pub(crate) enum SendError {
     Answer { node: NodeId, source: codec::DecodeError },
     #[error("it can't be read: {0}")]
     Read(kontiki_storage::Error),
+    #[error("node {0} has accepted no part of it for {STALL_TIMEOUT:?}")]
+    Stalled(NodeId),
 }
 
 /// Parts of the snapshot, with the checksum so far. A read error ends the stream early and is kept
@@ -90,6 +98,8 @@ pub(crate) async fn send(
         done: false,
         failed: std::sync::Arc::clone(&failed),
     };
+    let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
+    let transfer = factory.log.transfers.begin(target, index);
     let parts = stream::unfold(parts, |mut parts| async move {
         let part = parts.next()?;
         Some((part, parts))
@@ -101,7 +111,13 @@ pub(crate) async fn send(
         .max_decoding_message_size(link.message_bytes_max);
     tracing::info!(shard = %factory.shard, to = %target, at = ?snapshot.meta.last_log_id,
         "sending a snapshot");
-    let sent = client.snapshot(parts).await;
+    let progress = transfer.clone();
+    let parts = parts.inspect(move |_| progress.advance());
+    let sent = tokio::select! {
+        biased;
+        sent = client.snapshot(parts) => sent,
+        () = transfer.stalled(STALL_TIMEOUT) => return Err(SendError::Stalled(node)),
+    };
     if let Some(error) = failed.lock().expect("nothing panics under this lock").take() {
         if error.is_corrupt() {
             factory.progress.unreadable.notify_one();

@@ -136,9 +136,10 @@ impl Retention {
 
     /// The last index that all members have had for `keep`, and still have.
     fn expire(&mut self, shared: u64, keep: Duration) -> u64 {
-        let is_due = self.checkpoints.back().is_none_or(|(at, index)| {
-            shared > *index && at.elapsed() >= CHECKPOINT_INTERVAL
-        });
+        let is_due = self
+            .checkpoints
+            .back()
+            .is_none_or(|(at, index)| shared > *index && at.elapsed() >= CHECKPOINT_INTERVAL);
         if is_due && shared > self.expired {
             self.checkpoints.push_back((Instant::now(), shared));
         }
