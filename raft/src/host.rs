@@ -20,6 +20,12 @@ pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Connects to other nodes.
 pub trait Dialer: Send + Sync {
+    /// A channel for one snapshot. It should share no connection with other traffic, and tolerate
+    /// keep-alive pings that wait behind megabytes on a slow link.
+    fn dial_for_snapshot(&self, address: &str) -> Channel {
+        self.dial(address)
+    }
+
     /// A channel to `host:port` that connects when it is used.
     fn dial(&self, address: &str) -> Channel;
 

@@ -105,7 +105,7 @@ pub(crate) async fn send(
         Some((part, parts))
     });
     let (links, address) = (&factory.links, link.address());
-    let channel = PeerChannel::new(links, node, &address, links.dialer().dial(&address));
+    let channel = PeerChannel::new(links, node, &address, links.dialer().dial_for_snapshot(&address));
     let mut client = RaftClient::new(channel)
         .max_encoding_message_size(link.message_bytes_max)
         .max_decoding_message_size(link.message_bytes_max);

@@ -112,9 +112,18 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
+/// A ping may wait behind a whole stream window: 4 MiB take this long at 140 kB/s.
+const SNAPSHOT_KEEPALIVE_TIMEOUT_MS: u64 = 30_000;
+
 impl Dialer for Peers {
     fn dial_dedicated(&self, address: &str) -> Channel {
         self.connect(address)
+    }
+
+    fn dial_for_snapshot(&self, address: &str) -> Channel {
+        let timeout = self.options.keepalive_timeout_ms.max(SNAPSHOT_KEEPALIVE_TIMEOUT_MS);
+        let options = DialOptions { keepalive_timeout_ms: timeout, ..self.options.clone() };
+        Self::new(options, self.guard.clone()).connect(address)
     }
 
     fn dial(&self, address: &str) -> Channel {
