@@ -105,14 +105,18 @@ pub(crate) async fn send(
         Some((part, parts))
     });
     let (links, address) = (&factory.links, link.address());
-    let channel = PeerChannel::new(links, node, &address, links.dialer().dial_for_snapshot(&address));
+    let channel =
+        PeerChannel::new(links, node, &address, links.dialer().dial_for_snapshot(&address));
     let mut client = RaftClient::new(channel)
         .max_encoding_message_size(link.message_bytes_max)
         .max_decoding_message_size(link.message_bytes_max);
     tracing::info!(shard = %factory.shard, to = %target, at = ?snapshot.meta.last_log_id,
         "sending a snapshot");
     let progress = transfer.clone();
-    let parts = parts.inspect(move |_| progress.advance());
+    let parts = parts.map(move |part| {
+        progress.advance();
+        part
+    });
     let sent = tokio::select! {
         biased;
         sent = client.snapshot(parts) => sent,
