@@ -425,6 +425,9 @@ pub struct StatusResponse {
     /// The catalog knows the node that asks with another data directory.
     #[prost(bool, tag = "8")]
     pub other_disk: bool,
+    /// Syncs take longer than `raft.sync_stall_ms`.
+    #[prost(bool, tag = "9")]
+    pub disk_stalled: bool,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
@@ -537,6 +540,12 @@ pub struct DiskState {
     /// The node accepts no new records, and wants no leaderships.
     #[prost(bool, tag = "3")]
     pub low: bool,
+    /// Syncs take longer than `raft.sync_stall_ms`. The receiver of a request then measures a sync.
+    #[prost(bool, tag = "4")]
+    pub stalled: bool,
+    /// A recent sync was quick: the node can take over from a stalled one.
+    #[prost(bool, tag = "5")]
+    pub responsive: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldShardsRequest {

@@ -1475,8 +1475,8 @@ pub enum Acks {
     Unspecified = 0,
     /// At once, before anything is stored; failures are not reported.
     None = 1,
-    /// When the leader has accepted the records into its log, before it is known to be durable:
-    /// the offset is not known yet (0 is returned with `offset_known` false).
+    /// Promises only that the leader has the records, and no offset (0 is returned with
+    /// `offset_known` false). The answer waits until the write can no longer be refused.
     Leader = 2,
     /// When a quorum has the records on disk (fsync) and they are visible to consumers.
     Quorum = 3,
@@ -1512,7 +1512,7 @@ pub enum Durability {
     Unspecified = 0,
     /// Nothing is known.
     None = 1,
-    /// In the leader's log, not yet durable.
+    /// At least in the leader's log.
     Leader = 2,
     /// In the memory of a quorum (topics with durability=quorum-memory).
     QuorumMemory = 3,
