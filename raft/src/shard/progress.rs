@@ -1,6 +1,5 @@
 //! How far one replica is, and what it is: shared by its state machine, its observer and its users.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
