@@ -58,7 +58,8 @@ async fn the_log_stays_during_a_snapshot_and_until_the_follower_has_caught_up() 
 
 #[tokio::test(start_paused = true)]
 async fn a_stalled_or_removed_follower_or_a_lost_leadership_releases_the_log() {
-    let ends: [(u32, fn(&mut LogStatus)); 3] =
+    type Change = fn(&mut LogStatus);
+    let ends: [(u32, Change); 3] =
         [(61, |_| {}), (1, |log| log.members.clear()), (1, |log| log.leads = false)];
     for (seconds, end) in ends {
         let mut scene = Scene::new(None, true);
