@@ -258,9 +258,11 @@ impl Incoming {
         }
         self.rows += rows.len() as u64;
         let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
+        // Nothing refers to them until the rows are written. The append may seal the current
+        // segment and then stall, so that segment is pinned first.
+        let _before = self.staging.payloads.pin();
         let stored = self.staging.payloads.append(self.space.shard, &payloads)?;
-        // Nothing refers to them until the rows are written.
-        let _pin = self.staging.payloads.pin();
+        let _after = self.staging.payloads.pin();
         let mut stored = stored.into_iter();
         let mut batch = WriteBatch::new();
         for row in rows {

@@ -155,7 +155,8 @@ impl Compactor {
         let mut removed = 0;
         let mut batch = WriteBatch::new();
         for id in dead {
-            if self.payloads.remove(id)? {
+            // An incoming snapshot may have written its rows, and dropped its pin, during the sync.
+            if self.is_dead(id) && self.payloads.remove(id)? {
                 batch.delete_range(Family::State, key::payload_refs(id));
                 removed += 1;
             }

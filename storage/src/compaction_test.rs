@@ -174,6 +174,31 @@ fn sparse_segments_are_emptied_and_then_removed() {
     assert_eq!(BatchRow::decode(&stored).unwrap(), moved, "the rest of the row is as it was");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_segment_that_gains_a_row_during_the_sync_is_kept() {
+    let world = World::new();
+    let at = world.payloads.append(SHARD, &[payload(0)]).unwrap()[0];
+    let pin = world.payloads.pin();
+    world.add(space(), 1..15);
+    world.release(space(), 1..15);
+    world.step();
+
+    world.faults().set_stalled(Device::Rows, true);
+    let candidates = BTreeSet::from([at.segment]);
+    let unlocked = |_: ShardId, _: &mut dyn FnMut()| {};
+    let mut step = Box::pin(world.compactor.step(&candidates, &unlocked));
+    assert!(step.as_mut().now_or_never().is_none(), "it waits for the sync");
+    let mut batch = WriteBatch::new();
+    batch.put(Family::State, owner(space(), 0), row(at).encode());
+    batch.acquire(at, owner(space(), 0));
+    world.accounting.write(&*world.engine, space(), batch).unwrap();
+    drop(pin);
+    world.faults().set_stalled(Device::Rows, false);
+
+    assert_eq!(step.await.unwrap().removed_segments, 0);
+    world.check(space(), 0..1);
+}
+
 #[test]
 fn a_crash_at_any_moment_loses_nothing() {
     let moments: [fn(&World); 4] = [
