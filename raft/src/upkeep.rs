@@ -1,4 +1,4 @@
-//! Once a second: purges logs, lets go of memory, and moves live payloads out of sparse segments.
+//! Once a second: purges logs, frees memory, and moves live payloads out of sparse segments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -145,7 +145,8 @@ fn discard_stale(node: &RaftNode) {
     }
 }
 
-/// The sealed segments that no log refers to, and all replicas. `None`: not known now.
+/// The sealed segments that no log refers to, and all replicas. `None` if no segment is sealed, or
+/// if the references are not known yet.
 fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
     // The list first: what is appended from here on is in later segments.
     let sealed = node.0.staging.payloads.segments().into_iter().filter(|segment| segment.sealed);

@@ -176,8 +176,8 @@ impl ShardLog {
         self.lock().tail.trim(index.min(flushed));
     }
 
-    /// The segments that entries of this log refer to, or would after a sync of the engine and a
-    /// crash. Segments that were begun after the call are not considered.
+    /// The segments that entries of this log refer to, including entries whose purge has not been
+    /// written yet. Segments that were begun after the call are not considered.
     ///
     /// `None`: not known yet, since each call reads only some of the entries that were stored
     /// before the log was opened.

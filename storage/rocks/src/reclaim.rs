@@ -43,7 +43,8 @@ pub const ROW_BYTES: u64 = 4 << 10;
 /// cover, and RocksDB compacts them by itself above this size (`max_bytes_for_level_base`).
 const OPENING_BYTES: u64 = 256 << 20;
 
-/// An upper estimate of the bytes that were deleted since each family's last pass.
+/// An estimate of the bytes that were deleted since each family's last pass. It omits overwritten
+/// rows, and rows that a range tombstone covered while they were still in a write buffer.
 #[derive(Default)]
 pub struct DeletedBytes {
     log: AtomicU64,
