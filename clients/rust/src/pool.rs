@@ -3,6 +3,7 @@
 mod watchdog;
 
 use std::collections::HashMap;
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -60,7 +61,10 @@ impl Pool {
             let message = format!("{address} can't be reached: it has stopped answering");
             return Err(Error::new(v1::ErrorKind::Unavailable, message));
         }
-        let channel = self.connect(address).await?;
+        let channel = self.connect(address).await.map_err(|failure| {
+            let message = format!("{address} can't be reached: {}", failure.reason);
+            Error::new(v1::ErrorKind::Unavailable, message)
+        })?;
         let connection = Arc::downgrade(&channel.connection);
         tokio::spawn(watchdog::run(Arc::downgrade(self), address.clone(), connection));
         let mut channels = self.channels();
@@ -100,17 +104,13 @@ impl Pool {
         self.quarantined.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn connect(&self, address: &Arc<str>) -> Result<Channel, Error> {
+    async fn connect(&self, address: &Arc<str>) -> Result<Channel, ConnectFailure> {
         let options = &self.options;
-        let failed = |reason: String| {
-            let message = format!("{address} can't be reached: {reason}");
-            Error::new(v1::ErrorKind::Unavailable, message)
-        };
         let keepalive = Duration::from_millis(options.keepalive_ms);
         let timeout = Duration::from_millis(options.connect_timeout_ms);
         let tasks = Tasks::new();
         let endpoint = (self.security.endpoint(address))
-            .map_err(|error| failed(reasons(&error)))?
+            .map_err(|error| ConnectFailure::new(&error))?
             .executor(tasks.clone())
             .connect_timeout(timeout)
             .tcp_nodelay(true)
@@ -122,8 +122,11 @@ impl Pool {
         let connected = self.connect.connect(endpoint);
         match tokio::time::timeout(timeout, connected).await {
             Ok(Ok(channel)) => Ok(self.security.channel(Arc::new(Connection::new(channel, tasks)))),
-            Ok(Err(error)) => Err(failed(reasons(&error))),
-            Err(_) => Err(failed(format!("no answer within {} ms", timeout.as_millis()))),
+            Ok(Err(error)) => Err(ConnectFailure::new(&error)),
+            Err(_) => Err(ConnectFailure {
+                reason: format!("no answer within {} ms", timeout.as_millis()),
+                is_closed_by_node: false,
+            }),
         }
     }
 
@@ -132,13 +135,30 @@ impl Pool {
     }
 }
 
-/// The innermost reason, which is the one that says something ("connection refused").
-fn reasons(error: &dyn std::error::Error) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
+/// A failed connection attempt.
+struct ConnectFailure {
+    /// The innermost error, which is the informative one ("connection refused").
+    reason: String,
+    /// The node accepted the connection and closed it during the handshake, so it is running.
+    is_closed_by_node: bool,
+}
+
+impl ConnectFailure {
+    fn new(error: &(dyn std::error::Error + 'static)) -> Self {
+        let mut innermost = error;
+        while let Some(source) = innermost.source() {
+            innermost = source;
+        }
+        let is_closed_by_node = matches!(
+            innermost.downcast_ref::<io::Error>().map(io::Error::kind),
+            Some(
+                io::ErrorKind::UnexpectedEof
+                    | io::ErrorKind::ConnectionReset
+                    | io::ErrorKind::BrokenPipe
+            )
+        );
+        Self { reason: innermost.to_string(), is_closed_by_node }
     }
-    innermost.to_string()
 }
 
 /// Makes the connections of a client: for networks that aren't TCP (Unix sockets, a proxy, a
@@ -159,5 +179,28 @@ pub(crate) struct Tcp;
 impl Connect for Tcp {
     fn connect(&self, endpoint: Endpoint) -> Connecting {
         Box::pin(async move { endpoint.connect().await })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use tonic::transport::ClientTlsConfig;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tls_handshake_that_the_node_closes_shows_that_it_is_running() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let uri = format!("https://{}", listener.local_addr().expect("it is bound"));
+        let endpoint = Endpoint::from_shared(uri).expect("a valid URI");
+        let endpoint = endpoint.tls_config(ClientTlsConfig::new()).expect("valid TLS settings");
+        let close = async { drop(listener.accept().await) };
+        let (connected, ()) = tokio::join!(Tcp.connect(endpoint), close);
+        let failure = ConnectFailure::new(&connected.expect_err("it was closed"));
+        assert!(failure.is_closed_by_node, "{}", failure.reason);
+
+        let unreachable = io::Error::from(io::ErrorKind::HostUnreachable);
+        assert!(!ConnectFailure::new(&unreachable).is_closed_by_node);
     }
 }

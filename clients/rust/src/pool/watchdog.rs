@@ -89,10 +89,11 @@ async fn until_silent(pool: &Pool, address: &Arc<str>, witnesses: &[Arc<str>], u
 /// Probes over a new connection. False: the node closed it, as it does at its connection limit.
 async fn until_reachable(pool: &Pool, address: &Arc<str>) -> bool {
     loop {
-        if let Ok(channel) = Box::pin(pool.connect(address)).await {
-            return probe(channel).await;
+        match Box::pin(pool.connect(address)).await {
+            Ok(channel) => return probe(channel).await,
+            Err(failure) if failure.is_closed_by_node => return false,
+            Err(_) => sleep(REDIAL_PAUSE).await,
         }
-        sleep(REDIAL_PAUSE).await;
     }
 }
 
