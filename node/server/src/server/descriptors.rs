@@ -39,7 +39,9 @@ impl Shares {
     pub fn of(config: &Config, limit: usize) -> Self {
         let rows = (config.storage.open_files_max as usize).min((limit / 8).max(32));
         let segments = config.segments.open_files_max.min((limit / 16).max(8));
-        let peers = config.server.peer.connections_max.min((limit / 16).max(32));
+        // Each peer opens five connections, one more for every 1,000 waiting consumers, and one
+        // for each snapshot. If they are used up, the connection for Raft is refused too.
+        let peers = config.server.peer.connections_max.min((limit / 8).max(32));
         let pages = config.server.http.connections_max.min((limit / 32).max(16));
         let reserved = rows + segments + peers + peers.min(DIALED_MAX) + pages + OTHER;
         let clients = limit.saturating_sub(reserved).max(CLIENTS_MIN);
@@ -59,7 +61,12 @@ mod tests {
                 Shares::of(&Config::default(), limit);
             assert!(rows as usize + segments + peers + pages + clients + OTHER < limit, "{limit}");
         }
-        assert_eq!(Shares::of(&Config::default(), 1_024).clients, 608);
+        assert_eq!(Shares::of(&Config::default(), 1_024).clients, 480);
+    }
+
+    #[test]
+    fn a_low_limit_admits_four_peers_with_fifteen_connections_each() {
+        assert!(Shares::of(&Config::default(), 512).peers >= 4 * 15);
     }
 
     #[test]
