@@ -109,6 +109,14 @@ impl Connections {
         pool.retain(|one| one.leads_to(address));
         // One of the references is the pool's own.
         let streams = self.options.connection_reads_max;
+        // Spare connections use up the peer's descriptors. Reads take the first free stream, so
+        // the last connection drains first; the margin avoids redialing at a boundary.
+        while let [.., previous, last] = pool.as_slice()
+            && Arc::strong_count(last) == 1
+            && Arc::strong_count(previous) - 1 <= streams / 2
+        {
+            pool.pop();
+        }
         let free = pool.iter().find(|one| Arc::strong_count(one) <= streams).cloned();
         let connection = free.unwrap_or_else(|| {
             let connection = self.open(address);

@@ -54,6 +54,20 @@ async fn a_full_connection_takes_no_further_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn spare_connections_are_closed() {
+    let (connections, _) = connections(RouteOptions::default());
+    let wait = || reserve(&connections, Traffic::Waiting);
+    let open = || connections.pools.lock().unwrap()[&(NODE, Traffic::Waiting)].len();
+    let mut waiting: Vec<_> = (0..3_000).map(|_| wait()).collect();
+    waiting.truncate(1_999);
+    drop(wait());
+    assert_eq!(open(), 3, "the last one is about to be needed again");
+    waiting.clear();
+    drop(wait());
+    assert_eq!(open(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn kinds_of_reads_share_neither_a_limit_nor_a_connection() {
     let options = RouteOptions { forward_reads_max: 1, ..RouteOptions::default() };
     let (connections, dialer) = connections(options);
