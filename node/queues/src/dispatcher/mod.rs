@@ -6,7 +6,7 @@
 //! may be served at all where settings say something of them is in `consumers`.
 //!
 //! Memory: some 300 bytes for each receiver that waits, of whom there are at most
-//! `broker.fetch.waiting_max` on a node.
+//! `broker.fetch.waiting_max` on a node. Receives that do not wait are limited only per queue.
 
 mod demand;
 mod rest;
