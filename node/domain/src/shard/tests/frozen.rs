@@ -10,8 +10,8 @@ use crate::catalog::{
     NodeSpec, PartitionPlacement, PlacementVersion, RequestId,
 };
 use crate::partition::{
-    self, Append, Appended, Attributes, BatchHeader, ProducerEpoch, ProducerStamp, Sequence,
-    Trimmed,
+    self, Append, Appended, Attributes, BatchHeader, OriginRow, ProducerEpoch, ProducerStamp,
+    Sequence, Trimmed,
 };
 use crate::rejection::Rejection;
 use crate::settings::{
@@ -283,4 +283,39 @@ fn rows_keep_their_bytes() {
         }
     }
     compare("rows", &text, include_str!("frozen/rows.txt"));
+}
+
+#[test]
+fn commands_of_level_8_keep_their_bytes() {
+    use partition::Command as P;
+    let (partition, limit) = (PartitionId(7), 10);
+    let origin = |renumbered| OriginRow { queue: partition, source: PartitionId(8), renumbered };
+    let P::Append(append) = append() else { panic!("not an append") };
+    let commands = [
+        ("drain", P::DrainPartition { partition, limit }),
+        ("forget_deleted", P::ForgetDeleted { below: partition, limit }),
+        ("forget_origins", P::ForgetOrigins(vec![origin(false), origin(true)])),
+        ("append_at", P::AppendAt { append, wall_ms: 1_700_000_000_009 }),
+    ];
+    let mut text = String::new();
+    for (name, command) in commands {
+        let command = Command::from(command);
+        let bytes = command.encode();
+        assert_eq!(Command::decode(&bytes), Ok(command));
+        writeln!(text, "{name} {}", hex(&bytes)).unwrap();
+    }
+    compare("commands of level 8", &text, include_str!("frozen/commands_8.txt"));
+}
+
+#[test]
+fn the_floor_row_keeps_its_bytes() {
+    let mut shard = Shard::new(1);
+    let forget = partition::Command::ForgetDeleted { below: PartitionId(7), limit: 10 };
+    shard.apply(forget, &[]).unwrap();
+    shard.reload();
+    let mut text = String::new();
+    for (key, value) in shard.rows.all() {
+        writeln!(text, "{} {}", hex(&key), hex(&value)).unwrap();
+    }
+    compare("rows of level 8", &text, include_str!("frozen/rows_8.txt"));
 }
