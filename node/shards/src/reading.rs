@@ -197,7 +197,10 @@ impl Reading<'_> {
         };
         let batch = match batch.header().timestamp_type {
             TimestampType::Create => batch,
-            TimestampType::LogAppend => batch.with_log_append_time(row.append_time),
+            // After a step ahead of the wall clocks, only `max_timestamp` has the wall time.
+            TimestampType::LogAppend => {
+                batch.with_log_append_time(row.append_time.max(row.max_timestamp))
+            }
         };
         let offset = i64::try_from(base_offset.0).unwrap_or(i64::MAX);
         let epoch = i32::try_from(row.leader_epoch).unwrap_or(i32::MAX);
