@@ -402,7 +402,8 @@ impl Door {
         let tokens = secrets.tokens.as_ref();
         let tokens = tokens
             .ok_or_else(|| refused("this node takes no tokens: access.jwks_file isn't set"))?;
-        let bearer = tokens.check(token);
+        let now_s = u64::try_from(self.0.node.wall_ms() / 1_000).unwrap_or_default();
+        let bearer = tokens.check(token, now_s);
         let bearer = bearer.map_err(|why| refused(format!("the token is not taken: {why}")))?;
         let credential = Credential::Token { expires_s: bearer.until, key: bearer.key };
         self.log_in(&bearer.name, &bearer.roles, Arc::new(credential))

@@ -11,6 +11,9 @@ use serde_json::{Map, Value};
 
 use crate::Options;
 
+/// How far the issuer's clock may be ahead when a token's `nbf` claim is checked.
+const LEEWAY_S: u64 = 60;
+
 /// Who a token says that its bearer is.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Bearer {
@@ -79,11 +82,11 @@ impl Tokens {
         })
     }
 
-    /// Who bears a token.
+    /// The bearer of a token that is valid at `now_s`, in seconds since 1970.
     ///
     /// # Errors
     /// Why it is not taken, for people. Nothing of the token is repeated.
-    pub(crate) fn check(&self, token: &str) -> Result<Bearer, String> {
+    pub(crate) fn check(&self, token: &str, now_s: u64) -> Result<Bearer, String> {
         let header = jsonwebtoken::decode_header(token).map_err(|_| "it is no token".to_owned())?;
         let rsa = RSA.iter().map(|(algorithm, _)| algorithm);
         let mut taken = rsa.chain(OTHERS.iter().map(|(algorithm, _)| algorithm));
@@ -99,7 +102,8 @@ impl Tokens {
         let mut wanted = Validation::new(header.alg);
         wanted.set_audience(&[&self.audience]);
         wanted.set_required_spec_claims(&["exp", "aud"]);
-        wanted.validate_nbf = true;
+        // The library would use this node's own clock, which may be wrong.
+        (wanted.validate_exp, wanted.validate_nbf) = (false, false);
         if let Some(issuer) = &self.issuer {
             wanted.set_issuer(&[issuer]);
             // The library compares only claims that are there.
@@ -112,6 +116,15 @@ impl Tokens {
             return Err(format!("its claim {} names nobody", self.name_claim));
         }
         let until = claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64;
+        if until <= now_s {
+            return Err("it has expired: get a new one".to_owned());
+        }
+        if let Some(from) = claims.get("nbf") {
+            let from = from.as_f64().ok_or("its claim nbf is not a number")? as u64;
+            if from > now_s.saturating_add(LEEWAY_S) {
+                return Err("it is not valid yet".to_owned());
+            }
+        }
         let (roles, key) = (self.roles(&claims), jwk.algorithm.clone());
         Ok(Bearer { name: name.to_owned(), roles, until, key })
     }
@@ -141,11 +154,7 @@ impl Tokens {
 
 fn said(error: &jsonwebtoken::errors::Error) -> String {
     let kind = error.kind();
-    let text = if matches!(kind, ErrorKind::ExpiredSignature) {
-        "it has expired: get a new one"
-    } else if matches!(kind, ErrorKind::ImmatureSignature) {
-        "it is not valid yet"
-    } else if matches!(kind, ErrorKind::InvalidAudience) {
+    let text = if matches!(kind, ErrorKind::InvalidAudience) {
         "it is meant for others than access.token_audience"
     } else if matches!(kind, ErrorKind::InvalidIssuer) {
         "it comes from others than access.token_issuer"

@@ -6,6 +6,8 @@ use serde_json::json;
 
 use super::*;
 
+const NOW_S: u64 = 1_700_000_000;
+
 /// Somebody who signs tokens.
 struct Issuer {
     pair: EcdsaKeyPair,
@@ -59,7 +61,7 @@ fn claims() -> Value {
 fn a_token_says_who_bears_it() {
     let issuer = Issuer::new();
     let tokens = Tokens::new(&options(), &issuer.keys()).expect("it has a key");
-    let bearer = tokens.check(&issuer.token(&header(), &claims())).expect("it is in order");
+    let bearer = tokens.check(&issuer.token(&header(), &claims()), NOW_S).expect("it is in order");
     let roles = vec!["crew".to_owned(), "reader".to_owned()];
     let key = tokens.keys.keys[0].algorithm.clone();
     assert_eq!(bearer, Bearer { name: "ann".to_owned(), roles, until: 4_102_444_800, key });
@@ -72,9 +74,11 @@ fn what_is_not_in_order_is_refused_with_the_reason() {
     let refused = |header: &Value, key: &str, value: Value| {
         let mut claims = claims();
         claims[key] = value;
-        tokens.check(&issuer.token(header, &claims)).expect_err("it is wrong")
+        tokens.check(&issuer.token(header, &claims), NOW_S).expect_err("it is wrong")
     };
     assert!(refused(&header(), "exp", json!(1_000_000)).contains("expired"));
+    assert!(refused(&header(), "exp", Value::Null).contains("lacks a claim"));
+    assert!(refused(&header(), "nbf", json!("soon")).contains("not a number"));
     assert!(refused(&header(), "aud", json!("others")).contains("token_audience"));
     assert!(refused(&header(), "iss", json!("others")).contains("token_issuer"));
     assert!(refused(&header(), "iss", Value::Null).contains("lacks a claim"));
@@ -84,13 +88,29 @@ fn what_is_not_in_order_is_refused_with_the_reason() {
     // A public key must not pass for a shared secret, nor nothing for a signature.
     let shared = json!({ "alg": "HS256", "kid": "one" });
     assert!(refused(&shared, "sub", json!("ann")).contains("not taken"));
-    assert!(tokens.check("nonsense").is_err());
+    assert!(tokens.check("nonsense", NOW_S).is_err());
     let stranger = Issuer::new().token(&header(), &claims());
-    assert!(tokens.check(&stranger).expect_err("another key").contains("signature"));
+    assert!(tokens.check(&stranger, NOW_S).expect_err("another key").contains("signature"));
 }
 
 #[test]
 fn a_file_without_keys_is_refused() {
     assert!(Tokens::new(&options(), b"{\"keys\":[]}").is_err());
     assert!(Tokens::new(&options(), b"keys").is_err());
+}
+
+#[test]
+fn validity_depends_on_the_given_time_and_not_on_the_system_clock() {
+    let issuer = Issuer::new();
+    let tokens = Tokens::new(&options(), &issuer.keys()).expect("it has a key");
+    for from in [1_000_000_u64, 4_000_000_000] {
+        let mut claims = claims();
+        claims["nbf"] = json!(from);
+        claims["exp"] = json!(from + 600);
+        let token = issuer.token(&header(), &claims);
+        assert!(tokens.check(&token, from - 61).expect_err("too early").contains("not valid yet"));
+        assert!(tokens.check(&token, from - 60).is_ok());
+        assert!(tokens.check(&token, from + 599).is_ok());
+        assert!(tokens.check(&token, from + 600).expect_err("too late").contains("expired"));
+    }
 }

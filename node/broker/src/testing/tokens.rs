@@ -1,5 +1,5 @@
-//! Bearer tokens of the user `ann`. They expire in 2100, because the JWT library reads the system
-//! clock; a test starts its node's clock shortly before that.
+//! Bearer tokens of the user `ann`. They expire in 2100; a test starts its node's clock shortly
+//! before that.
 
 use std::path::Path;
 
