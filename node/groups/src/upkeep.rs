@@ -40,7 +40,9 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
                 continue;
             }
             if let Err(error) = scan(groups, shard).await {
+                // Retried soon: until a scan ends, the lag metrics miss the groups after the error.
                 tracing::debug!(shard = %shard.id(), %error, "groups are kept for now");
+                continue;
             }
             scanned.insert(shard.id(), (term, Instant::now()));
             if last.is_none() {
