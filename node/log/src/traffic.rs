@@ -86,7 +86,7 @@ impl Traffic {
         all.iter().map(|(topic, counts)| (Arc::clone(topic), counts.passed())).collect()
     }
 
-    /// Forgets deleted topics, also on a node whose metrics nobody reads. Ends never.
+    /// Forgets deleted topics, also on a node whose metrics nobody reads. Never returns.
     pub(crate) async fn run(&self, node: &Node) {
         loop {
             tokio::time::sleep(Duration::from_millis(node.options.timers.expiry_check_ms)).await;

@@ -1,12 +1,17 @@
 //! The wall clock steps while the monotonic one doesn't, as when a laptop sleeps.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use kontiki_domain::settings::Overrides;
+use kontiki_access::Credentials;
+use kontiki_domain::settings::{Overrides, TimestampType};
+use tokio::time::timeout;
 
-use super::node::{BEGIN_MS, node, record};
+use super::node::{BEGIN_MS, node, record, records};
 use crate::produce::Record;
+use crate::testing::{self, Disk, tokens};
+use crate::{Code, Listener, Protocol, Start};
 
 const HOUR: i64 = 3_600_000;
 
@@ -45,4 +50,45 @@ async fn a_step_back_refuses_no_current_timestamp_and_ages_no_new_record() {
     node.produce("t", 0, at(now_ms - 2 * HOUR)).await.expect_err("it is too far behind");
     node.produce("t", 0, at(0)).await.expect("the node assigns a timestamp");
     assert!(node.state("t", 0).expect("it exists").running_max_timestamp >= BEGIN_MS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_get_the_append_time_that_the_producer_got_after_a_step_ahead() {
+    let node = node().await;
+    let timestamp_type = Some(TimestampType::Append);
+    node.create("t", 1, Overrides { timestamp_type, ..Overrides::default() }).await;
+    let now_ms = BEGIN_MS + 2 * HOUR;
+    node.time_ms.store(now_ms, Ordering::SeqCst);
+
+    let produced = node.produce("t", 0, at(0)).await.expect("it is written");
+    let fetched = node.fetch("t", &[(0, 0)], Duration::ZERO).await.remove(0).expect("it is read");
+    assert_eq!([produced.append_time_ms, records(&fetched.batches)[0].1], [now_ms; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tokens_and_open_logins_follow_a_step() {
+    let folder = tempfile::tempdir().expect("there is a temporary directory");
+    let start = testing::start(&Disk::new(), tokens::FIRST_EXPIRES_MS - HOUR);
+    let step_ms = Arc::new(AtomicI64::new(0));
+    let (steady, stepped_ms) = (Arc::clone(&start.clock), Arc::clone(&step_ms));
+    let clock = Arc::new(move || steady() + stepped_ms.load(Ordering::SeqCst));
+    let access = tokens::options(folder.path());
+    let broker = testing::run(Start { clock, access, ..start }).await;
+    let door = broker.door();
+    let [first, second] = [tokens::FIRST, tokens::SECOND].map(Credentials::Token);
+    let entry = door.enter(first, None).await.expect("it is valid");
+    let session = broker.session(Listener::own(Protocol::Grpc), entry.client);
+    // The wait begins before the step, so its timer is set to the old expiry.
+    let mut ended = Box::pin(session.ended());
+    assert!(timeout(Duration::from_secs(1), &mut ended).await.is_err());
+
+    step_ms.store(3 * HOUR / 2, Ordering::SeqCst);
+    let refused = door.enter(first, None).await.expect_err("it has expired");
+    assert_eq!(refused.code, Code::NOT_AUTHENTICATED);
+    door.enter(second, None).await.expect("it lasts an hour longer");
+    let ended = timeout(Duration::from_secs(10), ended).await.expect("the login ends");
+    assert_eq!(ended.code, Code::RIGHTS_CHANGED);
+
+    step_ms.store(0, Ordering::SeqCst);
+    door.enter(first, None).await.expect("the clock has been corrected");
 }

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use kontiki_access::{Kind, Names, Right, Rights, Rule, Who};
 use kontiki_domain::settings::Overrides;
 use kontiki_storage::memory::Keep;
 
 use super::node::{TestNode, eventually, node, node_on, node_with, record};
 use crate::groups::coordinator::{
-    About, Answer, Ask, Beaten, Committer, Heartbeat, State, Subscription,
+    About, Answer, Ask, Beaten, Committer, Heartbeat, Pattern, PatternSyntax, Reader, State,
+    Subscription,
 };
 use crate::groups::membership::{Assignment, Join, Membership, News};
 use crate::groups::offsets::{Offset, Position};
@@ -233,4 +235,35 @@ async fn a_member_that_has_given_something_up_still_hears_of_changes_at_once() {
     bob.leave().await.expect("he may");
     let told = tokio::time::timeout(Duration::from_secs(60), assigned(&mut ann)).await;
     assert_eq!(told.expect("not only with her next heartbeat").partitions.len(), 2);
+}
+
+async fn await_partitions(member: &mut Membership, count: usize) {
+    let told = async { while assigned(member).await.partitions.len() != count {} };
+    tokio::time::timeout(Duration::from_secs(60), told).await.expect("the assignment changes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pattern_follows_new_topics_and_changed_rules() {
+    let node = node().await;
+    node.create("orders.eu", 1, Overrides::default()).await;
+    let reader = Reader { user: "ann".to_owned(), roles: vec!["reader".to_owned()] };
+    let (text, reader) = ("orders.*".to_owned(), Some(Box::new(reader)));
+    let pattern = Some(Pattern { text, syntax: PatternSyntax::Regex, reader });
+    let subscription = Subscription { topics: Vec::new(), pattern };
+    let mut ann = node.broker.join_group(Join { subscription, ..reads("ann") }).expect("she may");
+    await_partitions(&mut ann, 1).await;
+
+    node.create_queue("orders.jobs", &[]).await;
+    node.create("orders.us", 2, Overrides::default()).await;
+    await_partitions(&mut ann, 3).await;
+
+    let rule = Rule {
+        who: Who::User("ann".to_owned()),
+        allow: false,
+        rights: Rights::of(&[Right::Read]),
+        kind: Some(Kind::Topic),
+        names: Names::Prefix("orders.eu".to_owned()),
+    };
+    node.server.door().add_rule(rule).await.expect("it is a valid rule");
+    await_partitions(&mut ann, 2).await;
 }

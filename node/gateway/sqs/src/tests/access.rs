@@ -1,7 +1,12 @@
 //! Signatures, rules and policies on a node that has users.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use kontiki_broker::Start;
 use kontiki_broker::access::{self, Kind, Names, NewUser, Right, Rights, Rule, Who};
 use kontiki_broker::queues::Create;
+use kontiki_broker::testing::{self, Disk};
 use kontiki_domain::catalog::access::{ADMINISTRATOR, WRITER};
 use serde_json::{Value, json};
 
@@ -34,7 +39,11 @@ impl<'a> User<'a> {
     }
 
     async fn call(&self, action: &str, parameters: Value) -> String {
-        let now = chrono::DateTime::from_timestamp_millis(self.node.session().time_ms()).unwrap();
+        self.call_at(self.node.session().wall_ms(), action, parameters).await
+    }
+
+    async fn call_at(&self, signed_ms: i64, action: &str, parameters: Value) -> String {
+        let now = chrono::DateTime::from_timestamp_millis(signed_ms).unwrap();
         let (time, body) = (now.format("%Y%m%dT%H%M%SZ").to_string(), parameters.to_string());
         let unsigned = format!(
             "AWS4-HMAC-SHA256 Credential={}/{}/eu-west-1/sqs/aws4_request, \
@@ -174,4 +183,22 @@ async fn changes_and_refusals_are_audited() {
     assert_eq!(entries[1..], ["eve sqs SendMessage queue jobs denied: "]);
     assert_eq!(node.call("ListQueues", "").await.outcome(), "403 MissingAuthenticationToken");
     assert_eq!(file.take(&node.broker), ["anonymous sqs login user  denied: "]);
+}
+
+#[tokio::test]
+async fn signatures_follow_a_step_of_the_clock() {
+    const BEGIN_MS: i64 = 1_700_000_000_000;
+    let time_ms = Arc::new(AtomicI64::new(BEGIN_MS));
+    let shown_ms = Arc::clone(&time_ms);
+    let clock = Arc::new(move || shown_ms.load(Ordering::SeqCst));
+    let access = access::Options { enabled: true, ..access::Options::default() };
+    let start = Start { clock, access, ..testing::start(&Disk::new(), BEGIN_MS) };
+    let node = TestNode::start_from(Options::default(), start).await;
+    let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+    for now_ms in [BEGIN_MS + 7_200_000, BEGIN_MS - 7_200_000] {
+        time_ms.store(now_ms, Ordering::SeqCst);
+        assert_eq!(root.call_at(now_ms, "ListQueues", json!({})).await, OK);
+        let stale = root.call_at(BEGIN_MS, "ListQueues", json!({})).await;
+        assert_eq!(stale, "403 SignatureDoesNotMatch");
+    }
 }
