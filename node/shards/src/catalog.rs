@@ -24,6 +24,7 @@ const LEASE_CHECK: Duration = Duration::from_millis(400);
 pub struct CatalogCopy {
     held: RwLock<Held>,
     version: watch::Sender<CatalogVersion>,
+    streams_version: watch::Sender<CatalogVersion>,
     created: Instant,
     /// The end of the lease, in milliseconds since `created`; 0 before the first one.
     lease_end_ms: AtomicU64,
@@ -78,9 +79,17 @@ impl CatalogCopy {
         let nothing = Space { shard: ShardId::CATALOG, generation: 0 };
         let held = Held { machine: ShardMachine::load(view, nothing)?, earlier: None };
         let version = watch::channel(CatalogVersion(0)).0;
+        let streams_version = watch::channel(CatalogVersion(0)).0;
         let (created, lease_end_ms) = (Instant::now(), AtomicU64::new(0));
         let expiry = Notify::new();
-        Ok(Arc::new(Self { held: RwLock::new(held), version, created, lease_end_ms, expiry }))
+        Ok(Arc::new(Self {
+            held: RwLock::new(held),
+            version,
+            streams_version,
+            created,
+            lease_end_ms,
+            expiry,
+        }))
     }
 
     fn held(&self) -> RwLockReadGuard<'_, Held> {
@@ -206,6 +215,13 @@ impl CatalogCopy {
     pub fn publish(&self) {
         let version = self.look(Catalog::version);
         self.version.send_if_modified(|known| std::mem::replace(known, version) != version);
+        let streams = self.look(Catalog::streams_version);
+        self.streams_version.send_if_modified(|known| std::mem::replace(known, streams) != streams);
+    }
+
+    /// Changes with durable subscriptions, and with topics that are not queues.
+    pub fn watch_streams(&self) -> watch::Receiver<CatalogVersion> {
+        self.streams_version.subscribe()
     }
 
     /// Changes with the copy.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Permission, Right, Scope};
-use kontiki_domain::catalog::{Command, Component, FeatureLevel, Parameter, ParameterKey, host};
+use kontiki_domain::catalog::{
+    CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host,
+};
 use kontiki_shards::{Error, Repeat};
 use kontiki_storage::id::TopicId;
 
@@ -132,6 +134,21 @@ impl Session {
     #[must_use]
     pub fn catalog_version(&self) -> u64 {
         self.rooms.node.catalog.look(|catalog| catalog.version().0)
+    }
+
+    /// The ids of the topics and queues that changed after a catalog version, each with its name
+    /// unless it is deleted or hidden from the client. `None` if the changes are not known.
+    #[must_use]
+    pub fn topics_changed_since(&self, version: u64) -> Option<Vec<(u64, Option<String>)>> {
+        let seen = self.caller.seen(Right::Describe, &[Kind::Queue, Kind::Topic]);
+        self.rooms.node.catalog.look(|catalog| {
+            let ids = catalog.topic_ids_changed_since(CatalogVersion(version))?;
+            let named = ids.into_iter().map(|id| {
+                let topic = catalog.topic(id).filter(|it| it.is_active() && seen.has(&it.name));
+                (id.0, topic.map(|it| it.name.clone()))
+            });
+            Some(named.collect())
+        })
     }
 
     /// Waits until this node knows every change of the catalog that was answered before the call.

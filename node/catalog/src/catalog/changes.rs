@@ -16,11 +16,17 @@ pub(super) struct TopicChanges {
     complete_after: CatalogVersion,
     /// Each with the version that the catalog had before it.
     recent: VecDeque<(CatalogVersion, TopicId)>,
+    /// Rises with each change of a durable subscription, or of a topic that is not a queue.
+    pub(super) streams: CatalogVersion,
 }
 
 impl TopicChanges {
     pub(super) fn after(version: CatalogVersion) -> Self {
-        Self { complete_after: version, recent: VecDeque::new() }
+        Self { complete_after: version, recent: VecDeque::new(), streams: version }
+    }
+
+    pub(super) fn record_stream(&mut self, before: CatalogVersion) {
+        self.streams = CatalogVersion(before.0 + 1);
     }
 
     pub(super) fn record(&mut self, before: CatalogVersion, topic: TopicId) {

@@ -185,6 +185,9 @@ impl Catalog {
         let row_key = key::topic(self.space, topic.topic);
         batch.put(Family::State, row_key, codec::encode(VERSION, &topic));
         self.topic_changes.record(self.counters.version, topic.topic);
+        if topic.queue.is_none() {
+            self.topic_changes.record_stream(self.counters.version);
+        }
         self.take_topic(topic.topic);
         self.insert_topic(topic);
         self.changed = true;
@@ -195,6 +198,9 @@ impl Catalog {
         self.topic_changes.record(self.counters.version, topic);
         let former = self.take_topic(topic);
         assert!(former.is_some(), "a topic was removed that isn't there");
+        if former.is_some_and(|topic| topic.queue.is_none()) {
+            self.topic_changes.record_stream(self.counters.version);
+        }
         self.changed = true;
     }
 
@@ -237,6 +243,7 @@ impl Catalog {
         let row_key = key::subscription(self.space, row.id);
         batch.put(Family::State, row_key, codec::encode(VERSION, &row));
         self.insert_subscription(row);
+        self.topic_changes.record_stream(self.counters.version);
         self.changed = true;
     }
 
@@ -245,6 +252,7 @@ impl Catalog {
         let former = self.subscriptions.remove(&id);
         let former = former.expect("a subscription was removed that isn't there");
         self.subscription_names.remove(&former.name);
+        self.topic_changes.record_stream(self.counters.version);
         self.changed = true;
     }
 

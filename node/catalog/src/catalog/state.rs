@@ -200,11 +200,22 @@ impl Catalog {
     /// The topics that were created, changed or marked as deleting after a version, by id, and
     /// possibly others. All topics if there is no version, or if it is too old.
     pub fn topics_changed_since(&self, version: Option<CatalogVersion>) -> Vec<&Topic> {
-        let known = version.filter(|version| *version <= self.version());
-        match known.and_then(|version| self.topic_changes.since(version)) {
+        match version.and_then(|version| self.topic_ids_changed_since(version)) {
             Some(changed) => changed.iter().filter_map(|topic| self.topics.get(topic)).collect(),
             None => self.topics().collect(),
         }
+    }
+
+    /// The ids of the topics that changed after a version, removed ones included. `None` if the
+    /// changes since that version are not known.
+    pub fn topic_ids_changed_since(&self, version: CatalogVersion) -> Option<BTreeSet<TopicId>> {
+        self.topic_changes.since(version).filter(|_| version <= self.version())
+    }
+
+    /// Changes with each durable subscription and each topic that is not a queue, and when the
+    /// catalog is loaded. It may differ between replicas.
+    pub fn streams_version(&self) -> CatalogVersion {
+        self.topic_changes.streams
     }
 
     /// How many active queues a virtual host has.
