@@ -28,10 +28,15 @@ impl VirtualHost {
     /// # Errors
     /// The last change that failed; the others are made.
     pub async fn apply_policies(&self) -> Result<(), Refusal> {
+        self.apply_policies_to(self.as_system().queues()?).await
+    }
+
+    /// Applies the policies to these queues and to all exchanges.
+    pub(super) async fn apply_policies_to(&self, queues: Vec<Queue>) -> Result<(), Refusal> {
         let host = &self.as_system();
         let policies = host.policies();
         let mut changes = Vec::new();
-        for queue in host.queues()?.into_iter().filter(Queue::is_declared) {
+        for queue in queues.into_iter().filter(Queue::is_declared) {
             let policy = policies.of_queue(&queue.name, queue.kind).definition;
             let is_outdated = !queue.declaration.limits_ready && host.limits_ready(queue.kind);
             if policy != queue.declaration.policy || is_outdated {

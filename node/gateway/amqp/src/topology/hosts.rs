@@ -14,8 +14,10 @@ pub struct Hosts(pub(super) Arc<Shared>);
 
 #[derive(Debug, Default)]
 pub(super) struct Shared {
-    /// The virtual host of each connection, by the connection's id.
-    pub(super) connections: Mutex<BTreeMap<String, Arc<str>>>,
+    /// The ids of the connections, by virtual host. A host without any has no entry.
+    pub(super) connections: Mutex<BTreeMap<Arc<str>, BTreeSet<String>>>,
+    /// Connections whose exclusive queues the next round of the upkeep has to check.
+    pub(super) unchecked: Mutex<BTreeSet<String>>,
     /// Signals that a virtual host with connections has been deleted.
     pub(super) deletions: watch::Sender<()>,
     /// Held by the listener that does the upkeep.
@@ -25,13 +27,22 @@ pub(super) struct Shared {
 /// A connection, as the owner of exclusive queues.
 pub(super) struct Owner {
     pub(super) id: String,
+    host: Arc<str>,
     pub(super) queues: Mutex<BTreeSet<String>>,
     pub(super) hosts: Hosts,
 }
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        lock(&self.hosts.0.connections).remove(&self.id);
+        let mut connections = lock(&self.hosts.0.connections);
+        if let Some(ids) = connections.get_mut(&self.host) {
+            ids.remove(&self.id);
+            if ids.is_empty() {
+                connections.remove(&self.host);
+            }
+        }
+        drop(connections);
+        lock(&self.hosts.0.unchecked).insert(std::mem::take(&mut self.id));
     }
 }
 
@@ -51,14 +62,15 @@ impl Hosts {
         let limit = host.limit("max-connections");
         let mut connections = lock(&self.0.connections);
         if let Some(limit) = limit
-            && connections.values().filter(|other| **other == host.name).count() >= limit
+            && connections.get(name).map_or(0, BTreeSet::len) >= limit
         {
             let reason =
                 format!("access to vhost '{name}' refused: connection limit ({limit}) is reached");
             return Err(Refusal::new(Refusal::NOT_ALLOWED, reason));
         }
-        connections.insert(id.clone(), Arc::clone(&host.name));
-        host.owner = Some(Arc::new(Owner { id, queues: Mutex::default(), hosts: self.clone() }));
+        connections.entry(Arc::clone(&host.name)).or_default().insert(id.clone());
+        let (queues, hosts) = (Mutex::default(), self.clone());
+        host.owner = Some(Arc::new(Owner { id, host: Arc::clone(&host.name), queues, hosts }));
         Ok(host)
     }
 }

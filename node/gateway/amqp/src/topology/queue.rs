@@ -176,9 +176,7 @@ impl VirtualHost {
     /// # Errors
     /// The node isn't ready.
     pub fn queues(&self) -> Result<Vec<Queue>, Refusal> {
-        let streams = self.session.parameters(Component::Stream, Some(self.name()));
-        let mut all: Vec<Queue> =
-            streams.iter().filter_map(|it| self.stream(&it.key.name)).collect();
+        let mut all = self.streams();
         let mut after = String::new();
         loop {
             let page = self.session.queue_infos(&self.prefix(), &after, PAGE)?;
@@ -188,6 +186,11 @@ impl VirtualHost {
         }
         all.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(all)
+    }
+
+    pub(super) fn streams(&self) -> Vec<Queue> {
+        let declared = self.session.parameters(Component::Stream, Some(self.name()));
+        declared.iter().filter_map(|it| self.stream(&it.key.name)).collect()
     }
 
     pub(super) fn find(&self, name: &str) -> Result<Option<Queue>, Error> {

@@ -1,17 +1,17 @@
 //! Finishes what a crash has left undone: deletes exclusive queues whose connection is gone, and
-//! applies policies. Queues are read again only after the catalog has changed.
+//! applies policies. Only changed queues are read, unless the policies have changed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::cluster::ClusterDescription;
-use kontiki_broker::{Broker, Component, Parameter, Session, host};
+use kontiki_broker::{Broker, Component, FeatureLevel, Parameter, Session, host};
 use tokio::time::Instant;
 
 use super::host::system_session;
 use super::hosts::lock;
-use super::{Hosts, Queue, Refusal, VirtualHost};
+use super::{Hosts, Queue, QueueType, Refusal, VirtualHost};
 
 /// The shortest pause between two rounds.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -25,15 +25,64 @@ const NODE_LOST_MS: i64 = 10_000;
 #[derive(Default)]
 struct Seen {
     /// The version of the catalog that was read.
-    version: u64,
+    version: Option<u64>,
     /// The version at which all policies were in force.
-    applied: u64,
-    /// Each virtual host with its exclusive queues.
-    hosts: Vec<(VirtualHost, Vec<Queue>)>,
+    applied: Option<u64>,
+    /// The node and the connection of each exclusive queue, by its id.
+    owners: BTreeMap<u64, (u32, String)>,
+    /// The reverse of `owners`. A node without exclusive queues has no entry.
+    owned: BTreeMap<u32, BTreeSet<(String, u64)>>,
     reading_took: Duration,
     policies: [Vec<Arc<Parameter>>; 2],
+    limits_ready: bool,
     /// Rounds until they are applied here.
     grace: u8,
+}
+
+impl Seen {
+    fn forget(&mut self, queue: u64) {
+        let Some((node, connection)) = self.owners.remove(&queue) else { return };
+        let Some(owned) = self.owned.get_mut(&node) else { return };
+        owned.remove(&(connection, queue));
+        if owned.is_empty() {
+            self.owned.remove(&node);
+        }
+    }
+}
+
+/// The queues that changed after a version of the catalog, or all queues.
+struct Changes {
+    /// `None`: all queues were read.
+    ids: Option<Vec<u64>>,
+    hosts: BTreeMap<String, (VirtualHost, Vec<Queue>)>,
+}
+
+impl Changes {
+    fn read(broker: &Broker, session: &Session, since: Option<u64>) -> Result<Self, Refusal> {
+        session.require_current_catalog()?;
+        // Read before the hosts, so that the host of each changed queue is known.
+        let changed = since.and_then(|version| session.topics_changed_since(version));
+        let rows = session.parameters(Component::Host, None);
+        let names: BTreeSet<&str> =
+            rows.iter().map(|row| &*row.key.host).chain([host::DEFAULT]).collect();
+        let mut hosts = BTreeMap::new();
+        for name in names {
+            let host = VirtualHost::open(broker, session.clone(), name)?;
+            // A stream's declaration is a parameter, whose changes are not listed.
+            let queues = if changed.is_some() { host.streams() } else { host.queues()? };
+            hosts.insert(name.to_owned(), (host, queues));
+        }
+        for native in changed.iter().flatten().filter_map(|(_, name)| name.as_deref()) {
+            let (owner, name) = host::split(native);
+            if let Some((host, queues)) = hosts.get_mut(&*owner)
+                && host.has(native)
+            {
+                queues.extend(host.find(name)?.filter(|queue| queue.kind != QueueType::Stream));
+            }
+        }
+        let ids = changed.map(|changed| changed.into_iter().map(|(id, _)| id).collect());
+        Ok(Self { ids, hosts })
+    }
 }
 
 impl Hosts {
@@ -56,77 +105,144 @@ impl Hosts {
         session: &Session,
         seen: &mut Seen,
     ) -> Result<(), Refusal> {
-        let version = session.catalog_version();
-        if version != seen.version {
+        let (version, cluster) = (session.catalog_version(), broker.overview());
+        if seen.version != Some(version) {
             let begun = Instant::now();
-            seen.hosts = self.read(broker, session)?;
-            (seen.version, seen.reading_took) = (version, begun.elapsed());
+            if let Err(refusal) = self.read(broker, session, seen) {
+                // A node that cannot read the catalog cannot delete queues either.
+                lock(&self.0.unchecked).clear();
+                seen.version = None;
+                return Err(refusal);
+            }
+            (seen.version, seen.reading_took) = (Some(version), begun.elapsed());
             let policies = [Component::Policy, Component::OperatorPolicy]
                 .map(|it| session.parameters(it, None));
             if policies != seen.policies {
-                (seen.policies, seen.grace) = (policies, GRACE_ROUNDS);
+                (seen.policies, seen.grace, seen.applied) = (policies, GRACE_ROUNDS, None);
+            }
+            let limits_ready = session.is_at(FeatureLevel::MESSAGE_LIMITS);
+            if limits_ready != seen.limits_ready {
+                (seen.limits_ready, seen.applied) = (limits_ready, None);
             }
         }
-        let cluster = broker.overview();
-        for (host, queues) in &seen.hosts {
-            for queue in queues {
-                if self.is_orphan(queue, &cluster) {
-                    host.discard(queue).await;
-                }
+        for queue in self.orphans(seen, &cluster) {
+            if let Err(error) = Box::pin(session.delete_by_id(queue)).await {
+                tracing::debug!(queue, %error, "an unused queue is deleted later");
             }
         }
         if seen.grace > 0 {
             seen.grace -= 1;
-        } else if leads_catalog(&cluster) && seen.applied != version {
+        } else if !leads_catalog(&cluster) {
+            // Policies may change and change back before this node leads again.
+            seen.applied = None;
+        } else if seen.applied != Some(version) {
             // A former leader must not bring back policies that have been replaced.
             session.catalog_barrier().await?;
             let mut applied = Ok(());
-            for (host, _) in &seen.hosts {
-                applied = applied.and(host.apply_policies().await);
+            for (host, queues) in Changes::read(broker, session, seen.applied)?.hosts.into_values()
+            {
+                applied = applied.and(host.apply_policies_to(queues).await);
             }
             applied?;
-            seen.applied = version;
+            seen.applied = Some(version);
         }
         Ok(())
     }
 
-    fn read(
-        &self,
-        broker: &Broker,
-        session: &Session,
-    ) -> Result<Vec<(VirtualHost, Vec<Queue>)>, Refusal> {
-        let rows = session.parameters(Component::Host, None);
-        let names: BTreeSet<&str> =
-            rows.iter().map(|row| &*row.key.host).chain([host::DEFAULT]).collect();
-        if lock(&self.0.connections).values().any(|name| !names.contains(&**name)) {
+    /// Updates the exclusive queues, and returns the number of queues that it has read.
+    fn read(&self, broker: &Broker, session: &Session, seen: &mut Seen) -> Result<usize, Refusal> {
+        let Changes { ids, hosts } = Changes::read(broker, session, seen.version)?;
+        if lock(&self.0.connections).keys().any(|name| !hosts.contains_key(&**name)) {
             self.0.deletions.send_replace(());
         }
-        let read = |name| {
-            let host = VirtualHost::open(broker, session.clone(), name)?;
-            let mut queues = host.queues()?;
-            queues.retain(|queue| queue.exclusive);
-            queues.shrink_to_fit();
-            Ok((host, queues))
-        };
-        names.into_iter().map(read).collect()
+        for queue in ids.unwrap_or_else(|| seen.owners.keys().copied().collect()) {
+            seen.forget(queue);
+        }
+        let mut count = 0;
+        for queue in hosts.into_values().flat_map(|(_, queues)| queues) {
+            count += 1;
+            let Some((node, connection)) = queue.declaration.owner else { continue };
+            if node == session.node().0 {
+                lock(&self.0.unchecked).insert(connection.clone());
+            }
+            seen.owned.entry(node).or_default().insert((connection.clone(), queue.id));
+            seen.owners.insert(queue.id, (node, connection));
+        }
+        Ok(count)
     }
 
-    fn is_orphan(&self, queue: &Queue, cluster: &ClusterDescription) -> bool {
-        let Some((node, connection)) = &queue.declaration.owner else { return false };
-        if *node == cluster.answered_by.0 {
-            return !lock(&self.0.connections).contains_key(connection);
+    /// The ids of the exclusive queues whose connection is gone.
+    fn orphans(&self, seen: &Seen, cluster: &ClusterDescription) -> Vec<u64> {
+        let mut orphans = Vec::new();
+        let unchecked = std::mem::take(&mut *lock(&self.0.unchecked));
+        for connection in unchecked {
+            let Some(owned) = seen.owned.get(&cluster.answered_by.0) else { break };
+            if lock(&self.0.connections).values().any(|ids| ids.contains(&connection)) {
+                continue;
+            }
+            let before = orphans.len();
+            let queues = owned.range((connection.clone(), 0)..=(connection.clone(), u64::MAX));
+            orphans.extend(queues.map(|(_, queue)| *queue));
+            if orphans.len() > before {
+                // The deletion may fail.
+                lock(&self.0.unchecked).insert(connection);
+            }
         }
-        // A node that is cut off sees all others as lost. The catalog's leader isn't cut off.
-        leads_catalog(cluster)
-            && cluster.nodes.iter().find(|known| known.node.0 == *node).is_none_or(|known| {
-                let since_ms = known.unreachable_since_ms;
-                known.is_removed()
-                    || since_ms.is_some_and(|ms| cluster.time_ms - ms >= NODE_LOST_MS)
-            })
+        for (_, owned) in seen.owned.iter().filter(|(node, _)| is_lost(**node, cluster)) {
+            orphans.extend(owned.iter().map(|(_, queue)| *queue));
+        }
+        orphans
     }
+}
+
+fn is_lost(node: u32, cluster: &ClusterDescription) -> bool {
+    // A node that is cut off sees all others as lost. The catalog's leader isn't cut off.
+    node != cluster.answered_by.0
+        && leads_catalog(cluster)
+        && cluster.nodes.iter().find(|known| known.node.0 == node).is_none_or(|known| {
+            let since_ms = known.unreachable_since_ms;
+            known.is_removed() || since_ms.is_some_and(|ms| cluster.time_ms - ms >= NODE_LOST_MS)
+        })
 }
 
 fn leads_catalog(cluster: &ClusterDescription) -> bool {
     let catalog = cluster.shards.iter().find(|shard| shard.shard.0 == 0);
     catalog.is_some_and(|shard| shard.has_quorum && shard.leader == Some(cluster.answered_by))
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_broker::testing::{self, Disk};
+
+    use super::*;
+    use crate::topology::DeclareQueue;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_changed_queues_are_read_and_orphans_are_found() {
+        let broker = testing::run(testing::start(&Disk::new(), 1_800_000_000_000)).await;
+        let (hosts, session) = (Hosts::default(), system_session(&broker));
+        let connect = async |name: &str| {
+            let host = hosts.connect(&broker, session.clone(), "/").unwrap();
+            let name = name.to_owned();
+            let declare = DeclareQueue { name, exclusive: true, ..DeclareQueue::default() };
+            Box::pin(host.declare_queue(declare)).await.unwrap();
+            host
+        };
+        let _idle = [connect("a").await, connect("b").await, connect("c").await];
+        let mut seen = Seen::default();
+        assert_eq!(hosts.read(&broker, &session, &mut seen).unwrap(), 3);
+        assert!(hosts.orphans(&seen, &broker.overview()).is_empty());
+        assert!(lock(&hosts.0.unchecked).is_empty());
+
+        seen.version = Some(session.catalog_version());
+        let temporary = connect("temporary").await;
+        assert_eq!(hosts.read(&broker, &session, &mut seen).unwrap(), 1);
+        assert!(hosts.orphans(&seen, &broker.overview()).is_empty());
+        drop(temporary);
+        assert_eq!(hosts.orphans(&seen, &broker.overview()).len(), 1);
+        for _ in 0..2 {
+            Box::pin(hosts.round(&broker, &session, &mut seen)).await.unwrap();
+        }
+        assert_eq!((seen.owners.len(), lock(&hosts.0.unchecked).len()), (3, 0));
+    }
 }
