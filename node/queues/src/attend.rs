@@ -161,6 +161,9 @@ pub(crate) async fn note(
     {
         let mut attached = known.of_term(role.term);
         known.set(&mut attached, &settings);
+        if !attached.has_consumer() || matches!(says, Says::Gone | Says::Cancelled) {
+            known.wake();
+        }
         let now = Instant::now();
         match says {
             Says::There => attached.attend(now, &Arc::from(consumer), 0, false)?,

@@ -6,7 +6,7 @@
 //! Memory: some 200 bytes for each consumer, at most [`CONSUMERS_MAX`] for each queue, and where
 //! consumers are looked after 16 for each of the last [`LEASES_MAX`] leases of each.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -397,6 +397,25 @@ impl Attached {
         why
     }
 
+    /// The earliest time at which a [`sweep`](Self::sweep) can find something to do, unless the
+    /// queue is [woken](OfQueue::wake).
+    pub(crate) fn next_sweep(&self, now: Instant) -> Instant {
+        let Rules { timeout, expires, .. } = self.rules;
+        if self.going || (self.has_consumer() && !self.is_labelled) {
+            return now;
+        }
+        let seen = self.consumers.values().map(|one| if one.waiting > 0 { now } else { one.seen });
+        if let Some(seen) = seen.min() {
+            return seen + timeout;
+        }
+        if self.had_one && (self.rules.exclusive || self.rules.auto_delete) {
+            return now;
+        }
+        let returned = Some(self.began + timeout.max(RETURN)).filter(|at| *at > now);
+        let expired = expires.map(|expires| self.used + expires);
+        returned.into_iter().chain(expired).fold(now + timeout, Instant::min)
+    }
+
     /// It could not be deleted.
     pub(crate) fn stays(&mut self) {
         self.going = false;
@@ -430,6 +449,8 @@ impl Attached {
 #[derive(Debug)]
 pub(crate) struct OfQueue {
     pub(crate) shard: ShardId,
+    queue: PartitionId,
+    woken: Arc<Mutex<BTreeSet<PartitionId>>>,
     watched: AtomicBool,
     attached: Mutex<Attached>,
 }
@@ -451,14 +472,32 @@ impl OfQueue {
 
     /// Takes over settings that may have changed.
     pub(crate) fn set(&self, attached: &mut Attached, settings: &QueueSettings) {
+        let before = attached.rules;
         attached.set(settings);
         self.watched.store(attached.rules.watched(), Ordering::Relaxed);
+        if attached.rules != before {
+            self.wake();
+        }
+    }
+
+    pub(crate) fn is_watched(&self) -> bool {
+        self.watched.load(Ordering::Relaxed)
+    }
+
+    /// Requests a sweep. Needed when the first consumer arrives, and when one leaves.
+    pub(crate) fn wake(&self) {
+        if self.is_watched() {
+            self.woken.lock().expect("nothing panics under this lock").insert(self.queue);
+        }
     }
 }
 
-/// The consumers of all queues that are led here.
+/// The consumers of all queues that are led here, and the queues that have requested a sweep.
 #[derive(Debug, Default)]
-pub(crate) struct Consumers(Mutex<HashMap<PartitionId, Arc<OfQueue>>>);
+pub(crate) struct Consumers(
+    Mutex<HashMap<PartitionId, Arc<OfQueue>>>,
+    Arc<Mutex<BTreeSet<PartitionId>>>,
+);
 
 impl Consumers {
     /// Those of a queue; noted from now on.
@@ -466,7 +505,8 @@ impl Consumers {
         let mut all = self.0.lock().expect("nothing panics under this lock");
         Arc::clone(all.entry(queue).or_insert_with(|| {
             let attached = Mutex::new(Attached::new(term, Instant::now()));
-            Arc::new(OfQueue { shard, watched: AtomicBool::new(false), attached })
+            let woken = Arc::clone(&self.1);
+            Arc::new(OfQueue { shard, queue, woken, watched: AtomicBool::new(false), attached })
         }))
     }
 
@@ -475,11 +515,9 @@ impl Consumers {
         self.0.lock().expect("nothing panics under this lock").get(&queue).cloned()
     }
 
-    /// Those that have to be looked after.
-    pub(crate) fn watched(&self) -> Vec<(PartitionId, Arc<OfQueue>)> {
-        let all = self.0.lock().expect("nothing panics under this lock");
-        let watched = all.iter().filter(|(_, one)| one.watched.load(Ordering::Relaxed));
-        watched.map(|(id, one)| (*id, Arc::clone(one))).collect()
+    /// The queues that were [woken](OfQueue::wake) since the last call.
+    pub(crate) fn take_woken(&self) -> BTreeSet<PartitionId> {
+        std::mem::take(&mut *self.1.lock().expect("nothing panics under this lock"))
     }
 
     /// Forgets consumers that have gone, of queues that nobody has to look after, and queues of
@@ -493,7 +531,7 @@ impl Consumers {
             if !used && !leads(one.shard) {
                 return false;
             }
-            if one.watched.load(Ordering::Relaxed) {
+            if one.is_watched() {
                 return true;
             }
             let mut attached = one.look();

@@ -175,7 +175,7 @@ fn another_term_knows_of_nobody() {
     // A queue that has to be looked after stays while it is led here.
     drop(known);
     consumers.tidy(|_| true);
-    assert_eq!(consumers.watched().len(), 1);
+    assert!(consumers.known(queue).is_some_and(|known| known.is_watched()));
     consumers.tidy(|_| false);
     assert!(consumers.known(queue).is_none());
 }

@@ -2,9 +2,10 @@
 //! queues that go by themselves (`exclusive`, `auto_delete`, `expires_ms`).
 //!
 //! Only queues with such settings are looked at. They are found in the catalog when it or a
-//! leadership has changed, at most once in [`FIND_AGAIN`].
+//! leadership has changed, at most once in [`FIND_AGAIN`]. Each is swept only when a consumer or
+//! the queue may have timed out, or when it is woken.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ use crate::state::Queues;
 
 /// How often consumers are looked at.
 const LOOK: Duration = Duration::from_millis(500);
+/// The longest time between two sweeps of a queue. It bounds the entries of deleted queues.
+const SWEEP_MAX: Duration = Duration::from_secs(60);
 /// How often queues are looked for at most.
 const FIND_AGAIN: Duration = Duration::from_secs(2);
 /// How long the catalog is waited for: other queues wait as well.
@@ -37,7 +40,36 @@ const LABELS_AT_ONCE: usize = 64;
 /// creates the queue sets it to `false`. Without it, any delivery counts as a sign of one.
 pub const CONSUMED_LABEL: &str = "kontiki.consumed";
 
+/// The time of each queue's next sweep.
+#[derive(Default)]
+struct Sweeps {
+    by_queue: BTreeMap<PartitionId, Instant>,
+    by_time: BTreeSet<(Instant, PartitionId)>,
+}
+
+impl Sweeps {
+    fn set(&mut self, queue: PartitionId, at: Instant) {
+        if let Some(before) = self.by_queue.insert(queue, at) {
+            self.by_time.remove(&(before, queue));
+        }
+        self.by_time.insert((at, queue));
+    }
+
+    /// Removes and returns the queues that are woken or due.
+    fn take(&mut self, mut woken: BTreeSet<PartitionId>, now: Instant) -> BTreeSet<PartitionId> {
+        let due = self.by_time.iter().take_while(|(at, _)| *at <= now);
+        woken.extend(due.map(|(_, queue)| *queue));
+        for queue in &woken {
+            if let Some(at) = self.by_queue.remove(queue) {
+                self.by_time.remove(&(at, *queue));
+            }
+        }
+        woken
+    }
+}
+
 pub(super) async fn run(queues: &Arc<Queues>) {
+    let mut sweeps = Sweeps::default();
     let mut found: Option<(CatalogVersion, BTreeMap<ShardId, u64>)> = None;
     let mut pruned: Option<CatalogVersion> = None;
     let (mut find_at, mut tidy_at) = (Instant::now(), Instant::now() + TIDY);
@@ -58,13 +90,18 @@ pub(super) async fn run(queues: &Arc<Queues>) {
         }
         // Collected first: the others are to be looked at in time.
         let (mut going, mut labelling) = (Vec::new(), Vec::new());
-        for (queue, known) in queues.consumers.watched() {
+        for queue in sweeps.take(queues.consumers.take_woken(), now) {
+            let Some(known) = queues.consumers.known(queue).filter(|known| known.is_watched())
+            else {
+                continue;
+            };
             let Some(shard) = shards.get(&known.shard) else { continue };
             if let Some(why) = look(queues, shard, queue, &known) {
-                going.push((queue, why, known));
+                going.push((queue, why, Arc::clone(&known)));
             } else if labelling.len() < LABELS_AT_ONCE && lacks_label(queues, queue, &known) {
                 labelling.push(label(queues, queue));
             }
+            sweeps.set(queue, known.look().next_sweep(now).min(now + SWEEP_MAX));
         }
         let going = stream::iter(going);
         let deleted = going.map(|(queue, why, known)| delete(queues, queue, why, known));
@@ -93,26 +130,23 @@ fn forget_deleted(queues: &Queues) {
     }
 }
 
-/// Notes the queues that may go by themselves, among those that changed after a version, and
-/// forgets those that are gone.
+/// Takes over the settings of the queues that changed after a version, and wakes them.
 fn find(queues: &Arc<Queues>, since: Option<CatalogVersion>, terms: &BTreeMap<ShardId, u64>) {
-    let transient: Vec<_> = queues.node.catalog.look(|catalog| {
+    let changed: Vec<_> = queues.node.catalog.look(|catalog| {
         let topics = catalog.topics_changed_since(since).into_iter();
         let some = topics.filter(|topic| topic.is_active()).filter_map(|topic| {
-            let settings = topic.queue.as_ref().filter(|settings| settings.is_transient())?;
+            let settings = topic.queue.as_ref()?;
             let at = topic.partitions.first()?;
             terms.get(&at.shard).map(|term| (at.partition, at.shard, *term, settings.clone()))
         });
         some.collect()
     });
-    for (queue, shard, term, settings) in transient {
-        let known = queues.consumers.of(queue, shard, term);
-        known.set(&mut known.of_term(term), &settings);
-    }
-    for (queue, known) in queues.consumers.watched() {
-        match queues.queue_settings(queue) {
-            Some(settings) => known.set(&mut known.look(), &settings),
-            None => queues.consumers.forget(queue),
+    for (queue, shard, term, settings) in changed {
+        let is_watched = || queues.consumers.known(queue).is_some_and(|known| known.is_watched());
+        if settings.is_transient() || is_watched() {
+            let known = queues.consumers.of(queue, shard, term);
+            known.set(&mut known.of_term(term), &settings);
+            known.wake();
         }
     }
 }
@@ -204,5 +238,42 @@ pub(crate) async fn delete(
             tracing::warn!(queue = name, %error, "a queue that is to go is deleted later");
             known.look().stays();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_domain::queue::QueueSettings;
+
+    use super::*;
+    use crate::consumers::Consumers;
+
+    #[test]
+    fn an_idle_queue_is_swept_once_per_consumer_timeout() {
+        let (consumers, mut sweeps) = (Consumers::default(), Sweeps::default());
+        let settings = QueueSettings {
+            auto_delete: true,
+            consumer_timeout_ms: Some(10_000),
+            ..QueueSettings::default()
+        };
+        let (start, mut swept) = (Instant::now(), 0);
+        for queue in 0..100 {
+            let known = consumers.of(PartitionId(queue), ShardId(1), 1);
+            let mut attached = known.look();
+            known.set(&mut attached, &settings);
+            attached.attend(start, &Arc::from("idle"), 0, true).unwrap();
+            attached.is_labelled = true;
+        }
+        for round in 0..40 {
+            let now = start + LOOK * round;
+            for queue in sweeps.take(consumers.take_woken(), now) {
+                swept += 1;
+                sweeps.set(queue, consumers.known(queue).unwrap().look().next_sweep(now));
+            }
+        }
+        assert_eq!(swept, 200);
+        consumers.known(PartitionId(7)).unwrap().wake();
+        assert_eq!(sweeps.take(consumers.take_woken(), start), [PartitionId(7)].into());
+        assert_eq!((sweeps.by_queue.len(), sweeps.by_time.len()), (99, 99));
     }
 }

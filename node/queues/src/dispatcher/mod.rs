@@ -259,6 +259,9 @@ impl Dispatcher {
     fn take(&mut self, waiter: ReceiveWaiter) {
         let mut attached = self.consumers.of_term(self.term);
         let now = Instant::now();
+        if !waiter.passing && !attached.has_consumer() {
+            self.consumers.wake();
+        }
         let may = if waiter.passing {
             attached.pass(now);
             Ok(())
