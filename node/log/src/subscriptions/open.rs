@@ -33,7 +33,7 @@ impl Log {
             .catalog
             .look(|catalog| catalog.cluster().map(drop).ok_or_else(Error::not_ready))?;
         // Topics that are new later are new: their records were written after this.
-        let catalog = self.node.catalog.watch();
+        let catalog = self.node.catalog.watch_streams();
         self.node.catalog_barrier(deadline).await?;
         let row = checked(self, &subscribe)?;
         let (text, syntax, filter) = match &row {
