@@ -1,6 +1,6 @@
 //! The connections of a node, with their channels and consumers: for the management API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -69,6 +69,28 @@ pub struct ConsumerInfo {
     pub exclusive: bool,
     /// The arguments of `basic.consume`.
     pub arguments: FieldTable,
+    pub(crate) _indexed: Option<Arc<Indexed>>,
+}
+
+/// The number of consumers by virtual host, queue and connection name.
+type Index = Arc<Mutex<BTreeMap<(String, String, String), usize>>>;
+
+/// Keeps a consumer in the index until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Indexed {
+    index: Index,
+    key: (String, String, String),
+}
+
+impl Drop for Indexed {
+    fn drop(&mut self) {
+        let mut index = lock(&self.index);
+        let Some(count) = index.get_mut(&self.key) else { return };
+        *count -= 1;
+        if *count == 0 {
+            index.remove(&self.key);
+        }
+    }
 }
 
 /// See the module. Cheap to clone; all listeners of a node share one.
@@ -77,6 +99,7 @@ pub struct Registry {
     /// The virtual hosts that these connections have open.
     pub hosts: Hosts,
     entries: Entries,
+    index: Index,
 }
 
 type Entries = Arc<Mutex<BTreeMap<String, Arc<Entry>>>>;
@@ -97,6 +120,7 @@ impl Entry {
 /// A connection is listed until this is dropped.
 pub(crate) struct Registered {
     entries: Entries,
+    index: Index,
     entry: Arc<Entry>,
 }
 
@@ -106,6 +130,18 @@ impl Registry {
     pub fn connections(&self) -> Vec<ConnectionInfo> {
         let entries: Vec<_> = lock(&self.entries).values().cloned().collect();
         entries.iter().map(|entry| lock(&entry.info).clone()).collect()
+    }
+
+    /// The connections that consume from a queue, by name.
+    #[must_use]
+    pub fn consuming(&self, vhost: &str, queue: &str) -> Vec<ConnectionInfo> {
+        let names: BTreeSet<String> = lock(&self.index)
+            .range((vhost.to_owned(), queue.to_owned(), String::new())..)
+            .take_while(|(key, _)| key.0 == vhost && key.1 == queue)
+            .map(|(key, _)| key.2.clone())
+            .collect();
+        let entries = names.iter().filter_map(|name| lock(&self.entries).get(name).cloned());
+        entries.map(|entry| lock(&entry.info).clone()).collect()
     }
 
     /// Closes a connection with 320 CONNECTION_FORCED. False: there is none of this name.
@@ -123,11 +159,19 @@ impl Registry {
         let name = info.name.clone();
         let entry = Arc::new(Entry { info: Mutex::new(info), closed: watch::Sender::new(None) });
         entries.insert(name, Arc::clone(&entry));
-        Registered { entries: Arc::clone(&self.entries), entry }
+        Registered { entries: Arc::clone(&self.entries), index: Arc::clone(&self.index), entry }
     }
 }
 
 impl Registered {
+    /// Lists this connection as a consumer of a queue.
+    pub(crate) fn index(&self, queue: &str) -> Arc<Indexed> {
+        let info = self.info();
+        let key = (info.vhost.clone(), queue.to_owned(), info.name.clone());
+        *lock(&self.index).entry(key.clone()).or_default() += 1;
+        Arc::new(Indexed { index: Arc::clone(&self.index), key })
+    }
+
     pub(crate) fn info(&self) -> MutexGuard<'_, ConnectionInfo> {
         lock(&self.entry.info)
     }
@@ -156,4 +200,26 @@ impl Drop for Registered {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("nothing panics under this lock")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_consumers_of_a_queue_are_read() {
+        let registry = Registry::default();
+        let add = |name: &str| {
+            let (name, vhost) = (name.to_owned(), "/".to_owned());
+            registry.add(ConnectionInfo { name, vhost, ..ConnectionInfo::default() })
+        };
+        let (one, other) = (add("one"), add("other"));
+        let mut consumers = vec![other.index("q2"), one.index("q"), one.index("q")];
+        assert!(registry.consuming("shop", "q").is_empty());
+        for expected in [1, 1, 0] {
+            assert_eq!(registry.consuming("/", "q").len(), expected);
+            consumers.pop();
+        }
+        assert!(lock(&registry.index).is_empty());
+    }
 }

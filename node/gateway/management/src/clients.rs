@@ -79,7 +79,14 @@ impl Question {
     /// The rows, each as JSON.
     fn answer(&self, registry: &Registry, node: &str) -> Vec<String> {
         let mut all = Vec::new();
-        for info in registry.connections() {
+        let wanted = |pointer: &str| self.filter.iter().find(|(at, _)| at == pointer);
+        let candidates = match (self.rows, wanted("/queue/vhost"), wanted("/queue/name")) {
+            (Rows::Consumers, Some((_, vhost)), Some((_, queue))) => {
+                registry.consuming(vhost, queue)
+            }
+            _ => registry.connections(),
+        };
+        for info in candidates {
             if self.user.as_ref().is_some_and(|user| *user != info.user) {
                 continue;
             }

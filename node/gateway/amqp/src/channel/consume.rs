@@ -78,7 +78,9 @@ impl Channel {
             name => self.open_queue(name, &consume).await?,
         };
         let Consume { no_ack, exclusive, nowait, arguments, .. } = consume;
-        let shown = ConsumerInfo { queue, ack_required: !no_ack, exclusive, arguments };
+        let indexed = Some(self.link.registered.index(&queue));
+        let shown =
+            ConsumerInfo { queue, ack_required: !no_ack, exclusive, arguments, _indexed: indexed };
         self.link.show(self.number, |info| drop(info.consumers.insert(tag.clone(), shown)));
         let consumer_tag = short(&tag);
         self.consumers.add(tag, origin, source, memory);
