@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 
 use kontiki_domain::catalog::{Command, NodeState, Placement, PlacementVersion};
 use kontiki_proto::node::control_shard_request::Action;
-use kontiki_proto::node::{ControlShardRequest, ControlShardResponse};
+use kontiki_proto::node::{ControlShardRequest, ControlShardResponse, status_response};
 use kontiki_raft::Status;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
 use super::peers::Reachable;
+use super::suspended::works_without;
 use super::{Cluster, is_follower, new_follower};
 
 /// The version of a placement whose group has been founded, and has not changed since.
@@ -83,6 +84,17 @@ fn is_last_resort(placement: &Placement, here: ReplicaId) -> bool {
     let voters = &placement.voters;
     let lost = voters.iter().filter(|voter| placement.lost.contains(voter)).count();
     voters.contains(&here) && (voters.len() - lost) * 2 <= voters.len()
+}
+
+/// Whether a step drops a replica that may be needed to rescue the shard. The catalog plans a
+/// replacement even then. Its voters may be out of date, so the `others` can prove the opposite.
+fn drops_last_resort(
+    placement: &Placement,
+    step: &Step,
+    others: &[status_response::Shard],
+) -> bool {
+    matches!(step, Step::Drop(here) if is_last_resort(placement, *here))
+        && !works_without(placement.shard, &placement.lost, others)
 }
 
 /// Whether the replica here was given out after the one that is wanted: the wanted one is of the
@@ -292,6 +304,7 @@ impl Cluster {
                 Err(_) => steps.retain(|step| !is_creation(step)),
             }
         }
+        self.keep_last_resorts(&mut steps).await;
         if steps.is_empty() {
             return;
         }
@@ -303,6 +316,19 @@ impl Cluster {
             if let Err(why) = self.take(shard, step).await {
                 tracing::warn!(%shard, why, "a replica is not what it should be yet");
             }
+        }
+    }
+
+    /// Removes the steps that would drop a replica without which its shard has no quorum.
+    async fn keep_last_resorts(&self, steps: &mut Vec<(ShardId, Step)>) {
+        let is_unsafe = |(shard, step): &(ShardId, Step), others: &[status_response::Shard]| {
+            self.with_catalog(|catalog| {
+                catalog.placement(*shard).is_some_and(|it| drops_last_resort(it, step, others))
+            })
+        };
+        if steps.iter().any(|step| is_unsafe(step, &[])) {
+            let others = Box::pin(self.replicas_elsewhere()).await;
+            steps.retain(|step| !is_unsafe(step, &others));
         }
     }
 

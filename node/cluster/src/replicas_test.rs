@@ -131,3 +131,30 @@ fn of_two_replicas_on_a_node_the_newer_is_wanted() {
     assert_eq!(step(Some(&placement), NODE, Some((former, true))), drop);
     assert_eq!(step(Some(&placement), NODE, Some((newer, false))), None);
 }
+
+#[test]
+fn a_damaged_majority_is_kept_although_replacements_are_planned() {
+    use status_response::shard::Role;
+
+    let (mine, second, sound) = (id(1, 1), id(2, 1), id(3, 1));
+    let both = Placement {
+        target: Some(vec![id(1, 2), id(2, 2), sound]),
+        lost: vec![mine, second],
+        ..placement(true, &[mine, second, sound])
+    };
+    let planned = step(Some(&both), NODE, Some((mine, true))).unwrap();
+    assert!(drops_last_resort(&both, &planned, &[]));
+    let one = Placement { lost: vec![mine], ..both.clone() };
+    assert!(!drops_last_resort(&one, &planned, &[]));
+
+    // The second one has been replaced, which the catalog does not know yet.
+    let report = |replica: ReplicaId, role: Role| status_response::Shard {
+        shard: both.shard.0,
+        replica: replica.0,
+        role: role.into(),
+        voters: vec![mine.0, id(2, 2).0, sound.0],
+        ..Default::default()
+    };
+    let others = [report(sound, Role::Leader), report(id(2, 2), Role::Follower)];
+    assert!(!drops_last_resort(&both, &planned, &others));
+}

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_proto::node::StatusRequest;
 use kontiki_proto::node::status_response::{self, shard::Role};
+use kontiki_proto::node::{StatusRequest, StatusResponse};
 use kontiki_raft::Suspension;
 use kontiki_storage::id::{ReplicaId, ShardId};
 
@@ -45,22 +45,32 @@ impl Cluster {
     }
 
     /// Asks anew: the reports that health keeps may be older than the failure.
-    async fn replicas_elsewhere(&self) -> Vec<status_response::Shard> {
+    pub(super) async fn replicas_elsewhere(&self) -> Vec<status_response::Shard> {
         let disk = self.disk().0.to_vec().into();
         let request = StatusRequest { from_node: self.0.node.0, disk };
         let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
-        let asked = others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(_, address)| {
-            let (mut peer, request) = (self.peer(&address), request.clone());
-            async move { self.within(peer.status(self.request(request))).await.ok() }
-        });
+        let asked =
+            others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(node, address)| {
+                let (mut peer, request) = (self.member_peer(node, &address), request.clone());
+                async move { self.within(peer.status(self.request(request))).await.ok() }
+            });
         let asked: Vec<_> = asked.collect();
-        join_all(asked).await.into_iter().flatten().flat_map(|report| report.shards).collect()
+        join_all(asked).await.into_iter().flatten().flat_map(usable_replicas).collect()
     }
+}
+
+/// A replica on a stalled disk has not failed, but it acknowledges nothing.
+fn usable_replicas(report: StatusResponse) -> Vec<status_response::Shard> {
+    if report.disk_stalled { Vec::new() } else { report.shards }
 }
 
 /// Whether one of the `others` leads the shard, and a majority of its voters are sound ones among
 /// them.
-fn works_without(shard: ShardId, lost: &[ReplicaId], others: &[status_response::Shard]) -> bool {
+pub(super) fn works_without(
+    shard: ShardId,
+    lost: &[ReplicaId],
+    others: &[status_response::Shard],
+) -> bool {
     let is_sound = |it: &&status_response::Shard| {
         it.shard == shard.0 && !it.failed && !lost.contains(&ReplicaId(it.replica))
     };
@@ -79,6 +89,15 @@ mod tests {
     fn report(replica: u64, role: Role, failed: bool) -> status_response::Shard {
         let (voters, role) = (vec![1, 2, 3], role.into());
         status_response::Shard { shard: 1, replica, voters, role, failed, ..Default::default() }
+    }
+
+    #[test]
+    fn a_replica_on_a_stalled_disk_does_not_count() {
+        for (disk_stalled, count) in [(false, 1), (true, 0)] {
+            let shards = vec![report(3, Role::Follower, false)];
+            let status = StatusResponse { shards, disk_stalled, ..Default::default() };
+            assert_eq!(usable_replicas(status).len(), count);
+        }
     }
 
     #[test]
