@@ -84,7 +84,10 @@ impl Cluster {
             let is_stalled = self.0.raft.is_disk_stalled();
             if is_stalled || was_stalled {
                 let responsive = self.report_disk_state(self.own_disk_state()).await;
-                self.0.raft.set_responsive_peers(responsive);
+                // Answers that outlive this stall would make the node withdraw at the next one,
+                // even if all disks stall together then.
+                let peers = if is_stalled { responsive } else { BTreeSet::new() };
+                self.0.raft.set_responsive_peers(peers);
             }
             was_stalled = is_stalled;
             tokio::time::sleep(self.0.options.check().min(STALL_INTERVAL)).await;
