@@ -164,6 +164,22 @@ async fn a_stalled_leader_is_replaced_and_returns_as_a_follower() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_withdrawn_replica_does_not_stand_when_its_leader_is_gone() {
+    let nodes = cluster(3).await;
+    let (other, withdrawn) = (&nodes[1].shard, &nodes[2].shard);
+    for shard in [other, withdrawn] {
+        shard.0.raft.runtime_config().tick(false);
+    }
+    withdrawn.0.progress.set_withdrawn(true);
+    let term = withdrawn.role().term;
+    nodes[0].shard.0.raft.shutdown().await.unwrap();
+    sleep(SOON).await;
+    withdrawn.stand().await;
+    sleep(SOON).await;
+    assert_eq!(withdrawn.role().term, term);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_whose_vote_hangs_for_minutes_works_again() {
     let nodes = cluster(3).await;
     let (leader, stalled) = (&nodes[1], &nodes[2]);

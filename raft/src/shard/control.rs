@@ -16,7 +16,7 @@ impl Shard {
     /// Stands for election: the others vote once their leases have run out, and if they would
     /// rather have this one.
     pub(crate) async fn stand(&self) {
-        if self.0.promise.is_some_and(|promise| !promise.is_over()) {
+        if self.is_withdrawn() || self.0.promise.is_some_and(|promise| !promise.is_over()) {
             return;
         }
         // A replica that has ended is reported elsewhere.
