@@ -1,7 +1,7 @@
 //! Protects one replica, and its shard, while the node's disk is slow or hangs.
 //!
 //! - openraft's core waits for votes and truncations to be synced, and then sends a notification to
-//!   itself. If ticks have filled that channel meanwhile, it waits for ever. So a replica whose
+//!   itself. If ticks have filled that channel meanwhile, it waits forever. So a replica whose
 //!   core is blocked gets no ticks, and refuses requests, which would only accumulate.
 //! - A stalled replica *withdraws* if the other voters are a quorum of responsive nodes: it resigns
 //!   as the leader, stands for no election and refuses requests. None of this needs its core.
