@@ -34,9 +34,6 @@ use crate::wal::{self, Wal};
 /// What a store takes to open, beside what it replays: its list of files, its options and a log.
 const OPENING_BYTES: u64 = 1 << 20;
 
-/// Free space below which no compaction is requested: one that fills the disk stops all writes.
-const COMPACTION_FREE_BYTES_MIN: u64 = 128 << 20;
-
 /// Rows on disk. Closed when it and all its snapshots are dropped.
 pub struct RocksEngine {
     /// `None` in tests that run its passes themselves.
@@ -203,9 +200,9 @@ impl Store {
         self.db.get_approximate_sizes_cf(self.handle(family), &ranges).into_iter().sum()
     }
 
-    pub fn can_compact(&self) -> bool {
-        let has_room = self.reserve.free().is_ok_and(|free| free >= COMPACTION_FREE_BYTES_MIN);
-        has_room && self.healthy().is_ok()
+    /// The free bytes of the disk; 0 if they are unknown or the store has failed.
+    pub fn writable_bytes(&self) -> u64 {
+        self.healthy().and_then(|()| self.reserve.free()).unwrap_or(0)
     }
 
     fn healthy(&self) -> Result<(), Error> {

@@ -2,8 +2,10 @@
 //!
 //! A thread flushes the write buffers, so that the write-ahead log is removed and tombstones reach
 //! the sorted files. Once enough may have been deleted, it compares the files with the live rows,
-//! slice by slice, and compacts only the slices with much dead data.
+//! slice by slice, and compacts only the slices with much dead data. A compaction that fills the
+//! disk or meets a damaged block stops all writes, so both are checked first.
 
+use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,6 +35,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Less than this, in the write-ahead log or in a family, is not worth a pass.
 const SLACK_BYTES: u64 = 16 << 20;
 
+/// Free space below which nothing is flushed or compacted. A compaction must leave half of it.
+pub const FREE_BYTES_MIN: u64 = 128 << 20;
+
 /// Slices end where files do, after at least this many bytes.
 const SLICE_BYTES: u64 = 32 << 20;
 
@@ -43,12 +48,13 @@ pub const ROW_BYTES: u64 = 4 << 10;
 /// cover, and RocksDB compacts them by itself above this size (`max_bytes_for_level_base`).
 const OPENING_BYTES: u64 = 256 << 20;
 
-/// An estimate of the bytes that were deleted since each family's last pass. It omits overwritten
-/// rows, and rows that a range tombstone covered while they were still in a write buffer.
+/// An estimate of the bytes that were deleted since each family's last pass.
 #[derive(Default)]
 pub struct DeletedBytes {
     log: AtomicU64,
     state: AtomicU64,
+    /// The store's written bytes at the last call of `add_written`.
+    written: AtomicU64,
 }
 
 impl DeletedBytes {
@@ -62,6 +68,15 @@ impl DeletedBytes {
     pub fn add(&self, family: Family, bytes: u64) {
         if bytes > 0 {
             self.of(family).fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Counts all writes since the last call: any of them may have overwritten a row, or may have
+    /// been covered by a range tombstone before it reached a file.
+    pub fn add_written(&self, total: u64) {
+        let bytes = total.saturating_sub(self.written.swap(total, Ordering::Relaxed));
+        for family in Family::ALL {
+            self.add(family, bytes);
         }
     }
 }
@@ -109,6 +124,8 @@ pub enum Interrupted {
     Closing,
     #[error("the disk is full, or the store has failed")]
     Unwritable,
+    #[error("a compaction needs {0} bytes of free disk space")]
+    NoRoom(u64),
     #[error(transparent)]
     Failed(#[from] rocksdb::Error),
 }
@@ -132,13 +149,21 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
         if (busy || failed) && last_pass.elapsed() < BUSY_INTERVAL {
             continue;
         }
+        // While the store is busy, RocksDB's own compactions remove overwritten rows.
+        if !busy {
+            store.deleted.add_written(store.written_bytes());
+        }
         in_pass.store(true, Ordering::SeqCst);
-        let result = pass(store, &pause);
+        let result = pass(store, &|| store.writable_bytes(), &pause);
         in_pass.store(false, Ordering::SeqCst);
         (last_pass, failed) = (Instant::now(), false);
         match result {
             Ok(()) | Err(Interrupted::Unwritable) => {}
             Err(Interrupted::Closing) => return,
+            Err(error @ Interrupted::NoRoom(_)) => {
+                failed = true;
+                tracing::warn!(%error, "the space of deleted rows can't be reclaimed yet");
+            }
             Err(Interrupted::Failed(error)) => {
                 failed = true;
                 if error.kind() != rocksdb::ErrorKind::ShutdownInProgress {
@@ -149,37 +174,102 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
     }
 }
 
-/// Flushes and compacts as far as it is worthwhile. Calls `pause` with the time of each slice.
-pub fn pass(
-    store: &Store,
-    pause: &dyn Fn(Duration) -> Result<(), Interrupted>,
-) -> Result<(), Interrupted> {
-    if wal::bytes(store.db.path()) >= SLACK_BYTES {
-        check_writable(store)?;
-        for family in Family::ALL {
-            store.db.flush_cf(store.handle(family))?;
+/// Called with the time that each step has taken.
+type Pause<'a> = &'a dyn Fn(Duration) -> Result<(), Interrupted>;
+
+/// Flushes and compacts as far as it is worthwhile, and as the `free` disk space allows.
+pub fn pass(store: &Store, free: &dyn Fn() -> u64, pause: Pause<'_>) -> Result<(), Interrupted> {
+    let flush = |family: Family| -> Result<(), Interrupted> {
+        if free() < FREE_BYTES_MIN {
+            return Err(Interrupted::Unwritable);
         }
+        Ok(store.db.flush_cf(store.handle(family))?)
+    };
+    if wal::bytes(store.db.path()) >= SLACK_BYTES {
+        Family::ALL.into_iter().try_for_each(flush)?;
     }
+    let mut result = Ok(());
     for family in Family::ALL.into_iter().filter(|family| is_due(store, *family)) {
         let deleted = store.deleted.of(family).load(Ordering::Relaxed);
         // Every deletion that is counted must be in the files that are measured.
-        check_writable(store)?;
-        store.db.flush_cf(store.handle(family))?;
-        for slice in slices(store, family)? {
-            let started = Instant::now();
-            if is_sparse(store, family, &slice)? {
-                check_writable(store)?;
-                compact(store, family, &slice);
+        flush(family)?;
+        match shrink(store, family, free, pause) {
+            Ok(()) => {
+                store.deleted.of(family).fetch_sub(deleted, Ordering::Relaxed);
             }
-            pause(started.elapsed())?;
+            Err(Interrupted::Closing) => return Err(Interrupted::Closing),
+            Err(error) => result = Err(error),
         }
-        store.deleted.of(family).fetch_sub(deleted, Ordering::Relaxed);
     }
-    Ok(())
+    result
 }
 
-fn check_writable(store: &Store) -> Result<(), Interrupted> {
-    if store.can_compact() { Ok(()) } else { Err(Interrupted::Unwritable) }
+/// Compacts the sparse slices, the emptiest first: they make room for the others. Fails at the end
+/// if a slice was skipped for a reason that may pass.
+fn shrink(
+    store: &Store,
+    family: Family,
+    free: &dyn Fn() -> u64,
+    pause: Pause<'_>,
+) -> Result<(), Interrupted> {
+    let mut slices = slices(store, family)?;
+    for slice in &mut slices {
+        let started = Instant::now();
+        slice.measure(store, family);
+        pause(started.elapsed())?;
+    }
+    let mut sparse: Vec<&Slice> = slices.iter().filter(|slice| slice.is_sparse).collect();
+    sparse.sort_by_key(|slice| slice.live_bytes);
+    let mut result = Ok(());
+    for slice in sparse {
+        let inputs = inputs(&files(store, family)?, slice);
+        let is_touched = |it: &&Slice| inputs.iter().any(|file| it.overlaps(file));
+        let touched: Vec<&Slice> = slices.iter().filter(is_touched).collect();
+        for unchecked in touched.iter().filter(|it| it.checked.get().is_none()) {
+            let started = Instant::now();
+            unchecked.checked.get_or_init(|| unchecked.check(store, family));
+            pause(started.elapsed())?;
+        }
+        // RocksDB's errors name the file.
+        let is_input = |error: &rocksdb::Error| {
+            inputs.iter().any(|file| error.to_string().contains(&file.name))
+        };
+        let mut errors = touched.iter().filter_map(|it| it.error());
+        if slice.error().is_some() || errors.any(is_input) {
+            continue;
+        }
+        let live: u64 = touched.iter().map(|it| it.live_bytes).sum();
+        let output = live.min(inputs.iter().map(|file| file.size as u64).sum());
+        let needed = FREE_BYTES_MIN.max(output + FREE_BYTES_MIN / 2);
+        if free() < needed {
+            result = Err(Interrupted::NoRoom(needed));
+            continue;
+        }
+        let started = Instant::now();
+        compact(store, family, slice);
+        pause(started.elapsed())?;
+    }
+    for error in slices.iter().filter_map(Slice::error) {
+        if error.kind() == rocksdb::ErrorKind::Corruption {
+            tracing::warn!(%error, "the space of deleted rows near a damaged file stays in use");
+        } else {
+            result = Err(error.clone().into());
+        }
+    }
+    result
+}
+
+/// The files that a compaction of the slice rewrites: its own, and for each of them the files that
+/// it overlaps in the next level. Files of level 0 overlap each other, so all of them are taken.
+fn inputs(files: &[LiveFile], slice: &Slice) -> Vec<LiveFile> {
+    let has_level_0 = files.iter().any(|file| file.level == 0 && slice.overlaps(file));
+    let is_own = |file: &LiveFile| slice.overlaps(file) || (has_level_0 && file.level == 0);
+    let is_below_own = |file: &LiveFile| {
+        let above = files.iter().map(|it| it.level).filter(|level| *level < file.level).max();
+        let own = || files.iter().filter(|it| Some(it.level) == above && is_own(it));
+        own().any(|it| it.start_key <= file.end_key) && own().any(|it| it.end_key >= file.start_key)
+    };
+    files.iter().filter(|file| is_own(file) || is_below_own(file)).cloned().collect()
 }
 
 /// After a pass, two thirds of the bytes are live; more than half are until an eighth is deleted.
@@ -198,14 +288,72 @@ fn files(store: &Store, family: Family) -> Result<Vec<LiveFile>, rocksdb::Error>
 }
 
 /// Keys from `first` to `last`, both included, as RocksDB's compaction takes them.
+#[derive(Default)]
 struct Slice {
     first: Bytes,
     last: Bytes,
+    /// Live rows account for less than two thirds of its bytes in files.
+    is_sparse: bool,
+    /// Unless it is sparse, all its bytes in files.
+    live_bytes: u64,
+    /// Whether its blocks can be read, once that is known.
+    checked: OnceCell<Result<(), rocksdb::Error>>,
 }
 
 impl Slice {
     fn range(&self) -> KeyRange {
         KeyRange::new(self.first.clone(), [&self.last[..], &[0]].concat())
+    }
+
+    fn overlaps(&self, file: &LiveFile) -> bool {
+        file.start_key.as_deref() <= Some(&self.last[..])
+            && file.end_key.as_deref().unwrap_or_default() >= &self.first[..]
+    }
+
+    fn error(&self) -> Option<&rocksdb::Error> {
+        self.checked.get()?.as_ref().err()
+    }
+
+    fn measure(&mut self, store: &Store, family: Family) {
+        self.live_bytes = store.file_bytes(family, &self.range());
+        // A little dead data is not worth rewriting the files around it.
+        let enough = (self.live_bytes / 3 * 2).saturating_sub(SLACK_BYTES / 16);
+        match self.read(store, family, ReadOptions::default(), enough) {
+            Ok(live) if live < enough => (self.is_sparse, self.live_bytes) = (true, live),
+            Ok(_) => {}
+            Err(error) => self.checked = OnceCell::from(Err(error)),
+        }
+    }
+
+    /// Reads deleted ranges too, as a compaction does. The rows of a damaged replica are in one
+    /// after it has been rebuilt.
+    #[expect(deprecated, reason = "no other option reads the blocks of deleted ranges")]
+    fn check(&self, store: &Store, family: Family) -> Result<(), rocksdb::Error> {
+        let mut read = ReadOptions::default();
+        read.set_ignore_range_deletions(true);
+        self.read(store, family, read, u64::MAX).map(|_| ())
+    }
+
+    /// Counts the bytes of its rows, until there are `enough`.
+    fn read(
+        &self,
+        store: &Store,
+        family: Family,
+        mut read: ReadOptions,
+        enough: u64,
+    ) -> Result<u64, rocksdb::Error> {
+        let range = self.range();
+        read.set_iterate_upper_bound(range.end.as_ref());
+        read.fill_cache(false);
+        let mut rows = store.db.raw_iterator_cf_opt(store.handle(family), read);
+        rows.seek(&range.start);
+        let mut bytes = 0;
+        while bytes < enough {
+            let Some((key, value)) = rows.item() else { break };
+            bytes += (key.len() + value.len()) as u64;
+            rows.next();
+        }
+        rows.status().map(|()| bytes)
     }
 }
 
@@ -216,7 +364,7 @@ fn slices(store: &Store, family: Family) -> Result<Vec<Slice>, rocksdb::Error> {
     ends.dedup();
     let (mut slices, mut first, count) = (Vec::new(), Bytes::new(), ends.len());
     for (number, last) in ends.into_iter().enumerate() {
-        let slice = Slice { first: first.clone(), last: last.into() };
+        let slice = Slice { first: first.clone(), last: last.into(), ..Slice::default() };
         let range = slice.range();
         if number + 1 == count || store.file_bytes(family, &range) >= SLICE_BYTES {
             first = range.end;
@@ -224,25 +372,6 @@ fn slices(store: &Store, family: Family) -> Result<Vec<Slice>, rocksdb::Error> {
         }
     }
     Ok(slices)
-}
-
-/// Whether live rows account for less than two thirds of a slice's bytes in files.
-fn is_sparse(store: &Store, family: Family, slice: &Slice) -> Result<bool, rocksdb::Error> {
-    let range = slice.range();
-    let enough = store.file_bytes(family, &range) / 3 * 2;
-    let mut read = ReadOptions::default();
-    read.set_iterate_upper_bound(range.end.as_ref());
-    read.fill_cache(false);
-    let mut rows = store.db.raw_iterator_cf_opt(store.handle(family), read);
-    rows.seek(&range.start);
-    // A little dead data is not worth rewriting the files around it.
-    let mut live = SLACK_BYTES / 16;
-    while live < enough {
-        let Some((key, value)) = rows.item() else { return rows.status().map(|()| true) };
-        live += (key.len() + value.len()) as u64;
-        rows.next();
-    }
-    Ok(false)
 }
 
 /// A failure becomes RocksDB's background error, which the next write reports.

@@ -1,5 +1,6 @@
 //! Deletions leave no range tombstones that they don't need, and their space returns.
 
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ fn buffered(engine: &RocksEngine, family: Family) -> u64 {
 }
 
 fn pass(engine: &RocksEngine) {
-    reclaim::pass(&engine.store, &|_| Ok(())).unwrap();
+    reclaim::pass(&engine.store, &|| u64::MAX, &|_| Ok(())).unwrap();
 }
 
 /// A store with 36 MB in the files of one family, which RocksDB doesn't compact by itself.
@@ -143,6 +144,67 @@ fn files_that_are_mostly_live_are_not_rewritten() {
     pass(&engine);
     assert_eq!(buffered(&engine, Family::State), 0, "the pass was due");
     assert!(engine.stats().compaction_bytes - before < 1 << 20);
+}
+
+#[test]
+fn overwritten_rows_are_reclaimed_once_the_store_is_quiet() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = filled(dir.path(), Family::State);
+    write(&engine, |batch| (0..ROWS).for_each(|n| batch.put(Family::State, key(n), "")));
+    engine.store.deleted.add_written(engine.store.written_bytes());
+    pass(&engine);
+    assert!(file_bytes(&engine) < 4 << 20, "{} bytes", file_bytes(&engine));
+}
+
+/// A store with `count` files of 36 MB in the last level.
+fn in_large_files(dir: &Path, count: u32) -> Arc<RocksEngine> {
+    let mut engine = with_journal(dir, small());
+    Arc::get_mut(&mut engine).unwrap().reclaimer = None;
+    let (db, state) = (&engine.store.db, engine.store.handle(Family::State));
+    db.set_options_cf(state, &[("disable_auto_compactions", "true")]).unwrap();
+    let mut options = rocksdb::CompactOptions::default();
+    options.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::Force);
+    for from in (0..count).map(|number| number * ROWS) {
+        for n in from..from + ROWS {
+            write(&engine, |batch| batch.put(Family::State, key(n), value(n)));
+        }
+        db.compact_range_cf_opt(state, Some(key(from)), Some(key(from + ROWS - 1)), &options);
+    }
+    engine
+}
+
+#[test]
+fn a_compaction_waits_for_room_for_the_live_rows_that_it_rewrites() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = in_large_files(dir.path(), 3);
+    // The file with these two changes spans all others, which are rewritten with it.
+    write(&engine, |batch| {
+        batch.delete_range(Family::State, range(0, ROWS));
+        batch.put(Family::State, key(3 * ROWS), "");
+    });
+    let result = reclaim::pass(&engine.store, &|| reclaim::FREE_BYTES_MIN, &|_| Ok(()));
+    assert!(matches!(result, Err(reclaim::Interrupted::NoRoom(_))), "{result:?}");
+    assert!(file_bytes(&engine) > 100 << 20);
+    pass(&engine);
+    assert!(file_bytes(&engine) < 80 << 20, "{} bytes", file_bytes(&engine));
+}
+
+#[test]
+fn a_damaged_file_is_left_alone_and_later_slices_shrink() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = in_large_files(dir.path(), 2);
+    let files = engine.store.db.live_files().unwrap();
+    let first = files.iter().find(|file| file.start_key == Some(key(0))).unwrap();
+    let path = dir.path().join(first.name.trim_start_matches('/'));
+    let file = std::fs::File::options().write(true).open(path).unwrap();
+    file.write_all_at(&[0; 64], 1 << 20).unwrap();
+    write(&engine, |batch| batch.delete_range(Family::State, range(ROWS + 1, 2 * ROWS)));
+    pass(&engine);
+    assert!(file_bytes(&engine) < 40 << 20, "{} bytes", file_bytes(&engine));
+    // As after a rebuild, the damaged rows are dead.
+    write(&engine, |batch| batch.delete_range(Family::State, range(0, ROWS)));
+    pass(&engine);
+    write(&engine, |batch| batch.put(Family::State, key(0), "still writable"));
 }
 
 #[test]
