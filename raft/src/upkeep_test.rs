@@ -98,6 +98,26 @@ async fn entries_from_before_a_crash_hold_their_segments() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_damaged_applied_entry_is_purged_without_suspending_its_replica() {
+    let disk = Disk::new();
+    let node = start(&disk, Options::default()).await;
+    submit(&node, QUIET, 20, 10).await;
+    node.shutdown().await;
+    drop(node);
+    disk.faults().crash(Keep::SYNCED);
+    let node = start(&disk, Options::default()).await;
+    // The log isn't searched before a segment is sealed.
+    assert_eq!(sealed_after(&node, 1).await, 0);
+    let mut batch = WriteBatch::new();
+    batch.put(Family::Log, key::raft_entries(QUIET, 10, 11).start, "damaged");
+    node.0.staging.engine.write(batch).unwrap();
+    submit(&node, BUSY, 5, 5_000).await;
+    assert_eq!(sealed_after(&node, 5).await, 4);
+    assert!(!node.shard(QUIET).unwrap().has_failed());
+    assert_eq!(sealed_after(&node, 60).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_purge_that_waits_for_the_committer_releases_no_segment() {
     let disk = Disk::new();
     let node = start(&disk, Options::default()).await;

@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use kontiki_storage::engine::{Engine, KeyRange, Order, ScanLimit};
+use kontiki_storage::engine::{Engine, KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::{SegmentId, ShardId};
 use kontiki_storage::payload::Payloads;
 use kontiki_storage::{Family, View, key};
@@ -52,6 +52,8 @@ pub(crate) struct ShardLog {
     storing: Mutex<()>,
     /// Entries from before the log was opened whose segments are not known yet.
     unsearched: Mutex<Range<u64>>,
+    /// A failure of that search has been logged.
+    search_failed: AtomicBool,
     pub(crate) transfers: Transfers,
     /// The last index that openraft was asked to purge.
     purge_requested: AtomicU64,
@@ -101,6 +103,7 @@ impl ShardLog {
             inner,
             storing: Mutex::new(()),
             unsearched,
+            search_failed: AtomicBool::new(false),
             transfers: Transfers::default(),
             purge_requested: AtomicU64::new(0),
             corrupt: AtomicBool::new(false),
@@ -180,7 +183,7 @@ impl ShardLog {
     /// written yet. Segments that were begun after the call are not considered.
     ///
     /// `None`: not known yet, since each call reads only some of the entries that were stored
-    /// before the log was opened.
+    /// before the log was opened, or since one of them is damaged and has not been purged yet.
     pub(crate) fn segments(&self) -> std::io::Result<Option<Vec<SegmentId>>> {
         // Whoever has stored payloads before has put their entries into the tail after this.
         drop(self.storing.lock().expect("no code panics while it stores payloads"));
@@ -195,15 +198,33 @@ impl ShardLog {
             if unsearched.is_empty() {
                 break;
             }
-            let mut next = unsearched.end;
-            for (_, row) in self.rows(unsearched.start, unsearched.end)? {
-                let entry = codec::decode_row(row).map_err(|error| self.damaged(&error))?;
-                self.lock().tail.note_segments(&entry);
-                next = entry.log_id.index + 1;
+            match self.search(&unsearched) {
+                Ok(next) => unsearched.start = next,
+                Err(error) => {
+                    if !self.search_failed.swap(true, Ordering::Relaxed) {
+                        tracing::warn!(shard = %self.shard, %error,
+                            "a log entry can't be read; segments are kept until it is purged");
+                    }
+                    break;
+                }
             }
-            unsearched.start = next;
         }
         Ok(unsearched.is_empty().then(|| self.lock().tail.segments_from(first)))
+    }
+
+    /// Notes the segments of the first entries of a range, and returns the next index.
+    ///
+    /// A failure doesn't mark the log as damaged: a suspended replica would never purge the entry.
+    /// If apply or replication needs it, they find the damage themselves.
+    fn search(&self, indexes: &Range<u64>) -> std::io::Result<u64> {
+        let mut next = indexes.end;
+        for (_, row) in self.rows(indexes.start, indexes.end).map_err(crate::error::io)? {
+            let entry =
+                codec::decode_row(row).map_err(|error| crate::error::corrupt("log row", &error))?;
+            self.lock().tail.note_segments(&entry);
+            next = entry.log_id.index + 1;
+        }
+        Ok(next)
     }
 
     /// For [`Mutant::ApplyTwiceAfterCrash`]: the log id before another, where its entry and the
@@ -219,11 +240,10 @@ impl ShardLog {
         Some(row.map_or(id, |entry| entry.log_id))
     }
 
-    fn rows(&self, from: u64, to: u64) -> std::io::Result<Vec<kontiki_storage::engine::Row>> {
+    fn rows(&self, from: u64, to: u64) -> Result<Vec<Row>, kontiki_storage::Error> {
         let view: &dyn View = self.context.engine.as_ref();
         let limit = ScanLimit { rows: 256, bytes: 4 << 20 };
         view.scan(Family::Log, key::raft_entries(self.shard, from, to), Order::Forward, limit)
-            .map_err(|error| self.io(error))
     }
 
     /// Notes whether an error means that this log is damaged.
