@@ -6,7 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_domain::queue::Brings;
+use kontiki_domain::queue::{self, Brings};
+use kontiki_domain::shard;
 use kontiki_proto::node::{
     BarrierRequest, BarrierResponse, Failure, ProposeRequest, ProposeResponse, ReadRequest,
     ReadResponse, propose_request,
@@ -16,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use crate::error::Error;
+use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 use crate::read::Answer;
 use crate::wire::Request;
@@ -134,6 +135,12 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
     if let Some(missing) = node.router.missing(shard) {
         return Box::pin(std::future::ready(refused(&Error::no_quorum(&missing))));
     }
+    if matches!(request.brings, Some(propose_request::Brings::Messages(_))) {
+        let is_purged = |source| node.catalog.look(|catalog| catalog.is_purged(source));
+        if let Err(error) = check_source(&request.command, is_purged) {
+            return Box::pin(std::future::ready(refused(&error)));
+        }
+    }
     let pending = replica.submit(request.command, request.payloads);
     if let Some(brings) = request.brings {
         let brings = match brings {
@@ -163,4 +170,47 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
             reply: Bytes::new(),
         }
     })
+}
+
+/// Refuses a move from a purged queue: its target may have forgotten which messages it has. Nothing
+/// is lost, since a queue is purged only after its messages have arrived or were discarded.
+fn check_source(command: &[u8], is_purged: impl Fn(PartitionId) -> bool) -> Result<(), Error> {
+    let Ok(shard::Command::Queue(queue::Command::Enqueue(enqueue))) =
+        shard::Command::decode(command)
+    else {
+        return Ok(());
+    };
+    let Some(origin) = enqueue.origin.filter(|origin| is_purged(origin.queue)) else {
+        return Ok(());
+    };
+    let detail = format!("source queue {} is deleted: do not repeat the move", origin.queue);
+    // Not `Invalid` or `NotFound`, for which an outbox may drop messages.
+    Err(Error::new(Kind::Conflict, Code::UNKNOWN_PARTITION, detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_domain::queue::{Enqueue, Origin};
+
+    use super::*;
+    use crate::batch::{self, Record};
+
+    #[test]
+    fn only_a_move_from_a_purged_queue_is_refused() {
+        let records = [Record { key: None, value: None, headers: Vec::new(), timestamp_ms: 1 }];
+        let (header, _) = batch::moved(records.iter()).unwrap();
+        let refusal = |source: Option<u64>| {
+            let origin = source.map(PartitionId).map(|queue| Origin {
+                queue,
+                first_sequence: 0,
+                shared: None,
+                gapped: None,
+            });
+            let (queue, attributes, sizes) = (PartitionId(1), Vec::new(), Vec::new());
+            let enqueue = Enqueue { queue, payload: 0, header, attributes, origin, sizes };
+            let command = shard::Command::from(queue::Command::Enqueue(enqueue)).encode();
+            check_source(&command, |id| id == PartitionId(3)).err().map(|error| error.kind)
+        };
+        assert_eq!([None, Some(2), Some(3)].map(refusal), [None, None, Some(Kind::Conflict)]);
+    }
 }

@@ -11,8 +11,8 @@ use kontiki_shards::{Node, leads, sound};
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 
-/// An origin row outlives its source by at least this time, and normally by at most twice that. A
-/// repeated move that is still in transit must find it, or its messages would be stored twice.
+/// An origin row outlives its source by at least this time, and normally by at most twice that. By
+/// then every node that may lead the target knows of the purge, and refuses a repeated move.
 const ORIGIN_GRACE: Duration = Duration::from_secs(300);
 /// Rows read in one step.
 const PAGE: usize = 1_000;
