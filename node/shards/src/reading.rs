@@ -129,7 +129,11 @@ impl Reading<'_> {
     /// The state of each partition. One that has been created but isn't here yet is waited for.
     pub async fn states(&self, ids: &[u64]) -> Result<Vec<Result<PartitionState, Error>>, Error> {
         let look = |view: &dyn View, space: Space| {
-            let states = ids.iter().map(|id| read::partition(view, space, PartitionId(*id)));
+            let states = ids.iter().map(|id| {
+                let state = read::partition(view, space, PartitionId(*id))?;
+                let is_gone = state.is_none() && is_forgotten(view, space, PartitionId(*id))?;
+                Ok(if is_gone { Some(Err(gone())) } else { state.map(live) })
+            });
             states.collect::<Looked<Vec<_>>>()
         };
         let mut watch = None;
@@ -138,7 +142,9 @@ impl Reading<'_> {
             let missing = found.iter().any(Option::is_none);
             if !missing || Instant::now() >= self.created_until() || self.node.is_stopping() {
                 let states = found.into_iter().zip(ids);
-                return Ok(states.map(|(state, id)| self.live(*id, state)).collect());
+                let states =
+                    states.map(|(state, id)| state.unwrap_or_else(|| Err(self.missing(*id))));
+                return Ok(states.collect());
             }
             match &watch {
                 // What happened before the watch is seen by looking once more.
@@ -151,14 +157,6 @@ impl Reading<'_> {
     /// Until when a partition that isn't here may still come.
     pub fn created_until(&self) -> Instant {
         (self.begun + CREATION).min(self.deadline)
-    }
-
-    fn live(&self, id: u64, state: Option<PartitionState>) -> Result<PartitionState, Error> {
-        match state {
-            Some(state) if state.is_live() => Ok(state),
-            Some(_) => Err(gone()),
-            None => Err(self.missing(id)),
-        }
     }
 
     /// Why a partition isn't here.
@@ -206,6 +204,19 @@ impl Reading<'_> {
         let epoch = i32::try_from(row.leader_epoch).unwrap_or(i32::MAX);
         Ok(batch.at(offset, epoch))
     }
+}
+
+fn live(state: PartitionState) -> Result<PartitionState, Error> {
+    if state.is_live() { Ok(state) } else { Err(gone()) }
+}
+
+/// Whether a partition has no row and can never get one.
+///
+/// # Errors
+/// Of storage.
+pub fn is_forgotten(view: &dyn View, space: Space, id: PartitionId) -> Looked<bool> {
+    // The floor is read first: a partition may be created, and the floor raised, between two reads.
+    Ok(id < read::floor(view, space)? && read::partition(view, space, id)?.is_none())
 }
 
 /// The partition is deleted.

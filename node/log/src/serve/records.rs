@@ -3,7 +3,7 @@
 use kontiki_domain::partition::PartitionState;
 use kontiki_domain::partition::read::{self, Batch, Limit, Plan};
 use kontiki_shards::reading::Answer;
-use kontiki_shards::reading::{LOOK_AGAIN, Looked, Reading, gone};
+use kontiki_shards::reading::{LOOK_AGAIN, Looked, Reading, gone, is_forgotten};
 use kontiki_shards::wire::{Fetch, FetchPart, Fetched, FetchedPart, Response};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::View;
@@ -114,7 +114,10 @@ fn look_at(
     allowed: Allowed,
     rows_max: usize,
 ) -> Looked<Part> {
-    let Some(state) = state else { return Ok(Part::Missing) };
+    let id = PartitionId(part.partition);
+    let Some(state) = state else {
+        return Ok(if is_forgotten(view, space, id)? { Part::Gone } else { Part::Missing });
+    };
     if !state.is_live() {
         return Ok(Part::Gone);
     }
@@ -122,7 +125,6 @@ fn look_at(
         return Ok(Part::Queue);
     }
     let offset = Offset(part.offset);
-    let id = PartitionId(part.partition);
     if state.check_offset(id, offset).is_err() {
         return Ok(Part::OutOfRange(state));
     }
@@ -142,8 +144,7 @@ fn look_at(
         // Removed since the state was read: the newer state says from where on there is something.
         Plan::BelowStart => match read::partition(view, space, id)? {
             Some(state) if state.is_live() => Ok(Part::OutOfRange(state)),
-            Some(_) => Ok(Part::Gone),
-            None => Ok(Part::Missing),
+            Some(_) | None => Ok(Part::Gone),
         },
     }
 }

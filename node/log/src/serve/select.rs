@@ -15,7 +15,7 @@ use kontiki_shards::Error;
 use kontiki_shards::batch::ANY;
 use kontiki_shards::filters::{TURN_STEPS, Turn};
 use kontiki_shards::reading::Answer;
-use kontiki_shards::reading::{Looked, Reading, gone};
+use kontiki_shards::reading::{Looked, Reading, gone, is_forgotten};
 use kontiki_shards::wire::{
     Attach, Positions, Response, Select, SelectPart, Selected, SelectedPart,
 };
@@ -115,7 +115,8 @@ fn look_at(
     let Some(state) = read::partition(view, space, id)? else {
         // It may be on its way.
         let known = log.node.catalog.look(|catalog| catalog.partition(id).is_some());
-        return Ok((!known).then(|| Look::Refused(gone())));
+        let is_gone = !known || is_forgotten(view, space, id)?;
+        return Ok(is_gone.then(|| Look::Refused(gone())));
     };
     if !state.is_live() {
         return Ok(Some(Look::Refused(gone())));
