@@ -139,7 +139,8 @@ impl Sweep {
         let Some(state) = state.filter(PartitionState::is_live) else { return Ok(false) };
         let now_ms = shard.time_ms();
         self.note(shard, id, &state, now_ms)?;
-        read::retention_due(view.as_ref(), space, id, &state, now_ms.min(node.time_ms()))
+        let now_ms = now_ms.min(node.time_ms()).min(node.wall_ms());
+        read::retention_due(view.as_ref(), space, id, &state, now_ms)
     }
 
     /// Notes when a partition has a producer to forget.
@@ -221,19 +222,25 @@ async fn retain(node: &Arc<Node>, shard: &Shard, partition: PartitionId, retaine
     }
 }
 
-/// Retention goes by the stamp of its command. Where that is ahead, because a former release let a
-/// clock that was ahead decide, what is too old is looked for here and deleted by its offset: new
-/// records would seem to be old as soon as they are written.
+/// The time by which records are old, if the shard's own is ahead and would delete new records: the
+/// wall clocks have stepped back, or a former release let a clock that was ahead decide.
+fn earlier_time_ms(shard_ms: i64, cluster_ms: i64, skew_ms: i64) -> Option<i64> {
+    let is_ahead = skew_ms < 0 || shard_ms > cluster_ms.saturating_add(AHEAD_MS);
+    is_ahead.then_some(cluster_ms.saturating_add(skew_ms.min(0)))
+}
+
+/// Retention goes by the stamp of its command. Where that is ahead, old records are found here and
+/// deleted by their offset.
 fn to_retain(
     node: &Node,
     shard: &Shard,
     partition: PartitionId,
     limit: u32,
 ) -> Result<partition::Command, kontiki_storage::Error> {
-    let now_ms = node.time_ms();
-    if shard.time_ms() <= now_ms.saturating_add(AHEAD_MS) {
+    let Some(now_ms) = earlier_time_ms(shard.time_ms(), node.time_ms(), node.raft.clock_skew_ms())
+    else {
         return Ok(partition::Command::Retain { partition, limit });
-    }
+    };
     let (view, space) = shard.view();
     let state = read::partition(view.as_ref(), space, partition)?;
     let before = state.map_or(Ok(Offset(0)), |state| {
@@ -245,6 +252,16 @@ fn to_retain(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn records_are_old_only_by_both_the_cluster_time_and_the_wall_time() {
+        let (now_ms, step_ms) = (100_000_000, 7_200_000);
+        assert_eq!(earlier_time_ms(now_ms, now_ms, 0), None);
+        assert_eq!(earlier_time_ms(now_ms, now_ms, step_ms), None);
+        assert_eq!(earlier_time_ms(now_ms, now_ms, -step_ms), Some(now_ms - step_ms));
+        assert_eq!(earlier_time_ms(now_ms, now_ms, -2_000), Some(now_ms - 2_000));
+        assert_eq!(earlier_time_ms(now_ms + step_ms, now_ms, step_ms), Some(now_ms));
+    }
 
     #[test]
     fn a_round_takes_a_minute_at_most() {
