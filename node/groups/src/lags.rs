@@ -2,7 +2,7 @@
 //!
 //! Their offsets are here, and most of their partitions are led elsewhere. So leaders are asked
 //! from time to time, about many partitions at once; it takes a fiftieth of a core at most. Only
-//! groups with members and the [recent](crate::recent) ones are read.
+//! groups with members, the [recent](crate::recent) ones and those shown last time are read.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +48,8 @@ struct Behind {
     /// Not all leaders have answered.
     unknown: bool,
     has_members: bool,
+    /// It has had members at some time.
+    was_joined: bool,
     /// The time of its last commit or change of members.
     used_ms: i64,
 }
@@ -66,9 +68,13 @@ pub(crate) struct Lags {
 /// Ends never.
 pub(crate) async fn run(groups: &Arc<Groups>) {
     let every = EVERY.min(Duration::from_millis(groups.node.options.timers.expiry_check_ms));
+    let max = groups.node.options.groups.gauges_max;
+    // Candidates from the last round, so that newer groups cannot push out one that is behind.
+    let mut kept: BTreeSet<(ShardId, String)> = BTreeSet::new();
     loop {
         let mut names: BTreeSet<(ShardId, String)> = groups.kept_names().into_iter().collect();
         names.extend(groups.recent.latest());
+        names.extend(kept.iter().cloned());
         let mut found = Found::new();
         for shard in groups.node.led() {
             if let Err(error) = of_shard(groups, &shard, &names, &mut found).await {
@@ -78,27 +84,28 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
         }
         let active = found.values().filter(|one| one.has_members).count();
         let pause = every.max(FOR_EACH * u32::try_from(active).unwrap_or(u32::MAX));
-        let shown = select(found, groups.node.options.groups.gauges_max);
+        kept.retain(|key| found.get(key).is_some_and(|one| one.unknown));
+        let shown = select(found, max);
+        kept = kept.into_iter().take(max).chain(shown.keys().cloned()).collect();
         let omitted = groups.recent.count().saturating_sub(shown.len());
         *groups.lags.shown.lock().unwrap_or_else(PoisonError::into_inner) = (shown, omitted);
         let _ = tokio::time::timeout(pause, groups.lags.refresh.notified()).await;
     }
 }
 
-/// At most `max` groups: those with members that are furthest behind, then those without that were
-/// used last.
+/// At most `max` groups: those with members that are furthest behind, then those without that are
+/// behind, then the others. Among those without members, the last used come first.
 fn select(found: Found, max: usize) -> Found {
     // Unknown is not zero.
     let known = found.into_iter().filter(|(_, one)| !one.unknown);
     let (mut active, mut idle): (Vec<_>, Vec<_>) = known.partition(|(_, one)| one.has_members);
     active.sort_by_key(|(_, one)| Reverse(one.records));
-    idle.sort_by_key(|(_, one)| Reverse(one.used_ms));
+    idle.sort_by_key(|(_, one)| (one.records == 0, Reverse(one.used_ms)));
     let idle_behind = idle.iter().filter(|(_, one)| one.records > 0).count();
     active.truncate(max - idle_behind.min(max / RESERVED_PART));
-    if active.len() + max / RESERVED_PART >= max {
-        idle.sort_by_key(|(_, one)| one.records == 0);
-    }
-    active.into_iter().chain(idle).take(max).collect()
+    let may_have_crashed = |(_, one): &mut (_, Behind)| one.was_joined && one.records > 0;
+    let crashed: Vec<_> = idle.extract_if(.., may_have_crashed).take(max / RESERVED_PART).collect();
+    active.into_iter().chain(crashed).chain(idle).take(max).collect()
 }
 
 async fn of_shard(
@@ -117,7 +124,9 @@ async fn of_shard(
             (head, read::all_committed(view.as_ref(), space, name)?)
         };
         let (has_members, used_ms) = (head.members > 0, used_ms(&head, &committed));
-        found.insert((id, name.clone()), Behind { has_members, used_ms, ..Behind::default() });
+        let was_joined = head.epoch > 0;
+        let behind = Behind { has_members, was_joined, used_ms, ..Behind::default() };
+        found.insert((id, name.clone()), behind);
         let named = groups.named(committed).into_iter();
         positions.extend(named.map(|position| (name.clone(), position)));
         while positions.len() >= bounds::PARTITIONS_MAX {
@@ -246,6 +255,17 @@ mod tests {
         ];
         assert_eq!(selected(groups.clone(), 1), ["active"]);
         assert_eq!(selected(groups, 2), ["active", "crashed"]);
+    }
+
+    #[test]
+    fn newer_groups_without_members_do_not_hide_a_crashed_group() {
+        for (was_joined, records_of_newer) in [(false, 0), (true, 0), (true, 50)] {
+            let newer = (0..100).map(|n| group(&format!("g{n}"), false, 9, records_of_newer));
+            let (name, behind) = group("crashed", false, 5, 1);
+            let shown =
+                selected(newer.chain([(name, Behind { was_joined, ..behind })]).collect(), 100);
+            assert_eq!((shown.len(), shown[0].as_str()), (100, "crashed"));
+        }
     }
 
     #[test]
