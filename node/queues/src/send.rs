@@ -130,8 +130,10 @@ impl Queues {
             *at_ms = self.node.raft.time_at_wall_ms(*at_ms);
         }
         let bytes = messages.iter().map(bytes_of).sum();
+        // Nodes of earlier releases would show the header to consumers.
+        let has_sent_at = skew_ms > 0 && self.node.is_at(FeatureLevel::WALL_TIME);
         let records =
-            messages.into_iter().map(|message| record(message, now_ms, skew_ms)).collect();
+            messages.into_iter().map(|one| record(one, now_ms, skew_ms, has_sent_at)).collect();
         let claim = Claim::default();
         Ok(SendCall { records, attributes, bytes, deadline, answer, claim, share })
     }
@@ -436,7 +438,7 @@ pub(crate) fn asked(headers: &[Header]) -> (Option<u8>, Option<u64>) {
     (priority, text(GROUP).map(group))
 }
 
-fn record(message: Outgoing, now_ms: i64, skew_ms: i64) -> Record {
+fn record(message: Outgoing, now_ms: i64, skew_ms: i64, has_sent_at: bool) -> Record {
     let wall_ms = now_ms.saturating_add(skew_ms);
     let Outgoing { key, body, mut headers, delay_ms, deliver_at_ms, time_to_live_ms, .. } = message;
     let mut own = |name: &'static str, text: String| headers.push(Header::new(name, text));
@@ -455,7 +457,7 @@ fn record(message: Outgoing, now_ms: i64, skew_ms: i64) -> Record {
     if let Some(time) = time_to_live_ms {
         own(EXPIRES_AT, wall_ms.saturating_add(time).to_string());
     }
-    if skew_ms > 0 {
+    if has_sent_at {
         own(SENT_AT, wall_ms.to_string());
     }
     Record { key, value: Some(body), headers, timestamp_ms: now_ms }
