@@ -27,6 +27,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const ROUND_TRIPS: u32 = 4;
 /// The final wait is counted in such steps, so that a stall of this process uses up only one.
 const STEP: Duration = Duration::from_millis(100);
+/// The pause between checks on new connections doubles up to this while the node answers them: at
+/// a full stream limit, the probe of a sound connection waits indefinitely.
+const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(16);
 const REDIAL_PAUSE: Duration = Duration::from_millis(500);
 /// Other nodes that are probed for comparison: one of them is sound if a majority of five is.
 const WITNESSES_MAX: usize = 3;
@@ -66,8 +69,10 @@ pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Co
 
 /// Returns once the node has failed to answer on a new connection although a witness has.
 async fn until_silent(pool: &Pool, address: &Arc<str>, witnesses: &[Arc<str>], usual: Duration) {
+    let mut pause = PROBE_TIMEOUT;
     loop {
-        sleep(PROBE_TIMEOUT).await;
+        sleep(pause).await;
+        pause = (pause * 2).min(RECHECK_PAUSE_MAX);
         let overdue = async {
             let began = Instant::now();
             let probes = witnesses.iter().map(|witness| Box::pin(until_answered(pool, witness)));
