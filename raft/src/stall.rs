@@ -102,7 +102,13 @@ impl StallGuard {
     /// Withdraws or rejoins; returns whether the replica is withdrawn.
     fn update_withdrawal(&self, replaceable_since: &mut Option<Instant>) -> bool {
         let progress = &self.shard.0.progress;
-        let successor = self.successor(&self.syncs.responsive_peers());
+        let peers = self.syncs.responsive_peers();
+        let successor = self.successor(&peers);
+        // Elected after it had rejoined. It resigns again only if the others have shown that they
+        // work, or a shard that needs it would never keep a leader.
+        if self.shard.role().leads && self.successor(&self.followers_among(&peers)).is_some() {
+            *replaceable_since = None;
+        }
         *replaceable_since = successor.map(|_| replaceable_since.unwrap_or_else(Instant::now));
         // A responsive node may still be unable to vote: its replica may be damaged.
         let is_withdrawn = replaceable_since.is_some_and(|since| {
@@ -121,6 +127,15 @@ impl StallGuard {
             tokio::spawn(async move { raft.trigger().transfer_leader(to.0).await.is_ok() });
         }
         is_withdrawn
+    }
+
+    /// Those of `peers` that have acknowledged entries of this leader in its current term.
+    fn followers_among(&self, peers: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let receiver = self.shard.0.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        let acknowledged = metrics.replication.iter().flatten().filter(|(_, last)| last.is_some());
+        let nodes = acknowledged.map(|(id, _)| ReplicaId(*id).node());
+        nodes.filter(|node| peers.contains(node)).collect()
     }
 
     /// A voter that can take over, if the voters on `peers` are a quorum.

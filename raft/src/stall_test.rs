@@ -164,6 +164,29 @@ async fn a_stalled_leader_is_replaced_and_returns_as_a_follower() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stalled_replica_that_is_elected_after_rejoining_resigns_unless_it_is_needed() {
+    for is_needed in [false, true] {
+        let nodes = cluster(3).await;
+        let (elected, options) = (&nodes[1], Options::default());
+        let syncs = Arc::new(SyncMonitor::new(&options));
+        syncs.start_commit(Instant::now());
+        syncs.set_responsive_peers([NodeId(1), NodeId(3)].into());
+        let guard = StallGuard::new(elected.shard.clone(), syncs, &options);
+        let mut replaceable_since = Some(Instant::now());
+        sleep(guard.election_wait + SOON).await;
+        assert!(!guard.update_withdrawal(&mut replaceable_since), "it has rejoined");
+        if is_needed {
+            nodes[2].shard.condemn("a test").await;
+        }
+        nodes[0].shard.transfer_leader(elected.shard.replica()).await.unwrap();
+        timeout(SOON, elected.write()).await.expect("it is elected");
+        sleep(SOON).await;
+        assert_eq!(guard.update_withdrawal(&mut replaceable_since), !is_needed);
+        assert_eq!(elected.shard.role().leads, is_needed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_withdrawn_replica_does_not_stand_when_its_leader_is_gone() {
     let nodes = cluster(3).await;
     let (other, withdrawn) = (&nodes[1].shard, &nodes[2].shard);
