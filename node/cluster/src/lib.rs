@@ -173,6 +173,8 @@ struct Inner {
     wake: Notify,
     /// Groups that are being changed by a task of their own.
     busy: Mutex<std::collections::BTreeSet<ShardId>>,
+    /// Suspended replicas that are being resumed by a task of their own.
+    resuming: Mutex<std::collections::BTreeSet<ShardId>>,
     disks: disks::Disks,
     health: health::Health,
     standing: Mutex<Standing>,
@@ -205,6 +207,7 @@ impl Cluster {
             shards: start.shards,
             wake: Notify::new(),
             busy: Mutex::default(),
+            resuming: Mutex::default(),
             disks: disks::Disks::default(),
             health: health::Health::new(node),
             standing: Mutex::new(Standing::Unknown),

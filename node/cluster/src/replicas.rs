@@ -272,17 +272,19 @@ impl Cluster {
             return (Vec::new(), 0);
         }
         let raft = &self.0.raft;
+        // Before `failed`, so that none is reported as lost that resumes in between.
+        let mut suspended = self.resuming().clone();
         let mut here: BTreeMap<ShardId, (ReplicaId, bool)> =
             raft.shards().iter().map(|shard| (shard.id(), (shard.replica(), false))).collect();
         here.extend(raft.failed().into_iter().map(|(shard, replica)| (shard, (replica, true))));
         here.remove(&ShardId::CATALOG);
         // After `failed`, so that none is missed that fails in between.
-        let suspended = raft.suspended();
+        suspended.extend(raft.suspended().iter().map(|it| it.shard));
         self.with_catalog(|catalog| {
             let mut steps = Vec::new();
             for placement in catalog.placements().filter(|p| p.shard != ShardId::CATALOG) {
                 let present = here.remove(&placement.shard);
-                let is_suspended = suspended.iter().any(|it| it.shard == placement.shard);
+                let is_suspended = suspended.contains(&placement.shard);
                 let is_due = |step: &Step| !is_suspended || !matches!(step, Step::Report(_));
                 if let Some(step) = step(Some(placement), node, present).filter(is_due) {
                     steps.push((placement.shard, step));

@@ -4,6 +4,8 @@
 //! given up only if the shard works without it. The others are asked after the failure: of two
 //! replicas that fail at the same time, at least one sees the failure of the other.
 
+use std::collections::BTreeSet;
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -20,7 +22,9 @@ const RESUME_AFTER: Duration = Duration::from_secs(5);
 impl Cluster {
     pub(super) async fn check_suspended(&self) {
         let raft = &self.0.raft;
-        let suspended = raft.suspended();
+        let resuming = self.resuming().clone();
+        let mut suspended = raft.suspended();
+        suspended.retain(|it| !resuming.contains(&it.shard));
         if suspended.is_empty() {
             return;
         }
@@ -37,11 +41,25 @@ impl Cluster {
             } else if since.elapsed() >= RESUME_AFTER {
                 tracing::error!(%shard, %replica, "an unreadable replica can't be rebuilt, as the \
                     shard has no quorum without it; keeping its data and retrying. Check the disk");
-                if let Err(error) = Box::pin(raft.resume_replica(shard)).await {
-                    tracing::error!(%shard, %error, "resuming the replica failed");
-                }
+                self.spawn_resume(shard);
             }
         }
+    }
+
+    /// Resuming waits for the disk, which may hang, and must not be cancelled by a timeout.
+    fn spawn_resume(&self, shard: ShardId) {
+        self.resuming().insert(shard);
+        let cluster = self.clone();
+        tokio::spawn(async move {
+            if let Err(error) = Box::pin(cluster.0.raft.resume_replica(shard)).await {
+                tracing::error!(%shard, %error, "resuming the replica failed");
+            }
+            cluster.resuming().remove(&shard);
+        });
+    }
+
+    pub(super) fn resuming(&self) -> MutexGuard<'_, BTreeSet<ShardId>> {
+        self.0.resuming.lock().expect("nothing panics under this lock")
     }
 
     /// Asks anew: the reports that health keeps may be older than the failure.

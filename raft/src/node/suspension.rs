@@ -48,6 +48,8 @@ impl RaftNode {
 
     /// Opens a suspended replica again, under its id. Does nothing if it isn't suspended.
     ///
+    /// Waits for the disk. Not cancel-safe: a replica that is half opened would keep running.
+    ///
     /// # Errors
     /// It can't be opened. It stays suspended, unless its data has turned out to be corrupt.
     pub async fn resume_replica(&self, shard: ShardId) -> Result<(), ControlError> {
