@@ -401,6 +401,7 @@ impl Cluster {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             founding: self.founding(),
             founded,
+            client_address: self.0.spec.client_address.clone(),
         }
     }
 

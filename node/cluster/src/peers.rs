@@ -93,12 +93,43 @@ impl Cluster {
     }
 
     /// The catalog refuses an address that it lists for another node, so nodes that have swapped
-    /// addresses would wait for each other forever. If another member responds at this node's
-    /// `recorded` address, returns a record without the old addresses, to be stored first.
+    /// addresses would wait for each other forever. In that case, returns a record without the
+    /// `recorded` addresses, to be stored first.
     pub(super) async fn release_addresses(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
+        match self.release_peer_address(recorded).await {
+            Some(spec) => Some(spec),
+            None => self.release_client_address(recorded).await,
+        }
+    }
+
+    /// The domain is reserved (RFC 2606): it never resolves.
+    fn placeholder(&self, port: u16) -> String {
+        format!("node-{}.moving.invalid:{port}", self.0.node)
+    }
+
+    /// Only if the member that is listed with the new address has left it: a node that is given a
+    /// duplicate by mistake keeps its old one.
+    async fn release_client_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
+        let (wanted, placeholder) = (&self.0.spec.client_address, self.placeholder(2));
+        if recorded.client_address == *wanted || recorded.client_address == placeholder {
+            return None;
+        }
+        let holder = self.with_catalog(|catalog| {
+            let mut members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
+            members.find(|node| node.spec.client_address == *wanted).map(|node| node.spec.clone())
+        });
+        let holder = holder.filter(|holder| self.0.raft.reachable(holder.node))?;
+        let address = self.0.raft.peer_address(holder.node, &holder.peer_address);
+        let response = self.identify(&address).await.ok()?;
+        let has_left = response.node_id == holder.node.0
+            && !response.client_address.is_empty()
+            && response.client_address != *wanted;
+        has_left.then(|| NodeSpec { client_address: placeholder, ..recorded.clone() })
+    }
+
+    /// Only if another member responds at the old address. Releases a changed client address too.
+    async fn release_peer_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         let mut spec = self.spec();
-        // The domain is reserved (RFC 2606): it never resolves.
-        let placeholder = |port: u16| format!("node-{}.moving.invalid:{port}", self.0.node);
         let wanted = [&spec.peer_address, &spec.client_address];
         let is_blocked = self.with_catalog(|catalog| {
             let members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
@@ -108,16 +139,16 @@ impl Cluster {
             })
         });
         let old = &recorded.peer_address;
-        if !is_blocked || *old == spec.peer_address || *old == placeholder(1) {
+        if !is_blocked || *old == spec.peer_address || *old == self.placeholder(1) {
             return None;
         }
         let occupant = self.identify(old).await.ok()?;
         if occupant.node_id == spec.node.0 || Some(occupant.cluster_id) != self.cluster_id() {
             return None;
         }
-        spec.peer_address = placeholder(1);
+        spec.peer_address = self.placeholder(1);
         if spec.client_address != recorded.client_address {
-            spec.client_address = placeholder(2);
+            spec.client_address = self.placeholder(2);
         }
         Some(spec)
     }
