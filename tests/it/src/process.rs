@@ -58,6 +58,8 @@ pub struct NodeSpec {
     pub log: PathBuf,
     /// A file system of its own and of this size, in memory, instead of the data folder.
     pub disk_bytes: Option<u64>,
+    /// Its hard `RLIMIT_NOFILE`, instead of that of the test.
+    pub open_files_max: Option<u32>,
 }
 
 impl NodeSpec {
@@ -76,6 +78,7 @@ impl NodeSpec {
             data: folder.join(format!("node-{id}")),
             log: folder.join(format!("node-{id}.log")),
             disk_bytes: None,
+            open_files_max: None,
         }
     }
 }
@@ -130,6 +133,12 @@ impl Node {
             None => Command::new(binary()),
             Some(bytes) => on_small_disk(bytes, &self.spec.data, &binary()),
         };
+        if let Some(limit) = self.spec.open_files_max {
+            let mut shell = Command::new("sh");
+            shell.args(["-c", &format!("ulimit -n {limit} && exec \"$@\""), "sh"]);
+            shell.arg(command.get_program()).args(command.get_args());
+            command = shell;
+        }
         command.args(&self.arguments);
         command.stdin(Stdio::null());
         command.stdout(log.try_clone().expect("a descriptor can be copied")).stderr(log);

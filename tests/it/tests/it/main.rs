@@ -18,6 +18,7 @@
 //! | `manual` | nothing: it runs the commands of the manual |
 //! | `membership` | adds and removes nodes under load |
 //! | `health` | kills two of three nodes, and reads what the last one says |
+//! | `healing` | swaps the addresses of its nodes, and uses up their connections |
 //! | `strangers` | sends what a client must not send |
 //! | `backups` | copies it into a store, and another one is what it was |
 //! | `command_line` | a file through it with the binary's own commands |
@@ -37,6 +38,7 @@ mod crowd;
 mod disk;
 mod exchanges;
 mod groups;
+mod healing;
 mod health;
 mod identity;
 mod limits;
