@@ -135,6 +135,9 @@ pub struct IdentifyResponse {
     /// The node is a member, and its cluster is not known to be still being founded.
     #[prost(bool, tag = "5")]
     pub founded: bool,
+    /// As configured; the catalog may list another one. Empty: a release that doesn't say.
+    #[prost(string, tag = "6")]
+    pub client_address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundRequest {

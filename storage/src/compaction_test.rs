@@ -276,6 +276,7 @@ fn what_a_log_or_a_pin_needs_stays() {
 fn a_segment_that_a_log_needs_does_not_keep_later_ones() {
     let world = World::new();
     world.add(space(), 0..31);
+    world.sync();
     world.release(space(), 0..30);
     let candidates = BTreeSet::from([2, 3, 4].map(SegmentId));
     for _ in 0..2 {

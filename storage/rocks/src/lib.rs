@@ -22,6 +22,7 @@
 
 pub mod mark;
 
+mod clock;
 mod continuity;
 mod engine;
 mod error;

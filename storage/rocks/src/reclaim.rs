@@ -11,13 +11,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_storage::Family;
 use kontiki_storage::engine::KeyRange;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile, ReadOptions, properties};
 
+use crate::clock::Instant;
 use crate::engine::Store;
 use crate::wal;
 

@@ -31,15 +31,20 @@ pub fn verify(dir: &Path, store: &Store) -> Result<(), Error> {
         return Ok(());
     }
     tracing::warn!(dir = %dir.display(), "damage was found before the restart; checking all rows");
-    let mut options = CompactOptions::default();
-    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-    for family in Family::ALL {
-        store.db.compact_range_cf_opt(store.handle(family), None::<&[u8]>, None::<&[u8]>, &options);
-    }
+    compact_all(store);
     // The C API drops the result of a manual compaction, but a failure makes writes fail.
     let probe = store.write(kontiki_storage::WriteBatch::new());
     probe.map_err(|error| store.damage.get().cloned().unwrap_or(error))?;
     fs::remove_file(&path).map_err(|e| Error::io(format!("removing {}", path.display()), e))
+}
+
+fn compact_all(store: &Store) {
+    let mut options = CompactOptions::default();
+    // Otherwise a file that overlaps no other one is moved without being read.
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    for family in Family::ALL {
+        store.db.compact_range_cf_opt(store.handle(family), None::<&[u8]>, None::<&[u8]>, &options);
+    }
 }
 
 #[cfg(test)]
@@ -70,7 +75,7 @@ mod tests {
         let file = newest(dir.path(), "sst");
         flip(&file);
         put(&engine, 0);
-        db.compact_range_cf(log, None::<&[u8]>, None::<&[u8]>);
+        compact_all(&engine.store);
         assert!(matches!(engine.write(WriteBatch::new()), Err(Error::Poisoned(_))));
         assert!(engine.damage().is_some_and(Error::is_corrupt));
         drop(engine);

@@ -1,6 +1,6 @@
 //! The latency of another client, with and without idle consumers.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use kontiki_client::v1::{self, queue_client::QueueClient};
 use kontiki_figures::Latencies;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::transport::Endpoint;
 
 use crate::operations::{QUEUE, concurrently, create_queue, send, settle};
