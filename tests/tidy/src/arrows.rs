@@ -127,6 +127,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-figures", &[]),
     ("kontiki-aged", &["kontiki-client", "kontiki-figures"]),
     ("kontiki-peers", &["kontiki-client", "kontiki-figures"]),
+    ("kontiki-heap", &[]),
     ("kontiki-text", &[]),
     (
         "kontiki-config",
@@ -158,6 +159,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-figures",
             "kontiki-gateway",
             "kontiki-grpc",
+            "kontiki-heap",
             "kontiki-kafka",
             "kontiki-management",
             "kontiki-pages",

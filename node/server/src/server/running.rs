@@ -86,6 +86,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     // Ends when it is dropped.
     let mut background = JoinSet::new();
     background.spawn(guards.clone().follow());
+    background.spawn(kontiki_heap::run());
     let (stop, stopped) = watch::channel(false);
     let mut tasks = JoinSet::new();
     let pages = pages(&config, &metrics, &state);

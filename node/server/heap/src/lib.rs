@@ -1,0 +1,65 @@
+//! Returns freed memory to the system. glibc keeps it otherwise, so that a node would stay as large
+//! as it was at its busiest moment.
+
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// A node that uses more CPU time in an interval would soon need the memory again.
+const BUSY: Duration = Duration::from_secs(1);
+
+/// Trims the heap whenever the node has become quiet. Never returns.
+pub async fn run() {
+    let mut schedule = Schedule::default();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+        if schedule.is_due(used) {
+            // It fails only while the runtime shuts down.
+            let _ = tokio::task::spawn_blocking(trim).await;
+        }
+    }
+}
+
+/// The CPU time of the process at the last check and at the last trim.
+#[derive(Default)]
+struct Schedule {
+    checked: Duration,
+    trimmed: Duration,
+}
+
+impl Schedule {
+    fn is_due(&mut self, used: Duration) -> bool {
+        let is_quiet = used.saturating_sub(std::mem::replace(&mut self.checked, used)) < BUSY;
+        // Background compactions free memory too, and take little time.
+        let is_due = is_quiet && used.saturating_sub(self.trimmed) >= BUSY / 10;
+        if is_due {
+            self.trimmed = used;
+        }
+        is_due
+    }
+}
+
+#[cfg(target_env = "gnu")]
+#[expect(unsafe_code, reason = "libc has no safe function for it")]
+fn trim() {
+    // SAFETY: it is thread-safe, and releases only pages that hold no allocation.
+    unsafe { libc::malloc_trim(0) };
+}
+
+#[cfg(not(target_env = "gnu"))]
+fn trim() {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_heap_is_trimmed_after_work_and_not_during_it() {
+        let mut schedule = Schedule::default();
+        let due = [5_000, 9_000, 9_050, 9_060, 9_300]
+            .map(|used_ms| schedule.is_due(Duration::from_millis(used_ms)));
+        assert_eq!(due, [false, false, true, false, true]);
+    }
+}
