@@ -20,6 +20,8 @@ async fn old_records_leave_when_their_time_has_come() {
     old.timestamp_ms = node.time_ms.load(Ordering::SeqCst) - 3_599_000;
     node.produce("t", 0, vec![old]).await.expect("it is written");
     node.produce("t", 0, vec![record(b"new")]).await.expect("it is written");
+    // A record must be old by the wall clock too, which stands still in these tests.
+    node.time_ms.fetch_add(2_000, Ordering::SeqCst);
     let gone = || node.state("t", 0).is_some_and(|state| state.log_start_offset.0 == 1);
     eventually("the old record is gone", gone).await;
     assert_eq!(node.state("t", 0).expect("it exists").batches, 1);
