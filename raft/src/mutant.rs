@@ -45,7 +45,8 @@ pub enum Mutant {
     KeepWrongConnection,
     /// A leader without a quorum keeps renewing its lease on the followers that it reaches.
     NoQuorumProbe,
-    /// A failed read of stored data is not treated as damage.
+    /// A failed read of stored data is not treated as damage. Only the simulation's disk has it.
+    #[cfg(feature = "mutants")]
     IgnoreReadErrors,
 }
 
