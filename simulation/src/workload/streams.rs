@@ -357,7 +357,7 @@ impl Session {
         self.end(context);
     }
 
-    /// What isn't settled is given back by the node: as failed, unless the node itself has ended
+    /// The node gives back unsettled messages: as failed, unless the node itself has ended
     /// the stream. The client can't tell that from a broken connection.
     fn end(self, context: &Context) {
         let mut in_hand = self.in_hand;
