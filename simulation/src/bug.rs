@@ -1,6 +1,6 @@
 //! Deliberate bugs, wherever in the code they are.
 
-use kontiki_domain::mutant::{self as of_queues, Mutant as OfQueues};
+use kontiki_state::mutant::{self as of_queues, Mutant as OfQueues};
 use kontiki_raft::mutant::{self as of_raft, Mutant as OfRaft};
 
 use crate::profile::Profile;

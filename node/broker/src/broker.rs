@@ -8,7 +8,7 @@ use kontiki_access::{Client, Door};
 use kontiki_backup::Backups;
 use kontiki_cluster::{self as cluster, Cluster, ClusterDescription, Severity};
 use kontiki_cluster::{Identity, IdentityError};
-use kontiki_domain::catalog::{Catalog, NodeSpec, NodeState};
+use kontiki_state::catalog::{Catalog, NodeSpec, NodeState};
 use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_proto::node::peer_server::PeerServer;

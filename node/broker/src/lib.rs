@@ -35,7 +35,7 @@ pub use kontiki_access as access;
 pub use kontiki_access::{Client, Principal};
 pub use kontiki_backup as backup;
 pub use kontiki_cluster as cluster;
-pub use kontiki_domain::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
+pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
 pub use kontiki_groups as groups;
 pub use kontiki_log::{RememberedProducer, fetch, offsets, produce, records, subscriptions};
 pub use kontiki_queues as queues;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kontiki_domain::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_raft::Dialer;
 use kontiki_storage::id::NodeId;
 pub use kontiki_storage::memory::Disk;

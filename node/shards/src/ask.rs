@@ -1,10 +1,10 @@
 //! Commands: to the leader of a shard, wherever it is, and back with its reply.
 
 use bytes::Bytes;
-use kontiki_domain::catalog::{self, Catalog, FeatureLevel};
-use kontiki_domain::restore::{BackupId, QueueEnds, Restore, Restored};
-use kontiki_domain::shard::{self, decode_outcome};
-use kontiki_domain::{group, partition, queue};
+use kontiki_state::catalog::{self, Catalog, FeatureLevel};
+use kontiki_state::restore::{BackupId, QueueEnds, Restore, Restored};
+use kontiki_state::shard::{self, decode_outcome};
+use kontiki_state::{group, partition, queue};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 

@@ -1,8 +1,8 @@
 //! Record batches: of the node's own making, and what the state machines have to know of any.
 
 use bytes::Bytes;
-use kontiki_domain::partition::{Attributes, BatchHeader, ProducerEpoch, ProducerStamp, Sequence};
-use kontiki_domain::settings::{self, Settings};
+use kontiki_state::partition::{Attributes, BatchHeader, ProducerEpoch, ProducerStamp, Sequence};
+use kontiki_state::settings::{self, Settings};
 use kontiki_records::{Batch, BatchBuilder, Compression, Header, Limits, TimestampType};
 use kontiki_storage::id::ProducerId;
 

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use kontiki_domain::catalog::{Catalog, CatalogVersion};
-use kontiki_domain::mutant::{self, Mutant};
-use kontiki_domain::settings::Settings;
-use kontiki_domain::shard::ShardMachine;
+use kontiki_state::catalog::{Catalog, CatalogVersion};
+use kontiki_state::mutant::{self, Mutant};
+use kontiki_state::settings::Settings;
+use kontiki_state::shard::ShardMachine;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_storage::key::Space;
 use kontiki_storage::{Error, View};

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use kontiki_domain::catalog::{
+use kontiki_state::catalog::{
     Command, CreateExchange, DiskId, ExchangeKind, FeatureLevel, FeatureRange, InitCluster, Limits,
     NodeSpec, Routes, RoutingChange,
 };
-use kontiki_domain::queue::{Brings, Queues};
-use kontiki_domain::shard;
+use kontiki_state::queue::{Brings, Queues};
+use kontiki_state::shard;
 use kontiki_raft::{Machine, MachineFactory as _, Shard, Stamp};
 use kontiki_storage::Engine;
 use kontiki_storage::WriteBatch;
@@ -152,7 +152,7 @@ fn an_unknown_feature_level_stops_a_replica_by_log_and_by_snapshot() {
     let level = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
     let [Command::InitCluster(mut init), ..] = commands() else { panic!("it is the first") };
     (init.feature_level, init.nodes[0].features.newest) = (level, level);
-    let follow = kontiki_domain::partition::Command::Follow { level };
+    let follow = kontiki_state::partition::Command::Follow { level };
     for (id, command) in [
         (ShardId::CATALOG, shard::Command::from(Command::InitCluster(init))),
         (ShardId(1), shard::Command::from(follow)),

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_domain::Rejection;
-use kontiki_domain::catalog::{FeatureLevel, FeatureRange, NodeState, PlacementVersion};
-use kontiki_domain::partition::{ProducerEpoch, Sequence};
-use kontiki_domain::rejection::{BatchFault, Policy, TopicNameFault};
-use kontiki_domain::settings::{Compression, SettingName};
+use kontiki_state::Rejection;
+use kontiki_state::catalog::{FeatureLevel, FeatureRange, NodeState, PlacementVersion};
+use kontiki_state::partition::{ProducerEpoch, Sequence};
+use kontiki_state::rejection::{BatchFault, Policy, TopicNameFault};
+use kontiki_state::settings::{Compression, SettingName};
 use kontiki_proto::node::Failure;
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, ReplicaId, ShardId, TopicId};
 

@@ -1,7 +1,7 @@
 //! Filters and patterns of bindings, subscriptions and redrives, compiled; and how long they may
 //! have a thread.
 
-use kontiki_domain::filter::{FilterText, Language, PatternSyntax};
+use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 use kontiki_filter::limits::COST_MAX;
 use kontiki_filter::{Filter, FilterError, Scope};
 use kontiki_records::Header;

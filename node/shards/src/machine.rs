@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_domain::Effect;
-use kontiki_domain::catalog::{FeatureLevel, Routes, RoutingChange};
-use kontiki_domain::queue::{Brings, Queues};
-use kontiki_domain::shard::ShardMachine;
+use kontiki_state::Effect;
+use kontiki_state::catalog::{FeatureLevel, Routes, RoutingChange};
+use kontiki_state::queue::{Brings, Queues};
+use kontiki_state::shard::ShardMachine;
 use kontiki_raft::{Machine, MachineFactory, Shard, Stamp};
 use kontiki_storage::id::{PartitionId, ShardId};
 use kontiki_storage::key::Space;
@@ -220,6 +220,6 @@ fn check_level(machine: &ShardMachine) -> Result<(), Error> {
     Err(Error::io("applying the log", io::Error::new(io::ErrorKind::Unsupported, why)))
 }
 
-fn domain(stamp: Stamp) -> kontiki_domain::Stamp {
-    kontiki_domain::Stamp { index: stamp.index, term: stamp.term, time_ms: stamp.time_ms }
+fn domain(stamp: Stamp) -> kontiki_state::Stamp {
+    kontiki_state::Stamp { index: stamp.index, term: stamp.term, time_ms: stamp.time_ms }
 }

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_domain::partition::read::Batch;
-use kontiki_domain::partition::{PartitionState, read};
+use kontiki_state::partition::read::Batch;
+use kontiki_state::partition::{PartitionState, read};
 use kontiki_raft::Shard;
 use kontiki_records::TimestampType;
 use kontiki_storage::View;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kontiki_domain::{catalog, partition};
+use kontiki_state::{catalog, partition};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 

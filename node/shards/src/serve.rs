@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_domain::queue::{self, Brings};
-use kontiki_domain::shard;
+use kontiki_state::queue::{self, Brings};
+use kontiki_state::shard;
 use kontiki_proto::node::{
     BarrierRequest, BarrierResponse, Failure, ProposeRequest, ProposeResponse, ReadRequest,
     ReadResponse, propose_request,
@@ -190,7 +190,7 @@ fn check_source(command: &[u8], is_purged: impl Fn(PartitionId) -> bool) -> Resu
 
 #[cfg(test)]
 mod tests {
-    use kontiki_domain::queue::{Enqueue, Origin};
+    use kontiki_state::queue::{Enqueue, Origin};
 
     use super::*;
     use crate::batch::{self, Record};

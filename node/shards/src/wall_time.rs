@@ -3,8 +3,8 @@
 //! It follows a step of the clocks at once. Durations and everything that deletes by age use
 //! [`Node::time_ms`] instead, which never jumps.
 
-use kontiki_domain::catalog::FeatureLevel;
-use kontiki_domain::partition::{Append, Command};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::partition::{Append, Command};
 
 use crate::node::Node;
 

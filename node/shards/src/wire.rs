@@ -7,8 +7,8 @@
 mod select;
 
 use bytes::Bytes;
-use kontiki_domain::codec::{self, Undecodable};
-use kontiki_domain::queue::RedriveTask;
+use kontiki_state::codec::{self, Undecodable};
+use kontiki_state::queue::RedriveTask;
 use kontiki_storage::id::NodeId;
 use minicbor::{Decode, Encode};
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt as _};
 use kontiki_amqp::{Gateway, Registry, serve_connection};
 use kontiki_broker::{Broker, Start};
-use kontiki_domain::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_gateway::line::Line;
 use kontiki_raft::Dialer;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};

@@ -15,7 +15,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-storage", &[]),
     ("kontiki-storage-rocks", &["kontiki-storage"]),
     ("kontiki-catalog", &["kontiki-storage"]),
-    ("kontiki-domain", &["kontiki-catalog", "kontiki-storage"]),
+    ("kontiki-state", &["kontiki-catalog", "kontiki-storage"]),
     ("kontiki-checks", &[]),
     ("kontiki-report", &["kontiki-checks"]),
     ("kontiki-filter", &[]),
@@ -23,7 +23,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kontiki-shards",
         &[
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-filter",
             "kontiki-proto",
             "kontiki-raft",
@@ -34,13 +34,13 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "kontiki-cluster",
-        &["kontiki-domain", "kontiki-proto", "kontiki-raft", "kontiki-shards", "kontiki-storage"],
+        &["kontiki-state", "kontiki-proto", "kontiki-raft", "kontiki-shards", "kontiki-storage"],
     ),
-    ("kontiki-topics", &["kontiki-domain", "kontiki-raft", "kontiki-shards", "kontiki-storage"]),
+    ("kontiki-topics", &["kontiki-state", "kontiki-raft", "kontiki-shards", "kontiki-storage"]),
     (
         "kontiki-log",
         &[
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-filter",
             "kontiki-proto",
             "kontiki-raft",
@@ -54,7 +54,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kontiki-queues",
         &[
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-filter",
             "kontiki-proto",
             "kontiki-raft",
@@ -65,13 +65,13 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-topics",
         ],
     ),
-    ("kontiki-coordinator", &["kontiki-domain", "kontiki-storage"]),
+    ("kontiki-coordinator", &["kontiki-state", "kontiki-storage"]),
     (
         "kontiki-groups",
         &[
             "kontiki-access",
             "kontiki-coordinator",
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-log",
             "kontiki-raft",
             "kontiki-routing",
@@ -79,10 +79,10 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-storage",
         ],
     ),
-    ("kontiki-access", &["kontiki-domain", "kontiki-shards"]),
+    ("kontiki-access", &["kontiki-state", "kontiki-shards"]),
     (
         "kontiki-backup",
-        &["kontiki-domain", "kontiki-proto", "kontiki-raft", "kontiki-shards", "kontiki-storage"],
+        &["kontiki-state", "kontiki-proto", "kontiki-raft", "kontiki-shards", "kontiki-storage"],
     ),
     (
         "kontiki-broker",
@@ -90,7 +90,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-access",
             "kontiki-backup",
             "kontiki-cluster",
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-groups",
             "kontiki-log",
             "kontiki-proto",
@@ -107,7 +107,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         "kontiki-grpc",
         &[
             "kontiki-broker",
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-gateway",
             "kontiki-proto",
             "kontiki-records",
@@ -121,7 +121,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         "kontiki-management",
         &["kontiki-amqp", "kontiki-broker", "kontiki-gateway", "kontiki-storage"],
     ),
-    ("kontiki-pages", &["kontiki-broker", "kontiki-gateway"]),
+    ("kontiki-console", &["kontiki-broker", "kontiki-gateway"]),
     ("kontiki-client", &["kontiki-proto", "kontiki-records"]),
     ("kontiki-archive", &["kontiki-client", "kontiki-proto"]),
     ("kontiki-figures", &[]),
@@ -134,7 +134,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "kontiki-amqp",
             "kontiki-broker",
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-gateway",
             "kontiki-grpc",
             "kontiki-kafka",
@@ -155,14 +155,14 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-broker",
             "kontiki-client",
             "kontiki-config",
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-figures",
             "kontiki-gateway",
             "kontiki-grpc",
             "kontiki-heap",
             "kontiki-kafka",
             "kontiki-management",
-            "kontiki-pages",
+            "kontiki-console",
             "kontiki-peers",
             "kontiki-raft",
             "kontiki-sqs",
@@ -179,7 +179,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-broker",
             "kontiki-checks",
             "kontiki-client",
-            "kontiki-domain",
+            "kontiki-state",
             "kontiki-gateway",
             "kontiki-grpc",
             "kontiki-proto",
@@ -198,8 +198,8 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
 
 /// What a crate's tests may use on top.
 pub const FOR_TESTS: &[(&str, &[&str])] = &[
-    ("kontiki-kafka", &["kontiki-domain"]),
-    ("kontiki-sqs", &["kontiki-domain"]),
+    ("kontiki-kafka", &["kontiki-state"]),
+    ("kontiki-sqs", &["kontiki-state"]),
     ("kontiki-it", &["kontiki-storage", "kontiki-storage-rocks"]),
 ];
 
@@ -220,7 +220,7 @@ pub const WALLS: &[(&str, &str)] = &[
 /// and random numbers would come with it.
 pub const BANNED: &[(&str, &[&str])] = &[
     ("kontiki-catalog", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-domain", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
+    ("kontiki-state", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-records", &["tokio", "rand", "tonic"]),
     ("kontiki-filter", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-routing", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
@@ -347,13 +347,13 @@ mod tests {
 
     #[test]
     fn wrong_arrows_are_found_where_they_are_written() {
-        let text = "[package]\nname = \"kontiki-domain\"\n[dependencies]\nkontiki-raft.workspace \
+        let text = "[package]\nname = \"kontiki-state\"\n[dependencies]\nkontiki-raft.workspace \
                     = true\nkontiki-storage.workspace = true\n[dev-dependencies]\ntokio = \"1\"\n";
         assert_eq!(
             findings(text),
             [
-                "x/Cargo.toml:4: kontiki-domain may not know kontiki-raft",
-                "x/Cargo.toml:7: kontiki-domain is pure: it may not depend on tokio",
+                "x/Cargo.toml:4: kontiki-state may not know kontiki-raft",
+                "x/Cargo.toml:7: kontiki-state is pure: it may not depend on tokio",
             ]
         );
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_domain::partition::read as rows;
+use kontiki_state::partition::read as rows;
 use kontiki_proto::node::ActivityPart;
 use kontiki_proto::node::activity_part::{Partition, Queue, Subscription, Traffic};
 use kontiki_raft::Shard;

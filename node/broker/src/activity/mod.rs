@@ -14,7 +14,7 @@ mod watch;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use kontiki_domain::catalog::{Catalog, Topic};
+use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_queues::BreakerState;
 use kontiki_shards::Seen;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_domain::catalog::NodeState;
+use kontiki_state::catalog::NodeState;
 use kontiki_proto::node::activity_part::{Partition, Queue};
 use kontiki_proto::node::{ActivityPart, ActivityRequest};
 use kontiki_queues::BreakerState;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
-use kontiki_domain::catalog::host;
+use kontiki_state::catalog::host;
 use kontiki_queues::exchanges::{
     self, AlterExchange, Bound, CreateExchange, Description, Ends, Exchange, Listed, Publish,
     Published, To,

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
-use kontiki_domain::catalog::FeatureLevel;
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_groups::admin::Listed;
 use kontiki_groups::coordinator::{
     Answer, Ask, Committer, Described, Description, Heartbeat, Reader, Subscription,

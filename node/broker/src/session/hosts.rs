@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Permission, Right, Scope};
-use kontiki_domain::catalog::{
+use kontiki_state::catalog::{
     CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host,
 };
 use kontiki_shards::{Error, Repeat};

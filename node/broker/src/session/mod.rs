@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use kontiki_access::Client;
 use kontiki_cluster::Cluster;
-use kontiki_domain::catalog::NodeSpec;
+use kontiki_state::catalog::NodeSpec;
 use kontiki_shards::memory::Memory;
 use kontiki_shards::{Error, Open};
 use kontiki_storage::id::NodeId;

@@ -1,6 +1,6 @@
 //! Abandoned groups, subscriptions and queues don't push active ones out of the metrics.
 
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 
 use super::node::{eventually, node_with, record};
 use crate::groups::coordinator::{Ask, Committer, Heartbeat, Subscription};

@@ -1,6 +1,6 @@
 //! What people see who look at the cluster.
 
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 
 use super::cluster::three;
 use super::node::{TestNode, node, record};

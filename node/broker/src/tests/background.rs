@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kontiki_domain::catalog;
-use kontiki_domain::settings::Overrides;
+use kontiki_state::catalog;
+use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::{Disk, Keep};
 
 use super::node::{BEGIN_MS, eventually, node, node_at, record};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_access::{Credentials, NewUser};
-use kontiki_domain::catalog::access::{self, Names, Rights, Rule, Who};
-use kontiki_domain::settings::Overrides;
+use kontiki_state::catalog::access::{self, Names, Rights, Rule, Who};
+use kontiki_state::settings::Overrides;
 use kontiki_storage::id::ShardId;
 
 use super::cluster::{TestCluster, three};

@@ -1,6 +1,6 @@
 //! Filters of bindings that lead from one exchange to another.
 
-use kontiki_domain::catalog::{FeatureLevel, FeatureRange};
+use kontiki_state::catalog::{FeatureLevel, FeatureRange};
 use kontiki_storage::memory::{Disk, Keep};
 
 use super::exchanges::{bind, bodies, bound, copies, exchange, publication, publish, queue};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use kontiki_access::Credentials;
-use kontiki_domain::settings::{Overrides, TimestampType};
+use kontiki_state::settings::{Overrides, TimestampType};
 use tokio::time::timeout;
 
 use super::node::{BEGIN_MS, node, record, records};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use kontiki_domain::catalog::FeatureRange;
+use kontiki_state::catalog::FeatureRange;
 use kontiki_raft::Dialer;
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_domain::settings::{Durability, Overrides};
+use kontiki_state::settings::{Durability, Overrides};
 use kontiki_records::{Compression, Producer};
 
 use super::node::{BEGIN_MS, TestNode, node, record};

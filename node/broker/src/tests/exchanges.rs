@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_domain::catalog;
-use kontiki_domain::queue::QueueSettings;
-use kontiki_domain::settings::Overrides;
+use kontiki_state::catalog;
+use kontiki_state::queue::QueueSettings;
+use kontiki_state::settings::Overrides;
 use kontiki_records::Header;
 
 use super::node::{TestNode, node};

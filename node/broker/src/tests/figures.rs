@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 
 use super::node::{TestNode, eventually, node, record};
 use crate::subscriptions::{Create, PatternSyntax, Start, Subscribe};

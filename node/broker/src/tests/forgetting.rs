@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_domain::partition::read;
+use kontiki_state::partition::read;
 
 use super::exchanges::reject;
 use super::node::{TestNode, eventually, node};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::{Device, Disk};
 
 use super::node::{BEGIN_MS, TestNode, eventually, node, record, records};

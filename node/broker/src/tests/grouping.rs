@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki_access::{Kind, Names, Right, Rights, Rule, Who};
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::Keep;
 
 use super::node::{TestNode, eventually, node, node_on, node_with, record};

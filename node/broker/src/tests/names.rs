@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 
 use super::node::node;
 use crate::queues::{Counts, List, Listed, Outgoing};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_domain::catalog::{CreateTopic, DiskId, FeatureRange, NodeSpec};
-use kontiki_domain::settings::Overrides;
-use kontiki_domain::{catalog, partition};
+use kontiki_state::catalog::{CreateTopic, DiskId, FeatureRange, NodeSpec};
+use kontiki_state::settings::Overrides;
+use kontiki_state::{catalog, partition};
 use kontiki_records::Compression;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::memory::Disk;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_domain::settings::{Overrides, TimestampType};
+use kontiki_state::settings::{Overrides, TimestampType};
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use kontiki_storage::memory::Keep;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_access::{Credentials, Kind, Names, Right, Rights, Rule, Who};
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 
 use super::exchanges::{bound, exchange, publication, queue, reject};
 use super::logins::door;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 use kontiki_records::{Compression, Producer};
 use kontiki_storage::id::ShardId;
 

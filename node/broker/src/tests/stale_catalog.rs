@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki_access::{Credentials, Kind as Thing, Names, NewUser, Right, Rights, Rule, Who};
-use kontiki_domain::settings::Overrides;
+use kontiki_state::settings::Overrides;
 use kontiki_storage::id::ShardId;
 
 use super::cluster::{TestCluster, three};

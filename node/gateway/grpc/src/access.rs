@@ -4,7 +4,7 @@ use kontiki_broker::Error;
 use kontiki_broker::access::{
     Kind, Names, NewUser, Quota, QuotaChange, Right, Rights, Rule, RuleRow, User, UserChange, Who,
 };
-use kontiki_domain::catalog::access::ROLES;
+use kontiki_state::catalog::access::ROLES;
 use kontiki_proto::v1;
 use kontiki_proto::v1::access_server::Access;
 use tonic::{Request, Response, Status};
@@ -164,7 +164,7 @@ fn understood_quota(quota: v1::Quota) -> Quota {
 }
 
 fn shown_user(user: &User) -> v1::UserDescription {
-    let key = |key: &kontiki_domain::catalog::access::AccessKey| v1::AccessKeyDescription {
+    let key = |key: &kontiki_state::catalog::access::AccessKey| v1::AccessKeyDescription {
         id: key.id.clone(),
         created_ms: key.created_ms,
     };

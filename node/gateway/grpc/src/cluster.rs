@@ -5,7 +5,7 @@ use kontiki_broker::cluster::{
     ClusterDescription, NodeDescription, Problem, Rebalance, ReplicaDescription, ReplicaState,
     Severity, ShardDescription,
 };
-use kontiki_domain::catalog::NodeState;
+use kontiki_state::catalog::NodeState;
 use kontiki_proto::v1;
 use kontiki_proto::v1::cluster_server::Cluster;
 use kontiki_proto::v1::rebalance_response::{Move, Transfer};

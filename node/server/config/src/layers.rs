@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use kontiki_domain::settings::Unit;
+use kontiki_state::settings::Unit;
 use serde::Deserialize;
 use toml::de::DeTable;
 use toml::{Table, Value};

@@ -8,9 +8,9 @@ use crate::config::{ClientOptions, PageOptions, PeerOptions};
 use crate::telemetry;
 
 /// The limits of the pages.
-pub fn for_pages(options: &PageOptions) -> kontiki_pages::Limits {
+pub fn for_pages(options: &PageOptions) -> kontiki_console::Limits {
     let header_timeout = Duration::from_millis(options.header_timeout_ms);
-    kontiki_pages::Limits { header_timeout, header_bytes_max: options.header_bytes_max }
+    kontiki_console::Limits { header_timeout, header_bytes_max: options.header_bytes_max }
 }
 
 /// A server for clients.

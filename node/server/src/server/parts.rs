@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, anyhow};
 use kontiki_broker::cluster::IdentityError;
 use kontiki_broker::{Broker, StartError};
-use kontiki_domain::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
+use kontiki_state::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
 use kontiki_raft::{Committer, FatalError};
 use kontiki_storage::Engine;
 use kontiki_storage::error::DAMAGE_ERRNOS;

@@ -7,7 +7,7 @@ use anyhow::anyhow;
 use kontiki_amqp::Registry;
 use kontiki_broker::Broker;
 use kontiki_management::Port;
-use kontiki_pages::Pages;
+use kontiki_console::Pages;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -91,7 +91,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     let mut tasks = JoinSet::new();
     let pages = pages(&config, &metrics, &state);
     let limits = listeners::for_pages(&config.server.http);
-    let serving = kontiki_pages::serve(listeners.http, pages, limits, stopped.clone());
+    let serving = kontiki_console::serve(listeners.http, pages, limits, stopped.clone());
     tasks.spawn(async move {
         serving.await;
         ("the pages", Ok(()))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_broker::access::Credentials;
-use kontiki_domain::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_gateway::connections::Connections;
 use kontiki_gateway::tls::{Tls, TlsOptions};
 use kontiki_raft::Status;

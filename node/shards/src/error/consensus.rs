@@ -1,6 +1,6 @@
 //! What the consensus layer, storage and the batch codec say, as kinds.
 
-use kontiki_domain::codec::Undecodable;
+use kontiki_state::codec::Undecodable;
 use kontiki_raft::{ProposeError, ReadError};
 use kontiki_storage::id::ShardId;
 

@@ -1,7 +1,7 @@
 //! A committed refusal, as the kind that it is for a caller.
 
-use kontiki_domain::Rejection;
-use kontiki_domain::rejection::{AccessRefusal, ExchangeRefusal};
+use kontiki_state::Rejection;
+use kontiki_state::rejection::{AccessRefusal, ExchangeRefusal};
 
 use super::{Code, Error, Kind};
 

@@ -41,7 +41,7 @@ pub const REPLY_ERROR_BYTES_MAX: usize = 1_024;
 /// The longest correlation id of a reply, in bytes.
 pub const CORRELATION_ID_BYTES_MAX: usize = 256;
 /// The longest name of a consumer group, in bytes.
-pub const GROUP_NAME_BYTES_MAX: usize = kontiki_domain::group::NAME_BYTES_MAX;
+pub const GROUP_NAME_BYTES_MAX: usize = kontiki_state::group::NAME_BYTES_MAX;
 /// The longest text that a consumer group may note with an offset, in bytes.
 pub const OFFSET_METADATA_BYTES_MAX: usize = 4_096;
 

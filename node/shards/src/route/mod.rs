@@ -24,8 +24,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
-use kontiki_domain::queue::Brings;
-use kontiki_domain::shard::decode_outcome;
+use kontiki_state::queue::Brings;
+use kontiki_state::shard::decode_outcome;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_raft::{Dialer, PeerChannel, RaftNode};
 use kontiki_storage::id::{NodeId, ShardId};

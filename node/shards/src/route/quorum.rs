@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kontiki_domain::catalog::{Catalog, NodeState};
+use kontiki_state::catalog::{Catalog, NodeState};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::sync::watch;
 use tokio::time::Instant;

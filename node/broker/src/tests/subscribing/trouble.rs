@@ -2,9 +2,9 @@
 //! fits.
 
 use bytes::Bytes;
-use kontiki_domain::settings::Settings;
-use kontiki_domain::shard::ShardMachine;
-use kontiki_domain::{partition, shard};
+use kontiki_state::settings::Settings;
+use kontiki_state::shard::ShardMachine;
+use kontiki_state::{partition, shard};
 use kontiki_records::Compression;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_storage::key::Space;

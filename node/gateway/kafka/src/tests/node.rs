@@ -8,7 +8,7 @@ use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable as _, Encodable as _, HeaderVersion, Request, StrBytes};
 use kontiki_broker::testing::{self, Disk};
 use kontiki_broker::{Broker, Client as Whoever, Listener, Protocol, Session, Start, access};
-use kontiki_domain::catalog::KAFKA_LISTENER;
+use kontiki_state::catalog::KAFKA_LISTENER;
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::connections::Connections;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -7,7 +7,7 @@ use kontiki_broker::Start;
 use kontiki_broker::access::{self, Kind, Names, NewUser, Right, Rights, Rule, Who};
 use kontiki_broker::queues::Create;
 use kontiki_broker::testing::{self, Disk};
-use kontiki_domain::catalog::access::{ADMINISTRATOR, WRITER};
+use kontiki_state::catalog::access::{ADMINISTRATOR, WRITER};
 use serde_json::{Value, json};
 
 use super::node::{TestNode, post, until};

@@ -1,0 +1,167 @@
+//! A group in each protocol: it reads a backlog, gets another member, loses its coordinator.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use futures_util::future::try_join_all;
+use kontiki_client::v1;
+use kontiki_figures::Latencies;
+use tokio::time::sleep;
+
+use super::member::{Counts, Member, Protocol};
+use super::{Bench, PATIENCE, Spent, compared, records};
+use crate::bench::produce::TOPIC;
+use crate::bench::report::Report;
+
+const PARTITIONS_EACH: u32 = 10;
+/// Kafka's clients send a heartbeat so often, unless they are told otherwise.
+const HEARTBEAT: Duration = Duration::from_secs(3);
+
+pub(super) async fn read(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
+    records::backlog(bench, topic(bench).await?).await?;
+    let (records, mut reports) = (bench.records(), Vec::new());
+    for protocol in Protocol::available() {
+        let mut group = Group::join(bench, protocol)?;
+        let is_read = |group: &Group| group.sum(|counts| &counts.records) as u64 >= records;
+        let mut spent = Spent::default();
+        bench.measure(&mut spent, group.until("read the backlog", is_read)).await?;
+        let workload = format!("group of {}, {}", bench.own.members, protocol.name());
+        reports.push(bench.report(workload, records, &spent));
+        group.leave().await?;
+    }
+    Ok(compared(reports))
+}
+
+pub(super) async fn rebalance(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
+    topic(bench).await?;
+    let arrivals = if bench.args.short { 4 } else { 11 };
+    let mut reports = Vec::new();
+    for protocol in Protocol::available() {
+        let mut group = Group::join(bench, protocol)?;
+        let (mut latencies, mut revoked) = (Latencies::default(), 0);
+        for arrival in 0..arrivals {
+            group.settle().await?;
+            // The wait depends on when the others send their next heartbeat.
+            sleep(HEARTBEAT * arrival / arrivals).await;
+            let (before, begun) = (group.revoked(), Instant::now());
+            group.members.push(Member::join(bench, protocol)?);
+            group.settle().await?;
+            latencies.note(begun.elapsed());
+            revoked = revoked.max(group.revoked() - before);
+            group.members.pop().expect("it has arrived").leave().await?;
+        }
+        reports.push(timed(bench, "rebalance", protocol, &latencies, revoked));
+        group.leave().await?;
+    }
+    Ok(reports)
+}
+
+pub(super) async fn failover(bench: &mut Bench<'_>) -> anyhow::Result<Vec<Report>> {
+    topic(bench).await?;
+    let kills = if bench.args.short { 2 } else { 5 };
+    let mut reports = Vec::new();
+    for protocol in Protocol::available() {
+        let mut group = Group::join(bench, protocol)?;
+        group.settle().await?;
+        let (before, mut latencies) = (group.revoked(), Latencies::default());
+        sleep(HEARTBEAT).await;
+        for _ in 0..kills {
+            group.commit().await?;
+            let node = coordinator(bench, protocol.name()).await?;
+            let begun = Instant::now();
+            bench.cluster.kill(node)?;
+            group.commit().await?;
+            latencies.note(begun.elapsed());
+            bench.cluster.start_again().await?;
+            // Members would hear of a rebalance by then.
+            sleep(HEARTBEAT).await;
+        }
+        reports.push(timed(bench, "failover", protocol, &latencies, group.revoked() - before));
+        group.leave().await?;
+    }
+    Ok(reports)
+}
+
+/// Creates the topic, and returns the number of its partitions.
+async fn topic(bench: &Bench<'_>) -> anyhow::Result<u32> {
+    let partitions = bench.own.members * PARTITIONS_EACH;
+    bench.cluster.topic(&bench.cluster.client()?, TOPIC, partitions).await?;
+    Ok(partitions)
+}
+
+async fn coordinator(bench: &Bench<'_>, group: &str) -> anyhow::Result<u32> {
+    let admin = bench.cluster.client()?.admin();
+    let shards = admin.describe_cluster(v1::DescribeClusterRequest::default()).await?.shards;
+    // The catalog has no groups.
+    let count = u32::try_from(shards.len().saturating_sub(1))?;
+    let id = kontiki_state::group::shard_of(group, count);
+    Ok(shards.iter().find(|one| one.shard == id.0).context("the group has no shard")?.leader)
+}
+
+fn timed(
+    bench: &Bench<'_>,
+    what: &str,
+    protocol: Protocol,
+    latencies: &Latencies,
+    revoked: usize,
+) -> Report {
+    let mut report = Report::new(format!("{what}, {}", protocol.name()), bench.args.nodes, 0);
+    report.latencies(latencies);
+    Report { revoked: Some(revoked as f64), ..report }
+}
+
+struct Group {
+    members: Vec<Member>,
+    partitions: usize,
+}
+
+impl Group {
+    fn join(bench: &Bench<'_>, protocol: Protocol) -> anyhow::Result<Self> {
+        let members = (0..bench.own.members).map(|_| Member::join(bench, protocol));
+        let partitions = (bench.own.members * PARTITIONS_EACH) as usize;
+        Ok(Self { members: members.collect::<Result<_, _>>()?, partitions })
+    }
+
+    fn sum(&self, of: fn(&Counts) -> &AtomicUsize) -> usize {
+        self.members.iter().map(|member| of(&member.counts).load(Relaxed)).sum()
+    }
+
+    fn revoked(&self) -> usize {
+        self.sum(|counts| &counts.revoked)
+    }
+
+    /// Waits until each partition has a reader, and each member its share.
+    async fn settle(&mut self) -> anyhow::Result<()> {
+        let share = self.partitions / self.members.len();
+        let has_share = |member: &Member| member.counts.partitions.load(Relaxed) >= share;
+        let is_settled = |group: &Self| {
+            group.sum(|counts| &counts.partitions) == group.partitions
+                && group.members.iter().all(has_share)
+        };
+        self.until("shared its partitions", is_settled).await
+    }
+
+    async fn commit(&mut self) -> anyhow::Result<()> {
+        self.members.iter().for_each(|member| member.counts.must_commit.store(true, Relaxed));
+        let is_done = |member: &Member| !member.counts.must_commit.load(Relaxed);
+        self.until("committed", |group| group.members.iter().all(is_done)).await
+    }
+
+    async fn until(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
+        let begun = Instant::now();
+        while !is_done(self) {
+            if let Some(failed) = self.members.iter().position(Member::has_failed) {
+                self.members.remove(failed).leave().await?;
+            }
+            anyhow::ensure!(begun.elapsed() < PATIENCE, "the group hasn't {what} in {PATIENCE:?}");
+            sleep(Duration::from_millis(2)).await;
+        }
+        Ok(())
+    }
+
+    async fn leave(self) -> anyhow::Result<()> {
+        try_join_all(self.members.into_iter().map(Member::leave)).await.map(drop)
+    }
+}

@@ -1,0 +1,374 @@
+//! The command line.
+
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use clap::{Args, Parser, Subcommand};
+
+use crate::commands::{self, ClientCommand, GlobalArgs, Globals, Output};
+use crate::config::{self, Config, ConfigError, Layer};
+use crate::exit::{self, Failure};
+use crate::{bench, dev, server, telemetry};
+
+/// A replicated log and message queue: the server, a cluster for development, and the commands of a
+/// client.
+#[derive(Debug, Parser)]
+#[command(name = "kontiki", version, propagate_version = true, max_term_width = 100)]
+#[command(after_long_help = exit::COMMANDS)]
+pub struct Cli {
+    /// What the commands of a client are told.
+    #[command(flatten)]
+    pub globals: GlobalArgs,
+    /// What to do.
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+/// What to do.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Runs a node
+    ///
+    /// Settings come from defaults, then the file, then KONTIKI_* variables (such as
+    /// KONTIKI_RAFT__HEARTBEAT_MS for heartbeat_ms in [raft]), then flags. `kontiki config print`
+    /// lists them all with what they mean. SIGTERM and SIGINT stop the node in order: leaderships
+    /// are handed over, what is under way is finished.
+    #[command(after_long_help = exit::table())]
+    Server(server::Args),
+    /// Runs a cluster of several nodes on this machine, for development
+    Dev(dev::Args),
+    /// What a client can do.
+    #[command(flatten)]
+    Client(ClientCommand),
+    /// Measures this release on this machine
+    Bench(bench::BenchArgs),
+    /// Runs whole clusters on a simulated clock, network and disk, and checks every promise
+    ///
+    /// The program `kontiki-sim` does so, which `make sim` builds; `kontiki sim --help` shows what
+    /// it can do.
+    #[command(disable_help_flag = true, disable_version_flag = true)]
+    Sim(commands::SimArgs),
+    /// Shows and checks the configuration of a node
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Shows the release, and what it speaks
+    Version,
+    /// Writes a script that completes this command line, for a shell
+    Completion {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+}
+
+/// What to do with the configuration.
+#[derive(Debug, Subcommand)]
+pub enum ConfigCommand {
+    /// Prints every setting that is in force, with what it means; a configuration file by itself
+    ///
+    /// Without --output json it is TOML.
+    Print {
+        /// Where settings come from.
+        #[command(flatten)]
+        settings: SettingArgs,
+    },
+    /// Checks the settings, and says "valid" where they can work
+    ///
+    /// What a server needs on top of them, such as the number of its node, is said on the standard
+    /// error.
+    Check {
+        /// Where settings come from.
+        #[command(flatten)]
+        settings: SettingArgs,
+    },
+}
+
+/// Settings of a node, and the file with the rest of them.
+#[derive(Debug, Clone, Default, Args)]
+pub struct SettingArgs {
+    /// A configuration file, in TOML.
+    #[arg(long, env = "KONTIKI_CONFIG", value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// This node's number, from 1 [node.id].
+    #[arg(long, env = "KONTIKI_NODE_ID", value_name = "NUMBER")]
+    pub node_id: Option<String>,
+    /// This node's name, in place of its number, where names count from 0 as those of a StatefulSet
+    /// do: kontiki-0 is node 1, kontiki-1 is node 2 [node.id].
+    #[arg(long, env = "KONTIKI_NODE_NAME", value_name = "NAME-NUMBER", conflicts_with = "node_id")]
+    pub node_name: Option<String>,
+    /// The folder for all data [node.data_dir].
+    #[arg(long, env = "KONTIKI_DATA_DIR", value_name = "FOLDER")]
+    pub data_dir: Option<PathBuf>,
+    /// Where clients connect [node.client_listen].
+    #[arg(long, env = "KONTIKI_CLIENT_LISTEN", value_name = "HOST:PORT")]
+    pub client_listen: Option<String>,
+    /// Where Kafka clients connect, or off [node.kafka_listen].
+    #[arg(long, env = "KONTIKI_KAFKA_LISTEN", value_name = "HOST:PORT")]
+    pub kafka_listen: Option<String>,
+    /// Where clients of SQS and SNS connect, or off [node.sqs_listen].
+    #[arg(long, env = "KONTIKI_SQS_LISTEN", value_name = "HOST:PORT")]
+    pub sqs_listen: Option<String>,
+    /// Where AMQP clients connect, or off [node.amqp_listen].
+    #[arg(long, env = "KONTIKI_AMQP_LISTEN", value_name = "HOST:PORT")]
+    pub amqp_listen: Option<String>,
+    /// Where RabbitMQ's management API is, or off [node.management_listen].
+    #[arg(long, env = "KONTIKI_MANAGEMENT_LISTEN", value_name = "HOST:PORT")]
+    pub management_listen: Option<String>,
+    /// Where the other nodes connect [node.peer_listen].
+    #[arg(long, env = "KONTIKI_PEER_LISTEN", value_name = "HOST:PORT")]
+    pub peer_listen: Option<String>,
+    /// Where /metrics, /livez and /readyz are [node.http_listen].
+    #[arg(long, env = "KONTIKI_HTTP_LISTEN", value_name = "HOST:PORT")]
+    pub http_listen: Option<String>,
+    /// What clients are told to connect to [node.client_advertise].
+    #[arg(long, env = "KONTIKI_CLIENT_ADVERTISE", value_name = "HOST:PORT")]
+    pub client_advertise: Option<String>,
+    /// What Kafka clients are told to connect to [node.kafka_advertise].
+    #[arg(long, env = "KONTIKI_KAFKA_ADVERTISE", value_name = "HOST:PORT")]
+    pub kafka_advertise: Option<String>,
+    /// Where the other nodes find this one [node.peer_advertise].
+    #[arg(long, env = "KONTIKI_PEER_ADVERTISE", value_name = "HOST:PORT")]
+    pub peer_advertise: Option<String>,
+    /// The nodes that found the cluster, the same list on each of them [node.initial_members].
+    #[arg(long, env = "KONTIKI_INITIAL_MEMBERS", value_name = "1=HOST:PORT,...")]
+    pub initial_members: Option<String>,
+    /// Peer addresses of members of a cluster to join [node.join].
+    #[arg(long, env = "KONTIKI_JOIN", value_name = "HOST:PORT,...")]
+    pub join: Option<String>,
+    /// Where the node stands [node.rack].
+    #[arg(long, env = "KONTIKI_RACK", value_name = "NAME")]
+    pub rack: Option<String>,
+    /// Any other setting, such as raft.heartbeat_ms=100 or server.stop_timeout_ms=1min; may be
+    /// repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+}
+
+impl SettingArgs {
+    /// The layers of settings, the file first.
+    ///
+    /// # Errors
+    /// What is no setting, and a file that can't be read.
+    pub fn layers(&self) -> Result<Vec<Layer>, ConfigError> {
+        let mut layers = Vec::new();
+        if let Some(path) = &self.config {
+            layers.push(Layer::file(path)?);
+        }
+        let text = |text: OsString| text.into_string().ok();
+        let variables = std::env::vars_os();
+        let variables = variables.filter_map(|(name, value)| Some((text(name)?, text(value)?)));
+        layers.extend(Layer::environment(variables)?);
+        let numbered = self.node_name.as_deref().map(number_of).transpose()?;
+        // A variable that is set from a label is empty where the label is missing.
+        let rack = self.rack.clone().filter(|rack| !rack.is_empty());
+        let data_dir = self.data_dir.as_ref().map(|path| path.display().to_string());
+        let flags = [
+            ("--node-id", "node.id", &self.node_id),
+            ("--node-name", "node.id", &numbered),
+            ("--data-dir", "node.data_dir", &data_dir),
+            ("--client-listen", "node.client_listen", &self.client_listen),
+            ("--kafka-listen", "node.kafka_listen", &self.kafka_listen),
+            ("--sqs-listen", "node.sqs_listen", &self.sqs_listen),
+            ("--amqp-listen", "node.amqp_listen", &self.amqp_listen),
+            ("--management-listen", "node.management_listen", &self.management_listen),
+            ("--peer-listen", "node.peer_listen", &self.peer_listen),
+            ("--http-listen", "node.http_listen", &self.http_listen),
+            ("--client-advertise", "node.client_advertise", &self.client_advertise),
+            ("--kafka-advertise", "node.kafka_advertise", &self.kafka_advertise),
+            ("--peer-advertise", "node.peer_advertise", &self.peer_advertise),
+            ("--initial-members", "node.initial_members", &self.initial_members),
+            ("--join", "node.join", &self.join),
+            ("--rack", "node.rack", &rack),
+        ];
+        for (flag, key, value) in flags {
+            if let Some(value) = value {
+                layers.push(Layer::setting(flag, key, value)?);
+            }
+        }
+        for setting in &self.set {
+            let origin = format!("--set {setting}");
+            let Some((key, value)) = setting.split_once('=') else {
+                let why = "must be KEY=VALUE, such as raft.heartbeat_ms=100".to_owned();
+                return Err(ConfigError::Text { origin, why });
+            };
+            layers.push(Layer::setting(&origin, key.trim(), value.trim())?);
+        }
+        Ok(layers)
+    }
+
+    /// The configuration in force.
+    ///
+    /// # Errors
+    /// What is no setting, a file that can't be read, a value that can't work.
+    pub fn load(&self) -> Result<Config, ConfigError> {
+        config::load(&self.layers()?)
+    }
+}
+
+/// The number of the node with this name: one more than the number at its end.
+fn number_of(name: &str) -> Result<String, ConfigError> {
+    let number = name.rsplit_once('-').and_then(|(_, number)| number.parse::<u32>().ok());
+    number.and_then(|number| number.checked_add(1)).map(|id| id.to_string()).ok_or_else(|| {
+        let why = format!("{name:?} must end in a number from 0, such as kontiki-0");
+        ConfigError::Text { origin: "--node-name".to_owned(), why }
+    })
+}
+
+/// Does what the command line says.
+///
+/// # Errors
+/// With the exit status that goes with it.
+pub fn run(cli: Cli) -> Result<(), Failure> {
+    let globals = Globals::from(cli.globals);
+    match cli.command {
+        Command::Server(args) => server::run(args),
+        Command::Dev(args) => dev::run(args),
+        Command::Client(command) => client(commands::run(command, &globals)),
+        Command::Bench(args) => {
+            let (tls, json) = (globals.security.tls, globals.output == Output::Json);
+            client(bench::run(args, tls, json))
+        }
+        Command::Sim(args) => commands::simulate(&args),
+        Command::Config(command) => configuration(command, globals.output),
+        Command::Version => Ok(commands::print(&version(globals.output))?),
+        Command::Completion { shell } => {
+            let mut command = <Cli as clap::CommandFactory>::command();
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut command, "kontiki", &mut script);
+            Ok(commands::print(&String::from_utf8_lossy(&script))?)
+        }
+    }
+}
+
+/// Runs a command of a client to its end.
+fn client<E>(command: impl Future<Output = Result<(), E>>) -> Result<(), Failure>
+where
+    Failure: From<E>,
+{
+    telemetry::install_for_commands();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    Ok(runtime.context("the threads can't be started")?.block_on(command)?)
+}
+
+fn configuration(command: ConfigCommand, output: Output) -> Result<(), Failure> {
+    match command {
+        ConfigCommand::Print { settings } => {
+            let config = settings.load()?;
+            let text = match output {
+                Output::Human => config::to_toml(&config),
+                Output::Json => {
+                    let json = serde_json::to_string_pretty(&config);
+                    json.expect("settings are JSON") + "\n"
+                }
+            };
+            Ok(commands::print(&text)?)
+        }
+        ConfigCommand::Check { settings } => {
+            let config = settings.load()?;
+            // A file that all nodes have in common leaves these to flags or variables of each node.
+            if let Err((key, why)) = config.node.validate_server() {
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "kontiki: a server would not start with only these settings: node.{key} {why}"
+                );
+            }
+            Ok(commands::print("valid\n")?)
+        }
+    }
+}
+
+fn version(output: Output) -> String {
+    let features = kontiki_state::catalog::FeatureRange::THIS_RELEASE;
+    let version = env!("CARGO_PKG_VERSION");
+    let profile = crate::profile::NAME;
+    let (oldest, newest) = (features.oldest, features.newest);
+    let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
+    match output {
+        Output::Human => format!(
+            "kontiki {version} ({profile} build, {os} {arch})\n\
+             feature levels {oldest} to {newest}\n"
+        ),
+        Output::Json => {
+            let document = serde_json::json!({
+                "version": version,
+                "profile": profile,
+                "os": os,
+                "arch": arch,
+                "feature_level_oldest": oldest.0,
+                "feature_level_newest": newest.0,
+            });
+            format!("{document}\n")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        <Cli as clap::CommandFactory>::command().debug_assert();
+    }
+
+    #[test]
+    fn flags_are_the_last_word() {
+        let cli = Cli::parse_from([
+            "kontiki",
+            "config",
+            "check",
+            "--node-id=3",
+            "--data-dir=/somewhere",
+            "--initial-members=1=a:1,3=c:3",
+            "--set",
+            "raft.heartbeat_ms = 77",
+            "--set=telemetry.log_filter=info,kontiki_raft=debug",
+        ]);
+        let Command::Config(ConfigCommand::Check { settings }) = cli.command else {
+            panic!("{cli:?}");
+        };
+        let config = settings.load().expect("they can work");
+        assert_eq!(config.node.id, 3);
+        assert_eq!(config.node.initial_members.to_string(), "1=a:1,3=c:3");
+        assert_eq!(config.raft.heartbeat_ms, 77);
+        assert_eq!(config.telemetry.log_filter, "info,kontiki_raft=debug");
+    }
+
+    #[test]
+    fn a_wrong_flag_is_named() {
+        let settings = SettingArgs { node_id: Some("three".to_owned()), ..SettingArgs::default() };
+        let text = settings.load().expect_err("no number").to_string();
+        assert!(text.starts_with("--node-id: node.id = \"three\": "), "{text}");
+        let settings = SettingArgs { set: vec!["raft".to_owned()], ..SettingArgs::default() };
+        let text = settings.load().expect_err("no value").to_string();
+        assert_eq!(text, "--set raft: must be KEY=VALUE, such as raft.heartbeat_ms=100");
+    }
+
+    #[test]
+    fn a_name_that_counts_from_0_gives_the_number_of_the_node() {
+        let named = |name: &str| {
+            let settings = SettingArgs {
+                node_name: Some(name.to_owned()),
+                rack: Some(String::new()),
+                ..SettingArgs::default()
+            };
+            settings.load().map(|config| (config.node.id, config.node.rack))
+        };
+        assert_eq!(named("kontiki-0").expect("a number"), (1, None));
+        assert_eq!(named("a-1-kontiki-12").expect("a number"), (13, None));
+        for name in ["kontiki", "kontiki-", "kontiki-x", "4", "kontiki-4294967295"] {
+            let text = named(name).expect_err("no number").to_string();
+            assert!(text.starts_with("--node-name: "), "{text}");
+        }
+    }
+
+    #[test]
+    fn times_and_sizes_may_have_units() {
+        let set = ["raft.heartbeat_ms=0.1s", "segments.segment_bytes=32MiB"];
+        let set = set.map(str::to_owned).to_vec();
+        let config = SettingArgs { set, ..SettingArgs::default() }.load().expect("they can work");
+        assert_eq!(config.raft.heartbeat_ms, 100);
+        assert_eq!(config.segments.segment_bytes, 32 << 20);
+    }
+}

@@ -1,0 +1,255 @@
+//! Changes users, roles and rules.
+
+use std::fmt;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kontiki_state::catalog::access::{Password, Quota, QuotaChange, Role, Rule, RuleRow, User};
+use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Reply};
+use kontiki_shards::Error;
+
+use crate::Door;
+use crate::door::random;
+use crate::options::BYTES_PER_S_MIN;
+use crate::{password, rules};
+
+/// The shortest password, in bytes.
+pub(crate) const PASSWORD_BYTES_MIN: usize = 8;
+/// The longest one.
+const PASSWORD_BYTES_MAX: usize = 1_024;
+
+/// A user who is to be created.
+#[derive(Clone, Default)]
+pub struct NewUser {
+    /// Their name.
+    pub name: String,
+    /// Their password; empty: they have none.
+    pub password: String,
+    /// Their roles.
+    pub roles: Vec<String>,
+    /// What they may take; none: what the nodes are set to.
+    pub quota: Option<Quota>,
+}
+
+/// What is to change of a user; what is `None` stays.
+#[derive(Clone, Default)]
+pub struct UserChange {
+    /// Their name.
+    pub name: String,
+    /// A new password.
+    pub password: Option<String>,
+    /// All roles that they are to have.
+    pub roles: Option<Vec<String>>,
+    /// Whether they are locked out.
+    pub disabled: Option<bool>,
+    /// What they may take.
+    pub quota: Option<Quota>,
+}
+
+impl fmt::Debug for NewUser {
+    /// Without the password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NewUser").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for UserChange {
+    /// Without the password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UserChange").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Door {
+    /// Creates a user.
+    ///
+    /// # Errors
+    /// A name, role or password that can't be, one that exists, or the catalog can't be asked.
+    pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
+        let NewUser { name, password, roles, quota } = new;
+        check_quota(quota)?;
+        let password = match password.as_str() {
+            "" => None,
+            text => Some(self.hashed(text, None).await?),
+        };
+        self.change(Command::CreateUser(CreateUser { name, password, roles, quota })).await
+    }
+
+    /// Changes a user.
+    ///
+    /// # Errors
+    /// No such user, a role or password that can't be, or the catalog can't be asked.
+    pub async fn alter_user(&self, change: UserChange) -> Result<(), Error> {
+        let UserChange { name, password, roles, disabled, quota } = change;
+        check_quota(quota)?;
+        let password = match password {
+            None => None,
+            Some(text) => Some(self.hashed(&text, self.password(&name)).await?),
+        };
+        let alter = AlterUser { name, password, roles, disabled, quota, ..AlterUser::default() };
+        self.change(Command::AlterUser(alter)).await
+    }
+
+    /// Changes some limits of a user. The others keep their values, which for a user without own
+    /// limits are this node's defaults.
+    ///
+    /// # Errors
+    /// No such user, a limit out of range, or the catalog is unavailable.
+    pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
+        if change == QuotaChange::default() {
+            return self.alter_user(UserChange { name, ..UserChange::default() }).await;
+        }
+        let own = self.access().user(&name).and_then(|user| user.quota);
+        let quota = Some(change.apply_to(own.unwrap_or(self.default_quota())));
+        check_quota(quota)?;
+        let quota_change = self.node().is_at(FeatureLevel::QUOTA_CHANGES).then_some(change);
+        let alter = AlterUser { name, quota, quota_change, ..AlterUser::default() };
+        self.change(Command::AlterUser(alter)).await
+    }
+
+    /// Gives a user the password of which RabbitMQ has this hash.
+    ///
+    /// # Errors
+    /// No such user, a hash that is none, or the catalog can't be asked.
+    pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
+        let expected = "Base64 of a salt of 4 bytes and a SHA-256 or SHA-512 hash";
+        let how = password::imported(hash);
+        let how = how.ok_or_else(|| Error::invalid("password_hash", "something else", expected))?;
+        let keys = self.hashed(hash, self.password(&name)).await?;
+        let password = Some(Password { imported: Some(how), ..keys });
+        self.change(Command::AlterUser(AlterUser { name, password, ..AlterUser::default() })).await
+    }
+
+    /// Deletes a user.
+    ///
+    /// # Errors
+    /// No such user, or the catalog can't be asked.
+    pub async fn delete_user(&self, name: String) -> Result<(), Error> {
+        self.change(Command::DeleteUser { name }).await
+    }
+
+    /// Makes an access key: its id and its secret, which is not shown again.
+    ///
+    /// # Errors
+    /// No such user, one with as many keys as there may be, or the catalog can't be asked.
+    pub async fn create_key(&self, name: String) -> Result<(String, String), Error> {
+        let id = format!("K{}", URL_SAFE_NO_PAD.encode(random::<15>()));
+        let secret = URL_SAFE_NO_PAD.encode(random::<30>());
+        let add_key = Some((id.clone(), secret.clone()));
+        self.change(Command::AlterUser(AlterUser { name, add_key, ..AlterUser::default() }))
+            .await?;
+        Ok((id, secret))
+    }
+
+    /// Deletes an access key.
+    ///
+    /// # Errors
+    /// No such user or key, or the catalog can't be asked.
+    pub async fn delete_key(&self, name: String, id: String) -> Result<(), Error> {
+        let remove_key = Some(id);
+        self.change(Command::AlterUser(AlterUser { name, remove_key, ..AlterUser::default() }))
+            .await
+    }
+
+    /// Creates a role.
+    ///
+    /// # Errors
+    /// A name that can't be, one that exists, or the catalog can't be asked.
+    pub async fn create_role(&self, name: String) -> Result<(), Error> {
+        self.change(Command::CreateRole { name }).await
+    }
+
+    /// Deletes a role that nobody has.
+    ///
+    /// # Errors
+    /// No such role, one that somebody has, or the catalog can't be asked.
+    pub async fn delete_role(&self, name: String) -> Result<(), Error> {
+        self.change(Command::DeleteRole { name }).await
+    }
+
+    /// Adds a rule: its number, and whether it was there already.
+    ///
+    /// # Errors
+    /// No such role, a name that can't be, or the catalog can't be asked.
+    pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
+        let exists = || self.node().catalog.look(|catalog| rules::matches_existing(&rule, catalog));
+        rules::check_effect(&rule, exists)?;
+        let deadline = self.node().default_deadline();
+        let reply = self.node().ask_catalog(Command::AddRule { rule }, deadline).await?;
+        let Reply::RuleAdded { number, existed } = reply else {
+            return Err(Error::internal("an answer about a rule was expected"));
+        };
+        self.node().catalog_everywhere().await;
+        Ok((number, existed))
+    }
+
+    /// Deletes a rule.
+    ///
+    /// # Errors
+    /// No such rule, or the catalog can't be asked.
+    pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
+        self.change(Command::DeleteRule { number }).await
+    }
+
+    /// Users after a name, by name, and whether more follow.
+    #[must_use]
+    pub fn users(&self, after: &str, limit: usize) -> (Vec<Arc<User>>, bool) {
+        let access = self.access();
+        let mut rest = access.users_after(after);
+        let page = rest.by_ref().take(limit).cloned().collect();
+        (page, rest.next().is_some())
+    }
+
+    /// The roles that were created, by name.
+    #[must_use]
+    pub fn roles(&self) -> Vec<Role> {
+        self.access().roles().cloned().collect()
+    }
+
+    /// All rules, by number.
+    #[must_use]
+    pub fn rules(&self) -> Vec<Arc<RuleRow>> {
+        self.access().rules().cloned().collect()
+    }
+
+    async fn change(&self, command: Command) -> Result<(), Error> {
+        let deadline = self.node().default_deadline();
+        self.node().ask_catalog(command, deadline).await?;
+        self.node().catalog_everywhere().await;
+        Ok(())
+    }
+
+    fn password(&self, name: &str) -> Option<Password> {
+        self.access().user(name)?.password.clone()
+    }
+
+    /// Reuses the keys of `current` if they match. A new salt ends the user's connections, and
+    /// provisioning tools set the same password on every run.
+    async fn hashed(&self, text: &str, current: Option<Password>) -> Result<Password, Error> {
+        if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&text.len()) {
+            let expected = format!("{PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX}");
+            return Err(Error::invalid("the length of the password", text.len(), &expected));
+        }
+        let (text, iterations) = (text.to_owned(), self.options().password_iterations);
+        let hash = move || {
+            let current = current.map(|current| Password { imported: None, ..current });
+            current
+                .filter(|current| current.sha256.iterations == iterations)
+                .filter(|current| password::fits(Some(current), &text, iterations))
+                .unwrap_or_else(|| password::new(&text, iterations))
+        };
+        let hashed = tokio::task::spawn_blocking(hash).await;
+        hashed.map_err(|_| Error::internal("a password could not be hashed"))
+    }
+}
+
+fn check_quota(quota: Option<Quota>) -> Result<(), Error> {
+    match quota {
+        Some(Quota { bytes_per_s, .. }) if (1..BYTES_PER_S_MIN).contains(&bytes_per_s) => {
+            let expected = format!("0, which is any number, or at least {BYTES_PER_S_MIN}");
+            Err(Error::invalid("bytes_per_s", bytes_per_s, &expected))
+        }
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,220 @@
+//! A successful login, and whether it is still valid: connections and calls outlast the check that
+//! admitted them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, Weak};
+use std::time::Duration;
+
+use kontiki_state::catalog::access::{ADMINISTRATOR, Quota};
+use kontiki_shards::Error;
+
+use super::{Door, REMEMBERED, refused};
+use crate::client::{Client, Known, Principal};
+use crate::credential::Credential;
+use crate::grants::Grants;
+use crate::usage::Usage;
+
+/// A user, their rights, and the credential that authenticated them.
+pub(crate) struct Login {
+    pub(crate) known: Arc<Known>,
+    pub(crate) credential: Arc<Credential>,
+    /// The latest epoch in which the credential was valid and the rights were unchanged.
+    verified: AtomicU64,
+}
+
+/// The owner of a [`Usage`]. Nobody else of the same name uses up a file administrator's limits.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) enum Account {
+    User(Arc<str>),
+    FileAdministrator(Arc<str>),
+}
+
+impl Door {
+    /// Logs in the owner of a verified credential, unless it has expired or was revoked since.
+    pub(super) fn log_in(
+        &self,
+        name: &str,
+        told_roles: &[String],
+        credential: Arc<Credential>,
+    ) -> Result<Arc<Login>, Error> {
+        if self.time_left(&credential) == Some(Duration::ZERO) {
+            return Err(refused("credential expired: get a new token"));
+        }
+        self.look_up(name, told_roles, credential)
+    }
+
+    /// The same, regardless of expiry.
+    fn look_up(
+        &self,
+        name: &str,
+        told_roles: &[String],
+        credential: Arc<Credential>,
+    ) -> Result<Arc<Login>, Error> {
+        // Read first: a change during the lookup then causes another one.
+        let verified = AtomicU64::new(self.epoch());
+        if let Some(reason) = credential.revocation(name, &self.secrets(), &self.access()) {
+            return Err(refused(reason));
+        }
+        let known = match matches!(*credential, Credential::FilePassword(_)) {
+            true => self.file_administrator(name),
+            false => self.find(name, told_roles)?,
+        };
+        Ok(Arc::new(Login { known, credential, verified }))
+    }
+
+    /// The client with its current rights, for connections that stay open. Expiry is left to the
+    /// caller, since some protocols can replace a token: see [`Entry::until`](super::Entry).
+    ///
+    /// # Errors
+    /// The user is locked or deleted, or the credential was deleted or replaced.
+    pub fn renew(&self, client: &Client) -> Result<Client, Error> {
+        let Some(old) = &client.login else { return Ok(client.clone()) };
+        let name = old.known.principal.name();
+        let new = self.look_up(name, &old.known.told_roles, Arc::clone(&old.credential))?;
+        // Rules that name a user outlast them, and another user may get the name.
+        if old.known.created_ms.is_some_and(|created| new.known.created_ms != Some(created)) {
+            return Err(refused(format!("user {name:?} was deleted")));
+        }
+        Ok(self.entry(new, client.from).client)
+    }
+
+    /// See [`Client::is_current`].
+    pub(crate) fn is_current(&self, client: &Client) -> bool {
+        let Some(login) = &client.login else { return true };
+        if self.time_left(&login.credential) == Some(Duration::ZERO) {
+            return false;
+        }
+        let epoch = self.epoch();
+        if login.verified.load(Ordering::Relaxed) == epoch {
+            return true;
+        }
+        let unchanged = self.renew(client).is_ok_and(|now| now.known.grants == login.known.grants);
+        if unchanged {
+            login.verified.store(epoch, Ordering::Relaxed);
+        }
+        unchanged
+    }
+
+    /// See [`Client::refreshed`].
+    pub(crate) fn refreshed(&self, client: &Client) -> Result<Client, Error> {
+        let left = client.login.as_ref().and_then(|login| self.time_left(&login.credential));
+        if left == Some(Duration::ZERO) {
+            return Err(refused("credential expired: get a new token"));
+        }
+        self.renew(client)
+    }
+
+    /// See [`Client::changed`].
+    pub(crate) async fn changed(&self, client: &Client) {
+        let mut epoch = self.0.epoch.subscribe();
+        while self.is_current(client) {
+            match client.login.as_ref().and_then(|login| self.time_left(&login.credential)) {
+                Some(left) => drop(tokio::time::timeout(left, epoch.changed()).await),
+                None => epoch.changed().await.expect("this door holds the sender"),
+            }
+        }
+    }
+
+    /// Resolves when [`Door::renew`] starts to fail for a client, with the reason.
+    pub async fn revoked(&self, client: &Client) -> Error {
+        let mut epoch = self.0.epoch.subscribe();
+        let mut client = client.clone();
+        loop {
+            match self.renew(&client) {
+                Ok(renewed) => client = renewed,
+                Err(error) => return error,
+            }
+            epoch.changed().await.expect("this door holds the sender");
+        }
+    }
+
+    /// Time until a token expires, by the majority's wall clocks.
+    pub(super) fn time_left(&self, credential: &Credential) -> Option<Duration> {
+        let end = Duration::from_secs(credential.expires_s()?);
+        let now_ms = u64::try_from(self.0.node.wall_ms()).unwrap_or_default();
+        Some(end.saturating_sub(Duration::from_millis(now_ms)))
+    }
+
+    /// Reads nothing from the catalog, so no user, role or rule can restrict them.
+    fn file_administrator(&self, name: &str) -> Arc<Known> {
+        let name: Arc<str> = name.into();
+        Arc::new(Known {
+            grants: Grants::everything(),
+            usage: self.usage(Account::FileAdministrator(Arc::clone(&name)), self.default_quota()),
+            principal: Principal::User(name),
+            created_ms: None,
+            told_roles: Vec::new(),
+            roles: vec![ADMINISTRATOR.to_owned()],
+        })
+    }
+
+    /// The current rights of a user.
+    fn find(&self, name: &str, told_roles: &[String]) -> Result<Arc<Known>, Error> {
+        let key = (name.to_owned(), told_roles.to_vec());
+        let epoch = self.epoch();
+        let cached = self.0.known.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        // A new epoch wakes its watchers before the cache is cleared.
+        if let Some((_, known)) = cached.filter(|(cached_in, _)| *cached_in == epoch) {
+            return Ok(known);
+        }
+        let access = self.access();
+        let user = access.user(name);
+        if user.is_some_and(|user| user.disabled) {
+            return Err(refused(format!(
+                "user {name:?} is locked: an administrator can enable it"
+            )));
+        }
+        let mut roles = user.map(|user| user.roles.clone()).unwrap_or_default();
+        roles.extend(told_roles.iter().filter(|role| access.has_role(role)).cloned());
+        if self.secrets().is_administrator(name) {
+            roles.push(ADMINISTRATOR.to_owned());
+        }
+        roles.sort_unstable();
+        roles.dedup();
+        let quota = user.and_then(|user| user.quota).unwrap_or(self.default_quota());
+        let name: Arc<str> = name.into();
+        let known = Arc::new(Known {
+            grants: Grants::of(&access, &name, &roles),
+            usage: self.usage(Account::User(Arc::clone(&name)), quota),
+            principal: Principal::User(name),
+            created_ms: user.map(|user| user.created_ms),
+            told_roles: told_roles.to_vec(),
+            roles,
+        });
+        let mut all = self.0.known.write().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= REMEMBERED {
+            all.clear();
+        }
+        all.insert(key, (epoch, Arc::clone(&known)));
+        Ok(known)
+    }
+
+    /// The limits of users who have none of their own.
+    pub(crate) fn default_quota(&self) -> Quota {
+        let options = &self.0.options;
+        Quota {
+            connections: options.connections_max,
+            requests_per_s: options.requests_per_s_max,
+            bytes_per_s: options.bytes_per_s_max,
+        }
+    }
+
+    /// One for each account, however often it is looked up.
+    fn usage(&self, account: Account, quota: Quota) -> Option<Arc<Usage>> {
+        let mut usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(usage) = usages.get(&account).and_then(Weak::upgrade) {
+            usage.set(quota);
+            return Some(usage);
+        }
+        if quota == Quota::default() {
+            return None;
+        }
+        if usages.len() >= REMEMBERED {
+            usages.retain(|_, usage| usage.strong_count() > 0);
+        }
+        let (Account::User(name) | Account::FileAdministrator(name)) = &account;
+        let usage = Arc::new(Usage::new(Arc::clone(name), quota));
+        usages.insert(account, Arc::downgrade(&usage));
+        Some(usage)
+    }
+}

@@ -1,0 +1,142 @@
+//! Secrets and keys that are in files, and are read again when they change.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+
+use kontiki_state::catalog::access::Password;
+
+use crate::Options;
+use crate::password;
+use crate::tokens::Tokens;
+
+/// What the files say.
+#[derive(Debug, Default)]
+pub(crate) struct Secrets {
+    administrators: BTreeMap<String, Administrator>,
+    pub(crate) tokens: Option<Tokens>,
+}
+
+/// Somebody whom a file names.
+#[derive(Debug)]
+struct Administrator {
+    password: String,
+    /// The same, as users of the cluster have it.
+    keys: Password,
+}
+
+/// The files, as they were read last.
+#[derive(Debug, Default)]
+pub(crate) struct Files {
+    known: BTreeMap<PathBuf, Vec<u8>>,
+}
+
+impl Files {
+    /// Reads them. `None`: nothing has changed.
+    ///
+    /// # Errors
+    /// Which file can't be used, and why; what it said before still counts.
+    pub(crate) fn read(&mut self, options: &Options) -> Result<Option<Secrets>, String> {
+        let mut now = BTreeMap::new();
+        let files = [&options.administrator_file, &options.jwks_file];
+        for path in files.into_iter().flatten() {
+            let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+            now.insert(path.clone(), bytes);
+        }
+        if now == self.known {
+            return Ok(None);
+        }
+        let mut secrets = Secrets::default();
+        if let Some(path) = &options.administrator_file {
+            let named = administrators(&now[path])
+                .map_err(|why| format!("access.administrator_file = {}: {why}", path.display()))?;
+            let with_keys = |(name, password): (String, String)| {
+                let keys = password::new(&password, options.password_iterations);
+                (name, Administrator { password, keys })
+            };
+            secrets.administrators = named.into_iter().map(with_keys).collect();
+        }
+        if let Some(path) = &options.jwks_file {
+            let tokens = Tokens::new(options, &now[path])
+                .map_err(|why| format!("access.jwks_file = {}: {why}", path.display()))?;
+            secrets.tokens = Some(tokens);
+        }
+        self.known = now;
+        Ok(Some(secrets))
+    }
+}
+
+fn unreadable(path: &std::path::Path, error: &io::Error) -> String {
+    format!("{} can't be read: {error}", path.display())
+}
+
+/// Names and passwords, one in each line.
+fn administrators(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    let text = std::str::from_utf8(file).map_err(|_| "it is no text in UTF-8".to_owned())?;
+    let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.trim_end_matches('\r'));
+    let mut all = BTreeMap::new();
+    for (number, line) in (1..).zip(lines).filter(|(_, line)| !line.trim().is_empty()) {
+        // The line itself is a secret.
+        let wrong = || {
+            format!("line {number} must be name:password, with 8 bytes or more behind the colon")
+        };
+        let (name, password) = line.split_once(':').ok_or_else(wrong)?;
+        if name.is_empty() || password.len() < crate::admin::PASSWORD_BYTES_MIN {
+            return Err(wrong());
+        }
+        all.insert(name.to_owned(), password.to_owned());
+    }
+    if all.is_empty() {
+        return Err("it is empty: write name:password into it".to_owned());
+    }
+    Ok(all)
+}
+
+impl Secrets {
+    /// Whether a name is an administrator's of the file, and the password theirs.
+    pub(crate) fn administrator(&self, name: &str, given: &str) -> Option<bool> {
+        let known = self.administrators.get(name)?;
+        Some(password::same(known.password.as_bytes(), given.as_bytes()))
+    }
+
+    /// The password of an administrator.
+    pub(crate) fn password(&self, name: &str) -> Option<&str> {
+        self.administrators.get(name).map(|known| known.password.as_str())
+    }
+
+    /// What an administrator's password is checked by.
+    pub(crate) fn keys(&self, name: &str) -> Option<&Password> {
+        self.administrators.get(name).map(|known| &known.keys)
+    }
+
+    /// Whether somebody is one of them.
+    pub(crate) fn is_administrator(&self, name: &str) -> bool {
+        self.administrators.contains_key(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_read_again_when_it_changes_and_a_wrong_one_changes_nothing() {
+        let folder = tempfile::tempdir().expect("a folder can be made");
+        let path = folder.path().join("administrator");
+        let options = Options { administrator_file: Some(path.clone()), ..Options::default() };
+        let mut files = Files::default();
+        assert!(files.read(&options).expect_err("there is none").contains("administrator"));
+        std::fs::write(&path, "\u{feff}root:correct horse\r\n\n").unwrap();
+        let secrets = files.read(&options).expect("it is in order").expect("it is new");
+        assert_eq!(secrets.administrator("root", "correct horse"), Some(true));
+        assert_eq!(secrets.administrator("root", "correct"), Some(false));
+        assert_eq!(secrets.administrator("ann", "correct horse"), None);
+        assert!(files.read(&options).expect("it is in order").is_none());
+        std::fs::write(&path, "root:short").unwrap();
+        let error = files.read(&options).expect_err("it is too short");
+        assert!(error.contains("line 1") && !error.contains("short\n"), "{error}");
+        assert!(!error.contains("root:"), "a secret is not repeated: {error}");
+        std::fs::write(&path, "root:battery staple").unwrap();
+        assert!(files.read(&options).expect("it is in order").is_some());
+    }
+}

@@ -1,0 +1,351 @@
+//! What rules permit one principal, so that a question takes two look-ups.
+
+use std::collections::BTreeMap;
+
+use kontiki_state::catalog::access::{
+    ADMINISTRATOR, Access, Kind, Names, READER, Right, Rights, Rule, WRITER, Who,
+};
+use kontiki_state::catalog::host;
+use kontiki_shards::Seen;
+
+use crate::{Permission, Scope};
+
+/// The kinds of things that are in virtual hosts.
+const HOSTED: [Kind; 3] = [Kind::Queue, Kind::Exchange, Kind::Topic];
+
+/// Rights that are allowed and denied, for each kind of thing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Masks {
+    allowed: [Rights; Kind::ALL.len()],
+    denied: [Rights; Kind::ALL.len()],
+}
+
+impl Masks {
+    fn add(&mut self, rule: &Rule, kind: Kind) {
+        let side = if rule.allow { &mut self.allowed } else { &mut self.denied };
+        side[kind as usize].0 |= rule.rights.0;
+    }
+}
+
+/// The topics that a user with these roles may read.
+#[must_use]
+pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> Seen {
+    let grants = Grants::of(access, user, roles);
+    Seen::those(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
+}
+
+/// Whether a prefix ends inside the mark of virtual hosts, like `v`. It is meant for plain names,
+/// and must not grant the names of all virtual hosts.
+fn splits_mark(prefix: &str) -> bool {
+    !prefix.is_empty() && prefix.len() < host::MARK.len() && host::MARK.starts_with(prefix)
+}
+
+/// See the module.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Grants {
+    /// Everything, whatever rules say.
+    everything: bool,
+    /// Cluster-wide rights; only the kinds of a [`Scope`] are set.
+    scopes: Masks,
+    names: BTreeMap<String, Masks>,
+    prefixes: Vec<(String, Masks)>,
+    /// By virtual host.
+    permissions: BTreeMap<String, Permission>,
+}
+
+impl Grants {
+    /// Everything.
+    pub(crate) fn everything() -> Self {
+        Self { everything: true, ..Self::default() }
+    }
+
+    /// What a user with these roles may do.
+    pub(crate) fn of(access: &Access, name: &str, roles: &[String]) -> Self {
+        let has = |wanted: &str| roles.iter().any(|role| role == wanted);
+        if has(ADMINISTRATOR) {
+            return Self::everything();
+        }
+        let mut grants = Self::default();
+        if has(READER) || has(WRITER) {
+            let rights: &[Right] = if has(WRITER) {
+                &[Right::Read, Right::Write, Right::Describe]
+            } else {
+                &[Right::Read, Right::Describe]
+            };
+            for kind in Kind::ALL.iter().filter(|kind| **kind != Kind::Access) {
+                // Nobody but administrators reads or writes the cluster as a whole.
+                let of_cluster: &[Right] = &[Right::Describe];
+                let rights = if *kind == Kind::Cluster { of_cluster } else { rights };
+                grants.add(&Rule {
+                    who: Who::Everybody,
+                    allow: true,
+                    rights: Rights::of(rights),
+                    kind: Some(*kind),
+                    names: Names::Prefix(String::new()),
+                });
+            }
+        }
+        for row in access.permissions(name) {
+            // One that this release can't compile permits nothing.
+            let permission = Permission::parse(&row.value).ok();
+            grants.permissions.extend(permission.map(|it| (row.key.host.clone(), it)));
+        }
+        for row in access.rules() {
+            let applies = match &row.rule.who {
+                Who::User(user) => user == name,
+                Who::Role(role) => has(role),
+                Who::Everybody => true,
+            };
+            if applies {
+                grants.add(&row.rule);
+            }
+        }
+        grants
+    }
+
+    pub(crate) fn add(&mut self, rule: &Rule) {
+        for scope in Scope::ALL.into_iter().filter(|scope| scope.is_subject_of(rule)) {
+            self.scopes.add(rule, scope.kind());
+        }
+        let masks = match &rule.names {
+            Names::Exactly(name) => self.names.entry(name.clone()).or_default(),
+            Names::Prefix(prefix) => {
+                let known = self.prefixes.iter().position(|(known, _)| known == prefix);
+                let at = known.unwrap_or_else(|| {
+                    self.prefixes.push((prefix.clone(), Masks::default()));
+                    self.prefixes.len() - 1
+                });
+                &mut self.prefixes[at].1
+            }
+        };
+        for kind in Kind::ALL.iter().filter(|kind| Scope::of(**kind).is_none()) {
+            if rule.kind.is_none_or(|wanted| wanted == *kind) {
+                masks.add(rule, *kind);
+            }
+        }
+    }
+
+    /// The rights that rules allow and deny. A [`Scope`] has no name, so none is looked at.
+    fn rights(&self, kind: Kind, name: &str) -> (u32, u32) {
+        let of = |masks: &Masks| (masks.allowed[kind as usize].0, masks.denied[kind as usize].0);
+        if Scope::of(kind).is_some() {
+            return of(&self.scopes);
+        }
+        let (mut allowed, mut denied) = self.names.get(name).map_or((0, 0), of);
+        for (prefix, masks) in self.prefixes.iter().filter(|it| name.starts_with(it.0.as_str())) {
+            let rights = of(masks);
+            if !(name.starts_with(host::MARK) && splits_mark(prefix)) {
+                allowed |= rights.0;
+            }
+            denied |= rights.1;
+        }
+        (allowed, denied)
+    }
+
+    /// Whether something may be done with a thing. What is denied is, whatever else is allowed;
+    /// whoever may do anything with a thing may also see it.
+    pub(crate) fn allow(&self, right: Right, kind: Kind, name: &str) -> bool {
+        if self.everything {
+            return true;
+        }
+        let (mut allowed, denied) = self.rights(kind, name);
+        if !self.permissions.is_empty() && HOSTED.contains(&kind) {
+            let (host, name) = host::split(name);
+            let name = if name.is_empty() && kind == Kind::Exchange { "amq.default" } else { name };
+            allowed |= self.permissions.get(&*host).map_or(0, |it| it.rights(name).0);
+        }
+        let left = Rights(allowed & !denied);
+        match right {
+            Right::Describe => left.0 != 0 && !Rights(denied).has(Right::Describe),
+            Right::Read | Right::Write | Right::Create | Right::Alter | Right::Delete => {
+                left.has(right)
+            }
+        }
+    }
+
+    /// The names and prefixes of all rules.
+    fn masks(&self) -> impl Iterator<Item = (&String, &Masks)> {
+        self.names.iter().chain(self.prefixes.iter().map(|(prefix, masks)| (prefix, masks)))
+    }
+
+    pub(crate) fn may_enter(&self, host: &str) -> bool {
+        if self.everything || self.permissions.contains_key(host) {
+            return true;
+        }
+        let allows = |masks: &Masks| HOSTED.iter().any(|kind| masks.allowed[*kind as usize].0 != 0);
+        let all = host::prefix(host);
+        self.masks().any(|(name, masks)| allows(masks) && host::split(name).0 == host)
+            || self.prefixes.iter().any(|(prefix, masks)| {
+                allows(masks) && all.starts_with(prefix) && !splits_mark(prefix)
+            })
+    }
+
+    /// Only a permission allows it, and only while no rule denies a write that it could evade.
+    pub(crate) fn may_use_default_exchange(&self, host: &str) -> bool {
+        let is_denied = |kind: &Kind| self.is_denied_any(Right::Write, *kind, Some(host));
+        let permits = |permission: &Permission| permission.rights("amq.default").has(Right::Write);
+        self.everything
+            || self.permissions.get(host).is_some_and(permits) && !HOSTED.iter().any(is_denied)
+    }
+
+    /// Whether a rule denies a right, as opposed to none granting it.
+    pub(crate) fn is_denied(&self, right: Right, kind: Kind, name: &str) -> bool {
+        Rights(self.rights(kind, name).1).has(right)
+    }
+
+    /// Whether a rule denies a right to some name of a virtual host, or of any.
+    pub(crate) fn is_denied_any(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
+        let is_in_host = |name: &str| {
+            host.is_none_or(|host| {
+                host::split(name).0 == host || host::prefix(host).starts_with(name)
+            })
+        };
+        self.masks().any(|(name, masks)| masks.denied[kind as usize].has(right) && is_in_host(name))
+    }
+
+    /// Whether one rule grants a right to all names of a virtual host. Others may deny it.
+    pub(crate) fn is_granted_all(&self, right: Right, kind: Kind, host: &str) -> bool {
+        let covers = |prefix: &str| {
+            prefix.is_empty()
+                || host != host::DEFAULT
+                    && !splits_mark(prefix)
+                    && host::prefix(host).starts_with(prefix)
+        };
+        self.everything
+            || self
+                .prefixes
+                .iter()
+                .any(|(prefix, masks)| masks.allowed[kind as usize].has(right) && covers(prefix))
+    }
+
+    /// Whether there is nothing that it would refuse.
+    pub(crate) fn is_everything(&self) -> bool {
+        self.everything
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(allow: bool, rights: &[Right], kind: Option<Kind>, names: Names) -> Rule {
+        Rule { who: Who::Everybody, allow, rights: Rights::of(rights), kind, names }
+    }
+
+    fn exactly(name: &str) -> Names {
+        Names::Exactly(name.to_owned())
+    }
+
+    fn prefix(name: &str) -> Names {
+        Names::Prefix(name.to_owned())
+    }
+
+    fn grants(rules: &[Rule]) -> Grants {
+        let mut grants = Grants::default();
+        rules.iter().for_each(|rule| grants.add(rule));
+        grants
+    }
+
+    #[test]
+    fn without_a_rule_nothing_is_allowed() {
+        let none = Grants::default();
+        for (right, kind) in Right::ALL.iter().flat_map(|r| Kind::ALL.iter().map(move |k| (r, k))) {
+            assert!(!none.allow(*right, *kind, "x"));
+            assert!(Grants::everything().allow(*right, *kind, "x"));
+        }
+    }
+
+    #[test]
+    fn what_is_denied_is_denied_whatever_is_allowed() {
+        let grants = grants(&[
+            rule(true, &[Right::Read, Right::Write], Some(Kind::Topic), prefix("orders.")),
+            rule(false, &[Right::Write], None, exactly("orders.old")),
+        ]);
+        let may = |right, name| grants.allow(right, Kind::Topic, name);
+        assert!(may(Right::Read, "orders.new") && may(Right::Write, "orders.new"));
+        assert!(may(Right::Read, "orders.old") && !may(Right::Write, "orders.old"));
+        assert!(!may(Right::Read, "orders") && !may(Right::Delete, "orders.new"));
+        assert!(!grants.allow(Right::Read, Kind::Queue, "orders.new"), "another kind");
+    }
+
+    #[test]
+    fn a_permission_holds_in_its_host_and_yields_to_a_denial() {
+        let mut grants = Grants::default();
+        let permission = Permission::parse(r#"{"configure":"","write":".*","read":"^a"}"#);
+        grants.permissions.insert("shop".to_owned(), permission.unwrap());
+        let may = |right, name| grants.allow(right, Kind::Queue, name);
+        assert!(may(Right::Read, "vhost:shop:a") && !may(Right::Read, "vhost:shop:b"));
+        assert!(!may(Right::Create, "vhost:shop:a") && !may(Right::Write, "a"));
+        assert!(grants.may_enter("shop") && !grants.may_enter("/"));
+        assert!(grants.may_use_default_exchange("shop") && !grants.may_use_default_exchange("/"));
+        grants.add(&rule(false, &[Right::Write], None, prefix("audit.")));
+        assert!(grants.may_use_default_exchange("shop"), "that rule is for another host");
+        grants.add(&rule(false, &[Right::Write], None, exactly("vhost:shop:a")));
+        assert!(!grants.allow(Right::Write, Kind::Queue, "vhost:shop:a"));
+        assert!(!grants.may_use_default_exchange("shop"));
+        grants.add(&rule(true, &[Right::Read], None, prefix("jobs.")));
+        assert!(grants.may_enter("/") && !grants.may_enter("other"));
+    }
+
+    #[test]
+    fn names_grant_no_cluster_wide_right() {
+        for scope in Scope::ALL {
+            let (kind, name) = (scope.kind(), scope.kind().name());
+            let may = |rules: &[Rule]| grants(rules).allow(Right::Alter, kind, name);
+            let allow = |kind, names| rule(true, Right::ALL, kind, names);
+            for end in 1..=name.len() {
+                assert!(!may(&[allow(None, prefix(&name[..end]))]), "{name} {end}");
+                assert!(may(&[allow(Some(kind), prefix(&name[..end]))]), "{name} {end}");
+            }
+            assert!(!may(&[allow(None, exactly(name))]));
+            assert!(!may(&[allow(Some(kind), exactly("ann"))]));
+            assert!(may(&[allow(Some(kind), exactly(name))]));
+            assert!(may(&[allow(Some(kind), prefix(""))]));
+            let unless =
+                |names| may(&[allow(None, prefix("")), rule(false, Right::ALL, None, names)]);
+            assert!(unless(prefix(&name[..1])));
+            assert!(!unless(prefix("")) && !unless(exactly(name)));
+        }
+    }
+
+    #[test]
+    fn only_the_whole_mark_grants_names_of_virtual_hosts() {
+        for (text, expected) in [("v", false), ("vhost", false), ("vhost:", true), ("", true)] {
+            let grants = grants(&[rule(true, Right::ALL, None, prefix(text))]);
+            assert_eq!(grants.allow(Right::Read, Kind::Queue, "vhost:shop:a"), expected, "{text}");
+            assert_eq!(grants.may_enter("shop"), expected, "{text}");
+            assert_eq!(
+                grants.is_granted_all(Right::Write, Kind::Queue, "shop"),
+                expected,
+                "{text}"
+            );
+            assert!(grants.allow(Right::Read, Kind::Queue, &format!("{text}s")), "{text}");
+        }
+    }
+
+    #[test]
+    fn whoever_may_use_a_thing_sees_it_unless_that_is_denied() {
+        let allowed = rule(true, &[Right::Write], Some(Kind::Queue), exactly("jobs"));
+        assert!(grants(std::slice::from_ref(&allowed)).allow(Right::Describe, Kind::Queue, "jobs"));
+        let hidden = rule(false, &[Right::Describe], None, prefix(""));
+        let grants = grants(&[allowed, hidden]);
+        assert!(!grants.allow(Right::Describe, Kind::Queue, "jobs"));
+        assert!(grants.allow(Right::Write, Kind::Queue, "jobs"));
+    }
+
+    #[test]
+    fn the_roles_that_are_always_there_do_what_they_are_called() {
+        let access = Access::default();
+        let of = |role: &str| Grants::of(&access, "ann", &[role.to_owned()]);
+        let (reader, writer, other) = (of(READER), of(WRITER), of("other"));
+        assert!(of(ADMINISTRATOR).is_everything());
+        assert!(reader.allow(Right::Read, Kind::Topic, "t"));
+        assert!(!reader.allow(Right::Write, Kind::Topic, "t"));
+        assert!(writer.allow(Right::Write, Kind::Queue, "q"));
+        assert!(!writer.allow(Right::Create, Kind::Queue, "q"));
+        assert!(writer.allow(Right::Describe, Kind::Cluster, "cluster"));
+        assert!(!writer.allow(Right::Read, Kind::Cluster, "cluster"));
+        assert!(!writer.allow(Right::Describe, Kind::Access, "access"));
+        assert_eq!(other, Grants::default());
+    }
+}

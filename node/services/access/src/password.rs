@@ -1,0 +1,123 @@
+//! Passwords as SCRAM keeps them (RFC 5802): what is stored can be checked against, and doesn't let
+//! anybody in by itself.
+
+use std::num::NonZeroU32;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kontiki_state::catalog::access::{ImportedHash, Password, ScramKeys};
+use ring::{digest, hmac, pbkdf2};
+use subtle::ConstantTimeEq as _;
+
+/// Bytes of a salt.
+pub(crate) const SALT_BYTES: usize = 16;
+
+/// One of the two forms of SCRAM.
+struct Scheme {
+    derive: pbkdf2::Algorithm,
+    sign: hmac::Algorithm,
+    hash: &'static digest::Algorithm,
+}
+
+fn sha256() -> Scheme {
+    Scheme { derive: pbkdf2::PBKDF2_HMAC_SHA256, sign: hmac::HMAC_SHA256, hash: &digest::SHA256 }
+}
+
+fn sha512() -> Scheme {
+    Scheme { derive: pbkdf2::PBKDF2_HMAC_SHA512, sign: hmac::HMAC_SHA512, hash: &digest::SHA512 }
+}
+
+/// A new password, with a salt of its own.
+pub(crate) fn new(text: &str, iterations: u32) -> Password {
+    let keys = |scheme: Scheme| {
+        let salt = super::door::random::<SALT_BYTES>().to_vec();
+        scheme.keys(text, salt, iterations)
+    };
+    Password { sha256: keys(sha256()), sha512: keys(sha512()), imported: None }
+}
+
+/// A password as RabbitMQ stores it by default, with a new salt.
+#[must_use]
+pub fn rabbitmq_hash(text: &str) -> String {
+    hash_as(ImportedHash { salt: super::door::random(), sha512: false }, text)
+}
+
+/// Whether one of RabbitMQ's hashes is that of this password.
+#[must_use]
+pub fn is_rabbitmq_hash_of(hash: &str, text: &str) -> bool {
+    imported(hash).is_some_and(|how| same(hash_as(how, text).as_bytes(), hash.as_bytes()))
+}
+
+/// Base64 of the salt and of the hash of salt and password.
+fn hash_as(ImportedHash { salt, sha512 }: ImportedHash, text: &str) -> String {
+    let algorithm = if sha512 { &digest::SHA512 } else { &digest::SHA256 };
+    let hash = digest::digest(algorithm, &[&salt[..], text.as_bytes()].concat());
+    STANDARD.encode([&salt[..], hash.as_ref()].concat())
+}
+
+/// How one of RabbitMQ's hashes was made; its length tells the function.
+pub(crate) fn imported(hash: &str) -> Option<ImportedHash> {
+    let bytes = STANDARD.decode(hash).ok()?;
+    let (salt, digest) = bytes.split_first_chunk()?;
+    [32, 64]
+        .contains(&digest.len())
+        .then_some(ImportedHash { salt: *salt, sha512: digest.len() == 64 })
+}
+
+/// Whether a text is this password. Takes as long where it isn't, and where there is none.
+pub(crate) fn fits(known: Option<&Password>, text: &str, iterations: u32) -> bool {
+    let (salt, iterations) = match known {
+        Some(Password { sha256: keys, .. }) => (keys.salt.clone(), keys.iterations),
+        None => (vec![0; SALT_BYTES], iterations),
+    };
+    let hash = known.and_then(|known| known.imported).map(|how| hash_as(how, text));
+    let given = sha256().keys(hash.as_deref().unwrap_or(text), salt, iterations);
+    known.is_some_and(|known| same(&known.sha256.stored_key, &given.stored_key))
+}
+
+/// Whether two secrets are the same, in a time that doesn't tell where they differ.
+pub(crate) fn same(one: &[u8], other: &[u8]) -> bool {
+    one.ct_eq(other).into()
+}
+
+impl Scheme {
+    fn keys(&self, text: &str, salt: Vec<u8>, iterations: u32) -> ScramKeys {
+        let mut salted = vec![0; self.hash.output_len()];
+        let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+        pbkdf2::derive(self.derive, rounds, &salt, text.as_bytes(), &mut salted);
+        let key = hmac::Key::new(self.sign, &salted);
+        let client_key = hmac::sign(&key, b"Client Key");
+        let stored_key = digest::digest(self.hash, client_key.as_ref()).as_ref().to_vec();
+        let server_key = hmac::sign(&key, b"Server Key").as_ref().to_vec();
+        ScramKeys { iterations: rounds.get(), salt, stored_key, server_key }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example of RFC 7677, section 3: user `user`, password `pencil`.
+    #[test]
+    fn keys_are_those_of_the_standard() {
+        let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
+        let keys = sha256().keys("pencil", salt, 4_096);
+        let first = "n=user,r=rOprNGfwEbeRWgbNEkqO";
+        let nonce = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
+        let message = format!("{first},{nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,{nonce}");
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &keys.server_key);
+        let signature = STANDARD.encode(hmac::sign(&key, message.as_bytes()));
+        assert_eq!(signature, "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+    }
+
+    #[test]
+    fn only_the_password_fits() {
+        let password = new("correct horse", 4_096);
+        assert!(fits(Some(&password), "correct horse", 4_096));
+        assert!(!fits(Some(&password), "correct horsf", 4_096));
+        assert!(!fits(None, "correct horse", 4_096));
+        assert_ne!(password, new("correct horse", 4_096), "another salt");
+        let shown = format!("{password:?}");
+        assert!(!shown.contains("stored") && !shown.contains("salt"), "{shown}");
+    }
+}

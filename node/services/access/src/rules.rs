@@ -1,0 +1,137 @@
+//! Validates new rules, and formats rules for the audit log.
+//!
+//! Validation precedes the proposal and is no part of `apply`, so stored rules always load.
+
+use kontiki_state::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
+use kontiki_state::catalog::{Catalog, host};
+use kontiki_shards::{Code, Error, Kind as ErrorKind};
+
+use crate::Scope;
+
+const SYNTAX: &str = "give an exact name, or a prefix followed by one * at the end";
+
+/// A rule as the command line writes it, such as `deny role:crew read,write topic orders.*`.
+#[must_use]
+pub fn format_rule(rule: &Rule) -> String {
+    let decision = if rule.allow { "allow" } else { "deny" };
+    let who = match &rule.who {
+        Who::User(name) => name.clone(),
+        Who::Role(name) => format!("role:{name}"),
+        Who::Everybody => "everybody".to_owned(),
+    };
+    let rights = Right::ALL.iter().filter(|right| rule.rights.has(**right)).map(|it| it.name());
+    let rights: Vec<&str> = if rule.rights == Rights::ALL { vec!["all"] } else { rights.collect() };
+    let kind = rule.kind.map_or("any", Kind::name);
+    format!("{decision} {who} {} {kind} {}", rights.join(","), pattern(&rule.names))
+}
+
+fn pattern(names: &Names) -> String {
+    match names {
+        Names::Exactly(name) => name.clone(),
+        Names::Prefix(prefix) => format!("{prefix}*"),
+    }
+}
+
+/// Refuses a deny rule that would protect nothing. `exists` tells whether a resource matches it.
+pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result<(), Error> {
+    let (Names::Exactly(text) | Names::Prefix(text)) = &rule.names;
+    let has_plain_names = rule.kind == Some(Kind::Subscription)
+        || rule.kind == Some(Kind::Topic) && !text.starts_with(host::MARK);
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let why = match rule.kind.and_then(Scope::of) {
+        _ if rule.allow => return Ok(()),
+        Some(scope) if scope.is_subject_of(rule) => return Ok(()),
+        Some(scope) => format!("rules about {} take no name; leave it out", scope.kind()),
+        None if rule.names == Names::Exactly(String::new()) => format!("it is empty; {SYNTAX}"),
+        None if rule.kind == Some(Kind::Exchange) && host::local(text) == "amq.default" => {
+            "rights to the default exchange are checked per queue; deny write to queues".to_owned()
+        }
+        // Names of queues, exchanges and streams may contain these characters, but rarely do.
+        None if has_wildcard(text) && !exists() => {
+            format!("rules have no other wildcards and no regular expressions; {SYNTAX}")
+        }
+        None if has_plain_names && !text.bytes().all(is_plain) => {
+            format!("such names contain only a-z A-Z 0-9 . _ -; {SYNTAX}")
+        }
+        None if rule.kind != Some(Kind::Group) && text.chars().any(char::is_control) => {
+            format!("names contain no control characters; {SYNTAX}")
+        }
+        None => return Ok(()),
+    };
+    let detail = format!("the deny pattern {:?} matches nothing: {why}", pattern(&rule.names));
+    Err(Error::new(ErrorKind::Invalid, Code::INVALID_FIELD, detail))
+}
+
+/// Whether the text looks like a glob, a topic pattern of AMQP or NATS, or a regular expression.
+fn has_wildcard(text: &str) -> bool {
+    let name = host::local(text);
+    text.contains(['*', '?'])
+        || name.starts_with('^')
+        || name.ends_with('$')
+        || name.split('.').any(|word| matches!(word, "#" | ">"))
+}
+
+/// Whether a rule matches an existing topic, queue or exchange.
+pub(crate) fn matches_existing(rule: &Rule, catalog: &Catalog) -> bool {
+    let matches = |kind, name: &str| {
+        rule.kind.is_none_or(|wanted| wanted == kind)
+            && match &rule.names {
+                Names::Exactly(exact) => name == exact,
+                Names::Prefix(prefix) => name.starts_with(prefix),
+            }
+    };
+    catalog.active_topics().any(|topic| {
+        matches(if topic.queue.is_some() { Kind::Queue } else { Kind::Topic }, &topic.name)
+    }) || catalog.routes().exchanges().any(|exchange| matches(Kind::Exchange, &exchange.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn deny(kind: &str, pattern: &str) -> Rule {
+        let names = match pattern.strip_suffix('*') {
+            Some(prefix) => Names::Prefix(prefix.to_owned()),
+            None => Names::Exactly(pattern.to_owned()),
+        };
+        let kind = Kind::named(kind);
+        Rule { who: Who::Everybody, allow: false, rights: Rights::ALL, kind, names }
+    }
+
+    #[test]
+    fn a_deny_rule_that_matches_nothing_is_refused() {
+        for kind in ["topic", "queue", "exchange", "subscription", "group", "any"] {
+            for pattern in ["*.private", "a.*.b*", "a.#", "a.>", "a?", "^a.*", "a$", "", "**"] {
+                let error = check_effect(&deny(kind, pattern), || false).expect_err(pattern);
+                assert!(error.detail.contains("matches nothing"), "{error}");
+            }
+            for pattern in ["*", "orders", "orders.*", "vh*"] {
+                assert_eq!(check_effect(&deny(kind, pattern), || false), Ok(()), "{pattern}");
+            }
+        }
+        for (kind, pattern, is_accepted) in [
+            ("topic", "a,b", false),
+            ("topic", "vhost:shop:a b", true),
+            ("topic", "vhost:*:a", false),
+            ("subscription", "a b*", false),
+            ("queue", "a b#1", true),
+            ("queue", "a\n", false),
+            ("exchange", "amq.default", false),
+            ("access", "ann", false),
+            ("access", "access", true),
+            ("cluster", "*", true),
+        ] {
+            let checked = check_effect(&deny(kind, pattern), || false);
+            assert_eq!(checked.is_ok(), is_accepted, "{kind} {pattern}");
+        }
+        assert_eq!(check_effect(&deny("queue", "a*b"), || true), Ok(()), "such a queue exists");
+    }
+
+    #[test]
+    fn a_rule_is_formatted_as_it_is_written() {
+        assert_eq!(format_rule(&deny("any", "a*")), "deny everybody all any a*");
+        let (who, rights) = (Who::Role("crew".into()), Rights::of(&[Right::Read, Right::Write]));
+        let rule = Rule { who, allow: true, rights, ..deny("topic", "a") };
+        assert_eq!(format_rule(&rule), "allow role:crew read,write topic a");
+    }
+}

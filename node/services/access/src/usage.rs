@@ -1,0 +1,210 @@
+//! What somebody takes of this node, against what they may take.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use kontiki_state::catalog::access::Quota;
+use kontiki_shards::{Code, Error, Kind};
+use tokio::time::Instant;
+
+/// A connection takes so many parts of a second's bytes at a time, so that many connections of one
+/// user take turns instead of waiting for each other's large answers.
+const PORTIONS: u64 = 256;
+/// Less isn't worth a system call.
+const PORTION_BYTES_MIN: u64 = 4 << 10;
+
+/// Connections, requests and bytes of one user.
+#[derive(Debug)]
+pub struct Usage {
+    name: Arc<str>,
+    quota: Mutex<Quota>,
+    connections: AtomicU32,
+    requests: Mutex<Bucket>,
+    bytes: Mutex<Bucket>,
+}
+
+/// What is left of a second's worth; below zero, it was taken in advance.
+#[derive(Debug, Clone, Copy)]
+struct Bucket {
+    left: f64,
+    looked: Instant,
+}
+
+impl Bucket {
+    fn full(rate: f64) -> Self {
+        Self { left: rate, looked: Instant::now() }
+    }
+
+    /// Fills up with what has come since.
+    fn fill(&mut self, rate: f64) {
+        let since = self.looked.elapsed().as_secs_f64();
+        self.looked = Instant::now();
+        self.left = (self.left + since * rate).min(rate);
+    }
+
+    /// How long it takes until there is so much.
+    fn until(&self, wanted: f64, rate: f64) -> Option<Duration> {
+        let lacking = wanted - self.left;
+        (lacking > 0.0).then(|| Duration::from_secs_f64(lacking / rate))
+    }
+}
+
+/// A connection that counts, until it is dropped.
+#[derive(Debug)]
+pub struct Occupied(Arc<Usage>);
+
+impl Drop for Occupied {
+    fn drop(&mut self) {
+        self.0.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Usage {
+    /// Nothing is taken yet.
+    #[must_use]
+    pub fn new(name: Arc<str>, quota: Quota) -> Self {
+        let requests = Mutex::new(Bucket::full(quota.requests_per_s.into()));
+        let bytes = Mutex::new(Bucket::full(quota.bytes_per_s as f64));
+        Self { name, quota: Mutex::new(quota), connections: AtomicU32::new(0), requests, bytes }
+    }
+
+    /// Other limits count from now on.
+    pub(crate) fn set(&self, quota: Quota) {
+        *lock(&self.quota) = quota;
+    }
+
+    fn limit(&self, limit: impl std::fmt::Display, what: &str, after: Duration) -> Error {
+        let retry_after_ms = u32::try_from(after.as_millis().max(1)).unwrap_or(u32::MAX);
+        let detail = format!(
+            "{} is at their limit of {limit} {what} on this node: try again after \
+             {retry_after_ms} ms, and ask an administrator for more if it happens often",
+            self.name
+        );
+        Error { retry_after_ms, ..Error::new(Kind::Throttled, Code::THROTTLED, detail) }
+    }
+
+    /// One more connection.
+    ///
+    /// # Errors
+    /// There are as many as there may be.
+    pub fn connect(self: &Arc<Self>) -> Result<Occupied, Error> {
+        let max = lock(&self.quota).connections;
+        let before = self.connections.fetch_add(1, Ordering::Relaxed);
+        let occupied = Occupied(Arc::clone(self));
+        if max > 0 && before >= max {
+            return Err(self.limit(max, "connections", Duration::from_secs(1)));
+        }
+        Ok(occupied)
+    }
+
+    /// One more request.
+    ///
+    /// # Errors
+    /// There were as many in this second as there may be.
+    pub fn request(&self) -> Result<(), Error> {
+        let rate = lock(&self.quota).requests_per_s;
+        if rate == 0 {
+            return Ok(());
+        }
+        let mut requests = lock(&self.requests);
+        requests.fill(rate.into());
+        match requests.until(1.0, rate.into()) {
+            Some(after) => Err(self.limit(rate, "requests in a second", after)),
+            None => {
+                requests.left -= 1.0;
+                Ok(())
+            }
+        }
+    }
+
+    /// One more request, which is done in any case: how long its client has to pause then.
+    #[must_use]
+    pub fn request_in_advance(&self) -> Duration {
+        let rate = f64::from(lock(&self.quota).requests_per_s);
+        if rate == 0.0 {
+            return Duration::ZERO;
+        }
+        let mut requests = lock(&self.requests);
+        requests.fill(rate);
+        requests.left -= 1.0;
+        requests.until(0.0, rate).unwrap_or_default()
+    }
+
+    /// Bytes that a connection may read or write at a time; none: any number.
+    pub fn portion(&self) -> Option<usize> {
+        let rate = lock(&self.quota).bytes_per_s;
+        let portion = (rate / PORTIONS).max(PORTION_BYTES_MIN);
+        (rate > 0).then(|| usize::try_from(portion).unwrap_or(usize::MAX))
+    }
+
+    /// These bytes were read or written. How long the connection has to pause now.
+    pub fn transferred(&self, bytes: usize) -> Option<Duration> {
+        let rate = lock(&self.quota).bytes_per_s as f64;
+        if rate == 0.0 {
+            return None;
+        }
+        let mut left = lock(&self.bytes);
+        left.fill(rate);
+        left.left -= bytes as f64;
+        left.until(0.0, rate)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn usage(quota: Quota) -> Arc<Usage> {
+        Arc::new(Usage::new("ann".into(), quota))
+    }
+
+    #[test]
+    fn connections_are_counted_until_they_are_gone() {
+        let usage = usage(Quota { connections: 1, ..Quota::default() });
+        let first = usage.connect().expect("there is room");
+        let error = usage.connect().expect_err("it is taken");
+        assert_eq!(error.kind, Kind::Throttled);
+        assert!(error.detail.contains("ann") && error.retry_after_ms > 0, "{error:?}");
+        drop(first);
+        assert!(usage.connect().is_ok());
+        usage.set(Quota::default());
+        let many: Vec<_> = (0..9).map(|_| usage.connect()).collect();
+        assert!(many.iter().all(Result::is_ok), "no limit any more");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_come_back_with_time() {
+        let usage = usage(Quota { requests_per_s: 10, ..Quota::default() });
+        assert!((0..10).all(|_| usage.request().is_ok()));
+        let error = usage.request().expect_err("a second's worth is used up");
+        assert_eq!(error.retry_after_ms, 100);
+        tokio::time::advance(Duration::from_millis(100)).await;
+        assert!(usage.request().is_ok() && usage.request().is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_are_done_in_advance_are_paused_for() {
+        let usage = usage(Quota { requests_per_s: 10, ..Quota::default() });
+        assert!((0..10).all(|_| usage.request_in_advance().is_zero()));
+        assert_eq!(usage.request_in_advance(), Duration::from_millis(100));
+        tokio::time::advance(Duration::from_millis(200)).await;
+        assert!(usage.request_in_advance().is_zero());
+        assert!(self::usage(Quota::default()).request_in_advance().is_zero());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn whoever_takes_bytes_in_advance_pauses() {
+        let usage = usage(Quota { bytes_per_s: 1_000, ..Quota::default() });
+        assert_eq!(usage.transferred(1_000), None);
+        assert_eq!(usage.transferred(500), Some(Duration::from_millis(500)));
+        tokio::time::advance(Duration::from_millis(600)).await;
+        assert_eq!(usage.transferred(100), None);
+        let unlimited = self::usage(Quota::default());
+        assert_eq!((unlimited.transferred(1 << 40), unlimited.portion()), (None, None));
+    }
+}

@@ -1,0 +1,135 @@
+//! The copies that a node has of the shards that it led when a backup began.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use kontiki_state::restore::BackupId;
+use kontiki_raft::{Held, HoldError, ShardCopy};
+use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+/// How long copies are kept of which nobody has said that they are needed.
+const KEPT: Duration = Duration::from_secs(60);
+/// Backups of which a node has copies at a time: each of them keeps what is deleted on the disk.
+const BACKUPS_MAX: usize = 4;
+
+pub(crate) struct Copies {
+    node: Arc<Node>,
+    all: Mutex<BTreeMap<BackupId, OfBackup>>,
+}
+
+struct OfBackup {
+    /// Shards that take no commands now, and since when.
+    held: Vec<Held>,
+    since: Instant,
+    copies: BTreeMap<ShardId, ShardCopy>,
+    needed_at: Instant,
+}
+
+impl Copies {
+    pub(crate) fn new(node: &Arc<Node>) -> Self {
+        Self { node: Arc::clone(node), all: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<BackupId, OfBackup>> {
+        self.all.lock().expect("nothing panics under this lock")
+    }
+
+    /// Holds shards that this node leads, for so long at most.
+    pub(crate) async fn hold(
+        self: &Arc<Self>,
+        backup: BackupId,
+        shards: &[ShardId],
+        within: Duration,
+    ) -> Result<(), Error> {
+        if self.lock().len() >= BACKUPS_MAX {
+            let detail = format!(
+                "node {} has copies for {BACKUPS_MAX} backups: wait until one of them has ended",
+                self.node.id
+            );
+            return Err(Error::new(Kind::Conflict, Code::BACKUP_FAILED, detail));
+        }
+        let since = Instant::now();
+        let held = shards.iter().map(|shard| self.node.raft.hold(*shard, since + within));
+        let held = try_join_all(held).await.map_err(|why| self.failed(&why))?;
+        let needed_at = Instant::now();
+        let fresh = OfBackup { held, since, copies: BTreeMap::new(), needed_at };
+        self.lock().insert(backup, fresh);
+        let copies = Arc::clone(self);
+        tokio::spawn(async move { copies.forget_in_time(backup).await });
+        Ok(())
+    }
+
+    /// Lets the shards go on; returns for how long they were held.
+    pub(crate) async fn release(&self, backup: BackupId) -> Result<Duration, Error> {
+        let (held, since) = match self.lock().get_mut(&backup) {
+            Some(known) => (std::mem::take(&mut known.held), known.since),
+            None => return Err(self.unknown(backup)),
+        };
+        let ids: Vec<ShardId> = held.iter().map(Held::shard).collect();
+        let paused = since.elapsed();
+        let released = join_all(held.into_iter().map(Held::release)).await;
+        let copies: Result<Vec<ShardCopy>, HoldError> = released.into_iter().collect();
+        let copies = copies.map_err(|why| {
+            self.end(backup);
+            self.failed(&why)
+        })?;
+        if let Some(known) = self.lock().get_mut(&backup) {
+            known.copies = ids.into_iter().zip(copies).collect();
+        }
+        Ok(paused)
+    }
+
+    /// They are still needed, or not any more.
+    pub(crate) fn keep(&self, backup: BackupId, end: bool) -> Result<(), Error> {
+        if end {
+            self.end(backup);
+            return Ok(());
+        }
+        let mut all = self.lock();
+        let known = all.get_mut(&backup).ok_or_else(|| self.unknown(backup))?;
+        known.needed_at = Instant::now();
+        Ok(())
+    }
+
+    /// They are not needed any more.
+    pub(crate) fn end(&self, backup: BackupId) {
+        let ended = self.lock().remove(&backup);
+        drop(ended);
+    }
+
+    pub(crate) fn get(&self, backup: BackupId, shard: ShardId) -> Result<ShardCopy, Error> {
+        let all = self.lock();
+        let copy = all.get(&backup).and_then(|known| known.copies.get(&shard));
+        copy.cloned().ok_or_else(|| self.unknown(backup))
+    }
+
+    async fn forget_in_time(&self, backup: BackupId) {
+        loop {
+            let needed_at = self.lock().get(&backup).map(|known| known.needed_at);
+            let Some(until) = needed_at.map(|at| at + KEPT) else { return };
+            if until <= Instant::now() {
+                tracing::warn!(%backup, "nobody has asked for this backup for a minute: it ends");
+                return self.end(backup);
+            }
+            tokio::time::sleep_until(until).await;
+        }
+    }
+
+    fn failed(&self, why: &HoldError) -> Error {
+        let detail = format!("node {}: {why}", self.node.id);
+        Error::new(Kind::Unavailable, Code::BACKUP_FAILED, detail)
+    }
+
+    fn unknown(&self, backup: BackupId) -> Error {
+        let detail = format!(
+            "node {} has no copy for backup {backup} (any more): it was restarted, or nobody asked \
+             for a minute; begin the backup again",
+            self.node.id
+        );
+        Error::new(Kind::NotFound, Code::UNKNOWN_BACKUP, detail)
+    }
+}

@@ -1,0 +1,193 @@
+//! Guards against two owners of one identity: a second cluster beside an existing one, and a second
+//! node with the number of a member.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use kontiki_state::catalog::{NodeSpec, NodeState};
+use kontiki_state::mutant::{self, Mutant};
+use kontiki_proto::node::status_response::shard::Role;
+use kontiki_proto::node::{IdentifyResponse, StatusRequest};
+use kontiki_raft::ForeignCaller;
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_storage::id::{NodeId, ShardId};
+use tokio::time::Instant;
+
+use super::Cluster;
+
+impl Cluster {
+    /// Nodes that have contacted this one and belong to another cluster than the one being founded.
+    pub(super) fn existing_members(&self, founding: Option<&str>) -> Vec<ForeignCaller> {
+        let mut callers = self.0.raft.foreign_callers().list();
+        callers.retain(|caller| is_evidence(caller, founding, &self.0.initial_members));
+        if mutant::is(Mutant::FoundsAgain) {
+            callers.clear();
+        }
+        callers
+    }
+
+    /// Fails if this node has founded a cluster alone, and another cluster turns out to count on
+    /// it. The node cannot tell which of the two is wanted, so it deletes nothing. A leftover of a
+    /// cluster that has no quorum does not stop a node with data.
+    pub(super) async fn check_second_cluster(&self) -> Result<(), Error> {
+        let mut callers = self.0.raft.foreign_callers().take_recent();
+        let Some(own) = self.cluster_id() else { return Ok(()) };
+        callers.retain(|caller| caller.cluster_id != own);
+        let Some(caller) = callers.first() else { return Ok(()) };
+        let node = self.0.node;
+        let founded_alone = self.identity().membership.is_some_and(|it| it.founders == [node.0]);
+        if !founded_alone || self.known_nodes().len() > 1 || mutant::is(Mutant::FoundsAgain) {
+            return Ok(());
+        }
+        let is_empty = self.with_catalog(|catalog| {
+            catalog.cluster().is_some() && catalog.topics().next().is_none()
+        });
+        let leads = callers.iter().map(|caller| self.leads_its_catalog(caller));
+        if !is_empty && !join_all(leads).await.contains(&true) {
+            return Ok(());
+        }
+        let detail = format!(
+            "node {node} has founded cluster {own} alone, but node {} of cluster {} expects it as \
+             a member. To return to that cluster, move this data directory away and start the \
+             node again; to keep this one, stop the other cluster or change this node's peer \
+             address",
+            caller.node, caller.cluster_id
+        );
+        Err(Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail))
+    }
+
+    async fn leads_its_catalog(&self, caller: &ForeignCaller) -> bool {
+        let Some(address) = &caller.peer_address else { return false };
+        let request = self.request(StatusRequest::default());
+        let status = self.within(self.peer(address).status(request)).await;
+        let mut shards = status.into_iter().flat_map(|status| status.shards);
+        shards.any(|shard| shard.shard == ShardId::CATALOG.0 && shard.role() == Role::Leader)
+    }
+
+    /// Refuses to invite a node to take the number of a member that runs at another address.
+    pub(super) async fn check_invitation(&self, node: NodeId, address: &str) -> Result<(), Error> {
+        let member = self.member(node).filter(|member| member.peer_address != address);
+        let Some(member) = member else { return Ok(()) };
+        may_replace(self.occupant(&member).await, false, true).map_err(|why| refusal(&member, why))
+    }
+
+    fn member(&self, node: NodeId) -> Option<NodeSpec> {
+        self.with_catalog(|catalog| {
+            let member = catalog.node(node).filter(|it| it.state != NodeState::Removed);
+            member.map(|member| member.spec.clone())
+        })
+    }
+
+    async fn occupant(&self, member: &NodeSpec) -> Occupant {
+        // A joining node waits for no longer than the whole timeout.
+        let timeout = self.0.options.call_timeout() / 2;
+        let probe = tokio::time::timeout(timeout, self.identify(&member.peer_address)).await;
+        let cluster_id = self.cluster_id().unwrap_or_default();
+        Occupant::of(probe.ok().and_then(Result::ok).as_ref(), member.node, &cluster_id)
+    }
+
+    /// Refuses a joining node that would take the number of a member that may still have its data.
+    pub(super) async fn check_replacement(
+        &self,
+        joining: &NodeSpec,
+        invited: bool,
+    ) -> Result<(), Error> {
+        if self.with_catalog(|catalog| catalog.cluster().is_none()) {
+            return Err(super::not_ready("this node does not have the catalog yet"));
+        }
+        let timeout = self.0.options.call_timeout();
+        // A stale copy of the catalog may not know the member.
+        self.0.shards.catalog_barrier(Instant::now() + timeout).await?;
+        let member = self.member(joining.node).filter(|member| member.disk != joining.disk);
+        let Some(member) = member else { return Ok(()) };
+        let same_address = member.peer_address == joining.peer_address;
+        may_replace(self.occupant(&member).await, same_address, invited)
+            .map_err(|why| refusal(&member, why))
+    }
+}
+
+fn refusal(member: &NodeSpec, why: &str) -> Error {
+    let detail = format!("node {} is a member at {} and {why}", member.node, member.peer_address);
+    Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
+}
+
+/// Initial members are asked directly before a cluster is founded, which is more recent.
+fn is_evidence(
+    caller: &ForeignCaller,
+    founding: Option<&str>,
+    initial_members: &BTreeMap<NodeId, String>,
+) -> bool {
+    let is_asked = initial_members
+        .get(&caller.node)
+        .is_some_and(|address| caller.peer_address.as_ref().is_none_or(|theirs| theirs == address));
+    !is_asked && Some(caller.cluster_id.as_str()) != founding
+}
+
+/// The process at a member's peer address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Occupant {
+    /// The member itself.
+    Member,
+    /// A node with the member's number and no data.
+    Empty,
+    /// None that answers, or an unrelated one.
+    Unknown,
+}
+
+impl Occupant {
+    fn of(response: Option<&IdentifyResponse>, node: NodeId, cluster_id: &str) -> Self {
+        match response.filter(|response| response.node_id == node.0) {
+            Some(response) if response.cluster_id.is_empty() => Self::Empty,
+            Some(response) if response.cluster_id == cluster_id => Self::Member,
+            Some(_) | None => Self::Unknown,
+        }
+    }
+}
+
+/// Silence proves nothing: a misdirected node retries forever, and would win at the member's next
+/// restart. So only the member's own address, or an operator, can show that its data is gone.
+fn may_replace(occupant: Occupant, same_address: bool, invited: bool) -> Result<(), &'static str> {
+    match occupant {
+        Occupant::Member => {
+            Err("is running: correct node.id, node.initial_members or node.join of the new node")
+        }
+        Occupant::Empty if same_address => Ok(()),
+        Occupant::Empty | Occupant::Unknown if invited => Ok(()),
+        Occupant::Unknown if same_address => Err("cannot be reached at that address yet"),
+        Occupant::Empty | Occupant::Unknown => Err(
+            "may still have its data: to replace it by a node at another address, run `kontiki \
+             cluster add-node`",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_empty_node_at_its_address_or_an_invited_one_replaces_a_member() {
+        let allowed = |occupant| {
+            [(true, false), (true, true), (false, false), (false, true)]
+                .map(|(same, invited)| may_replace(occupant, same, invited).is_ok())
+        };
+        assert_eq!(allowed(Occupant::Member), [false; 4]);
+        assert_eq!(allowed(Occupant::Empty), [true, true, false, true]);
+        assert_eq!(allowed(Occupant::Unknown), [false, true, false, true]);
+    }
+
+    #[test]
+    fn a_caller_is_evidence_unless_it_is_asked_directly_or_is_being_founded() {
+        let initial =
+            BTreeMap::from([(NodeId(1), "a:1".to_owned()), (NodeId(2), "b:1".to_owned())]);
+        let evidence = |node, address: Option<&str>, founding| {
+            let (cluster_id, peer_address) = ("x".to_owned(), address.map(str::to_owned));
+            let caller = ForeignCaller { node: NodeId(node), cluster_id, peer_address };
+            is_evidence(&caller, founding, &initial)
+        };
+        assert!(evidence(3, Some("c:1"), None) && evidence(3, None, Some("y")));
+        assert!(evidence(2, Some("elsewhere:1"), None));
+        assert!(!evidence(2, Some("b:1"), None) && !evidence(2, None, None));
+        assert!(!evidence(2, Some("elsewhere:1"), Some("x")));
+    }
+}

@@ -1,0 +1,44 @@
+//! Records the feature level in the data directory, so that a release that doesn't know the level
+//! refuses to start on it.
+
+use crate::Cluster;
+
+impl Cluster {
+    pub(super) async fn record_feature_level(&self) {
+        let mut identity = self.identity();
+        if identity.raise_format(self.0.shards.feature_level())
+            && let Err(error) = self.store_identity(identity).await
+        {
+            tracing::warn!(%error, "recording the feature level failed; retrying");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_state::catalog::FeatureLevel;
+    use kontiki_storage::id::NodeId;
+    use kontiki_storage::memory::{Disk, MemoryEngine};
+    use kontiki_storage::{Family, View, key};
+
+    use crate::{Identity, IdentityError};
+
+    #[tokio::test]
+    async fn a_directory_is_refused_by_releases_that_do_not_know_its_level() {
+        let engine = MemoryEngine::open(&Disk::new());
+        let open = || Identity::open(engine.as_ref(), NodeId(1), || [0; 16]);
+        let row = || engine.get(Family::State, &key::identity()).unwrap();
+        let mut identity = open().await.unwrap();
+        let released = row();
+        assert!(!identity.raise_format(FeatureLevel(7)), "a rollback is still possible");
+
+        assert!(identity.raise_format(FeatureLevel::NEWEST));
+        identity.store(engine.as_ref()).await.unwrap();
+        assert_ne!(row(), released);
+        assert_eq!(open().await.unwrap(), identity);
+
+        assert!(identity.raise_format(FeatureLevel(FeatureLevel::NEWEST.0 + 1)));
+        identity.store(engine.as_ref()).await.unwrap();
+        assert!(matches!(open().await, Err(IdentityError::FeatureLevel(_))));
+    }
+}

@@ -1,0 +1,87 @@
+//! The cluster's health for `/metrics`, as this node saw it last.
+
+use std::fmt;
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
+
+use kontiki_state::catalog::NodeState;
+
+use crate::Cluster;
+use crate::describe::ShardDescription;
+
+/// See the module.
+pub struct Figures(pub(crate) Cluster);
+
+impl fmt::Debug for Figures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Figures").finish_non_exhaustive()
+    }
+}
+
+type Column = (&'static str, &'static str, fn(&ShardDescription) -> bool);
+
+/// Shards are counted and not named: there may be thousands.
+const SHARDS: [Column; 6] = [
+    ("cluster_shards", "Shards, the catalog included", |_| true),
+    (
+        "cluster_shards_without_quorum",
+        "Shards that can do nothing, because too few of their nodes can be reached from this one",
+        |shard| !shard.has_quorum,
+    ),
+    ("cluster_shards_without_leader", "Shards without a leader, as this node sees them", |shard| {
+        shard.leader.is_none()
+    }),
+    (
+        "cluster_shards_at_risk",
+        "Shards that stop if one more node fails, as this node sees them",
+        |shard| shard.at_risk,
+    ),
+    (
+        "cluster_shards_under_replicated",
+        "Shards whose replicas are missing, unreachable or far behind, as this node sees them",
+        |shard| shard.under_replicated,
+    ),
+    ("cluster_shards_moving", "Shards on their way to other nodes", |shard| {
+        !shard.moving.is_empty()
+    }),
+];
+
+impl Collector for Figures {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+        let (seen, is_ready) = (self.0.latest(), self.0.is_ready().is_ok());
+        let mut gauge = |name: &str, help: &str, value: u64| {
+            let metric = ConstGauge::new(value);
+            metric.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
+        };
+        gauge("node_ready", "1 where this node is ready, as /readyz says", is_ready.into())?;
+        for (name, help, is) in SHARDS {
+            gauge(name, help, seen.shards.iter().filter(|shard| is(shard)).count() as u64)?;
+        }
+        let others = seen.nodes.iter();
+        let others = others.filter(|one| one.state != NodeState::Removed);
+        let others: Vec<_> = others.filter(|one| one.node != seen.answered_by).collect();
+        let away = others.iter().filter(|one| !one.reachable).count() as u64;
+        gauge("cluster_nodes_unreachable", "Nodes that this one can't reach", away)?;
+        let help = "For how long this node can't reach another one, in seconds; 0 where it can";
+        let name = "cluster_node_unreachable_seconds";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        let now_ms = self.0.0.raft.time_ms();
+        for other in others {
+            let since = other.unreachable_since_ms.unwrap_or(now_ms);
+            let seconds = now_ms.saturating_sub(since) as f64 / 1_000.0;
+            let labels = [("node", other.node.0)];
+            ConstGauge::new(seconds.max(0.0)).encode(family.encode_family(&labels)?)?;
+        }
+        let help = "Round-trip time from this node to another one, in seconds";
+        let name = "cluster_node_round_trip_seconds";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (node, time) in self.0.0.raft.measured_round_trips() {
+            let labels = [("node", node.0)];
+            ConstGauge::new(time.as_secs_f64()).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+}

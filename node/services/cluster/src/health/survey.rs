@@ -1,0 +1,172 @@
+//! What all nodes say about their replicas, and since when some can't be asked.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_state::catalog::{DiskId, NodeState};
+use kontiki_proto::node::status_response::{self, shard::Role};
+use kontiki_proto::node::{StatusRequest, StatusResponse};
+use kontiki_raft::{Shard, Status};
+use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use tokio::time::Instant;
+
+use crate::Cluster;
+use crate::lead::lag;
+
+/// By node.
+pub(crate) type Reports = BTreeMap<NodeId, Arc<StatusResponse>>;
+
+/// When a node has answered, the next one has this much time more.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// A node that has been silent for so long can't be reached, though the connection is there.
+const VALID: Duration = Duration::from_secs(10);
+
+/// What the others have said.
+#[derive(Default)]
+pub(crate) struct Survey {
+    reports: Mutex<BTreeMap<NodeId, (Instant, Arc<StatusResponse>)>>,
+    away: Mutex<BTreeMap<NodeId, i64>>,
+    /// The data directory with which this node was removed.
+    removed: Mutex<Option<DiskId>>,
+}
+
+/// The nodes as they are seen from one of them.
+pub(crate) struct Around {
+    /// Who looks.
+    pub(crate) by: NodeId,
+    /// What those say that can be reached, this one included.
+    pub(crate) reports: Reports,
+    /// Since when the others can't be, in milliseconds since 1970.
+    pub(crate) away: BTreeMap<NodeId, i64>,
+}
+
+impl Cluster {
+    /// Asks all nodes how they are.
+    pub(super) async fn ask_others(&self) {
+        let disk = self.disk();
+        let request = StatusRequest { from_node: self.0.node.0, disk: disk.0.to_vec().into() };
+        let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
+        let asked =
+            others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(node, address)| {
+                let (mut peer, request) = (self.member_peer(node, &address), request.clone());
+                async move { self.within(peer.status(self.request(request))).await.ok() }
+            });
+        let mut asked: FuturesUnordered<_> = asked.collect();
+        // Those that answer know what a silent one would say.
+        let mut patience = self.0.options.call_timeout();
+        while let Ok(Some(answer)) = tokio::time::timeout(patience, asked.next()).await {
+            let Some(answer) = answer else { continue };
+            patience = patience.min(PATIENCE.max(self.0.raft.round_trips(2)));
+            let survey = &self.0.health.survey;
+            if answer.removed {
+                *survey.removed.lock().unwrap_or_else(PoisonError::into_inner) = Some(disk);
+            }
+            let report = (Instant::now(), Arc::new(answer));
+            let mut reports = survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+            reports.insert(NodeId(report.1.node_id), report);
+        }
+    }
+
+    /// Whether another node has said that this one was removed, with the data that it has.
+    pub(crate) fn was_told_to_leave(&self) -> bool {
+        let removed = &self.0.health.survey.removed;
+        *removed.lock().unwrap_or_else(PoisonError::into_inner) == Some(self.disk())
+    }
+
+    /// Whether something is true of what the catalog's leader says about its replica.
+    pub(crate) fn word_of_catalog_leader(
+        &self,
+        is: impl FnOnce(&status_response::Shard) -> bool,
+    ) -> bool {
+        let around = self.around();
+        let leaders = super::leaders::leaders(&around.reports);
+        leaders.get(&ShardId::CATALOG).and_then(|led| led.word).is_some_and(is)
+    }
+
+    /// Whether another node has reported that the catalog knows this node with another disk.
+    pub(crate) fn is_reported_with_other_disk(&self) -> bool {
+        self.around().reports.values().any(|report| report.other_disk)
+    }
+
+    /// What is known now.
+    pub(super) fn around(&self) -> Around {
+        let survey = &self.0.health.survey;
+        let (now, by) = (Instant::now(), self.0.node);
+        let mut reports: Reports = {
+            let mut all = survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+            all.retain(|node, (at, _)| {
+                now.saturating_duration_since(*at) < VALID && self.0.raft.reachable(*node)
+            });
+            all.iter().map(|(node, (_, report))| (*node, Arc::clone(report))).collect()
+        };
+        reports.insert(by, Arc::new(self.own_report()));
+        let (known, time_ms) = (self.known_nodes(), self.0.raft.time_ms());
+        let mut away = survey.away.lock().unwrap_or_else(PoisonError::into_inner);
+        away.retain(|node, _| known.contains_key(node) && !reports.contains_key(node));
+        for node in known.into_keys().filter(|node| !reports.contains_key(node)) {
+            away.entry(node).or_insert(time_ms);
+        }
+        Around { by, reports, away: away.clone() }
+    }
+
+    /// Answers another node: how this one and its replicas are.
+    #[must_use]
+    pub fn status_for(&self, request: &StatusRequest) -> StatusResponse {
+        let removed = self.with_catalog(|catalog| {
+            catalog.node(NodeId(request.from_node)).is_some_and(|node| {
+                node.state == NodeState::Removed && node.spec.disk.0[..] == request.disk[..]
+            })
+        });
+        let other_disk = self.with_catalog(|catalog| {
+            let node = catalog.node(NodeId(request.from_node));
+            node.is_some_and(|node| node.spec.disk.0[..] != request.disk[..])
+        });
+        StatusResponse { removed, other_disk, ..self.own_report() }
+    }
+
+    fn own_report(&self) -> StatusResponse {
+        let disk = *self.0.raft.watch_disk().borrow();
+        let stats = self.0.shards.payloads.stats();
+        let known = |bytes: u64| if bytes == u64::MAX { 0 } else { bytes };
+        StatusResponse {
+            node_id: self.0.node.0,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            shards: self.0.raft.shards().iter().map(Shard::status).map(of_shard).collect(),
+            free_bytes: known(disk.free.min(stats.free_bytes)),
+            total_bytes: known(stats.total_bytes),
+            low_disk: disk.low,
+            removed: false,
+            other_disk: false,
+            disk_stalled: self.0.raft.is_disk_stalled(),
+        }
+    }
+}
+
+fn of_shard(status: Status) -> status_response::Shard {
+    let leads = status.leader == Some(status.replica) && status.ready;
+    let role = match (leads, status.has_quorum) {
+        (false, _) => Role::Follower,
+        (true, true) => Role::Leader,
+        (true, false) => Role::LeaderWithoutQuorum,
+    };
+    let behind =
+        |voter: &ReplicaId| if *voter == status.replica { 0 } else { lag(&status, *voter) };
+    let behind = if leads { status.voters.iter().map(behind).collect() } else { Vec::new() };
+    let ids = |replicas: Vec<ReplicaId>| replicas.into_iter().map(|replica| replica.0).collect();
+    status_response::Shard {
+        shard: status.shard.0,
+        replica: status.replica.0,
+        leader: status.leader.map_or(0, |leader| leader.0),
+        term: status.term,
+        last_index: status.last.0,
+        applied_index: status.applied.0,
+        voters: ids(status.voters),
+        learners: ids(status.learners),
+        failed: status.failed,
+        role: role.into(),
+        behind,
+    }
+}

@@ -1,0 +1,173 @@
+//! Questions to other nodes, and since when they can be reached.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kontiki_state::catalog::{NodeSpec, NodeState};
+use kontiki_proto::node::peer_client::PeerClient;
+use kontiki_raft::{PeerChannel, RaftNode};
+use kontiki_storage::id::{NodeId, ShardId};
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+use super::Cluster;
+
+/// Since when each node's link has been up, and since when this node leads what it leads.
+#[derive(Default)]
+pub(super) struct Reachable {
+    up: BTreeMap<NodeId, Instant>,
+    led: BTreeMap<ShardId, (u64, Instant)>,
+    /// Nodes that are looked for at another address than the catalog's.
+    moved: BTreeSet<NodeId>,
+}
+
+impl Reachable {
+    /// Corrects where nodes are to be found. A node that moves tells the catalog; where all of them
+    /// have moved while the cluster was down there is nobody to tell. So one that isn't reached is
+    /// looked for by turns where the catalog says and at the address that it gave when it
+    /// dialled this node or, failing that, the one in the initial members.
+    pub(super) fn correct(
+        &mut self,
+        raft: &RaftNode,
+        initial: &BTreeMap<NodeId, String>,
+        nodes: &mut BTreeMap<NodeId, String>,
+    ) {
+        let mut candidates = initial.clone();
+        candidates.extend(raft.advertised_addresses());
+        self.moved.retain(|node| candidates.contains_key(node));
+        for (node, address) in &candidates {
+            let Some(known) = nodes.get_mut(node) else { continue };
+            if known == address {
+                self.moved.remove(node);
+                continue;
+            }
+            if !raft.reachable(*node) && !self.moved.remove(node) {
+                self.moved.insert(*node);
+            }
+            if self.moved.contains(node) {
+                known.clone_from(address);
+            }
+        }
+    }
+
+    pub(super) fn look(&mut self, raft: &RaftNode, nodes: &BTreeMap<NodeId, String>) {
+        let up = |node: &NodeId| raft.reachable(*node);
+        self.up.retain(|node, _| nodes.contains_key(node) && up(node));
+        for node in nodes.keys().filter(|node| up(node)) {
+            self.up.entry(*node).or_insert_with(Instant::now);
+        }
+        let now = Instant::now();
+        let before = std::mem::take(&mut self.led);
+        for shard in raft.shards() {
+            let role = shard.role();
+            if role.leads {
+                let known = before.get(&shard.id()).filter(|(term, _)| *term == role.term);
+                let since = known.map_or(now, |(_, since)| *since);
+                self.led.insert(shard.id(), (role.term, since));
+            }
+        }
+    }
+
+    /// Whether this node has led a shard for so long.
+    pub(super) fn led_for(&self, shard: ShardId, ms: u64) -> bool {
+        let since = self.led.get(&shard);
+        since.is_some_and(|(_, since)| since.elapsed().as_millis() >= u128::from(ms))
+    }
+
+    /// Whether a node has been reachable for so long.
+    pub(super) fn for_long(&self, node: NodeId, ms: u64) -> bool {
+        self.up.get(&node).is_some_and(|since| since.elapsed().as_millis() >= u128::from(ms))
+    }
+}
+
+impl Cluster {
+    /// For calls to a member; any other node at its address refuses them.
+    pub(super) fn member_peer(&self, node: NodeId, address: &str) -> PeerClient<PeerChannel> {
+        let address = self.0.raft.peer_address(node, address);
+        PeerClient::new(self.0.raft.peer_channel(node, &address, self.0.dialer.dial(&address)))
+    }
+
+    /// For calls to whichever node is at an address, before both are in one cluster.
+    pub(super) fn peer(&self, address: &str) -> PeerClient<Channel> {
+        PeerClient::new(self.0.dialer.dial(address))
+    }
+
+    /// The catalog refuses an address that it lists for another node, so nodes that have swapped
+    /// addresses would wait for each other forever. In that case, returns a record without the
+    /// `recorded` addresses, to be stored first.
+    pub(super) async fn release_addresses(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
+        match self.release_peer_address(recorded).await {
+            Some(spec) => Some(spec),
+            None => self.release_client_address(recorded).await,
+        }
+    }
+
+    /// The domain is reserved (RFC 2606): it never resolves.
+    fn placeholder(&self, port: u16) -> String {
+        format!("node-{}.moving.invalid:{port}", self.0.node)
+    }
+
+    /// Only if the member that is listed with the new address has left it: a node that is given a
+    /// duplicate by mistake keeps its old one.
+    async fn release_client_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
+        let (wanted, placeholder) = (&self.0.spec.client_address, self.placeholder(2));
+        if recorded.client_address == *wanted || recorded.client_address == placeholder {
+            return None;
+        }
+        let holder = self.with_catalog(|catalog| {
+            let mut members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
+            members.find(|node| node.spec.client_address == *wanted).map(|node| node.spec.clone())
+        });
+        let holder = holder.filter(|holder| self.0.raft.reachable(holder.node))?;
+        let address = self.0.raft.peer_address(holder.node, &holder.peer_address);
+        let response = self.identify(&address).await.ok()?;
+        let has_left = response.node_id == holder.node.0
+            && !response.client_address.is_empty()
+            && response.client_address != *wanted;
+        has_left.then(|| NodeSpec { client_address: placeholder, ..recorded.clone() })
+    }
+
+    /// Only if another member responds at the old address. Releases a changed client address too.
+    async fn release_peer_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
+        let mut spec = self.spec();
+        let wanted = [&spec.peer_address, &spec.client_address];
+        let is_blocked = self.with_catalog(|catalog| {
+            let members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
+            members.filter(|node| node.spec.node != spec.node).any(|node| {
+                wanted.contains(&&node.spec.peer_address)
+                    || wanted.contains(&&node.spec.client_address)
+            })
+        });
+        let old = &recorded.peer_address;
+        if !is_blocked || *old == spec.peer_address || *old == self.placeholder(1) {
+            return None;
+        }
+        let occupant = self.identify(old).await.ok()?;
+        if occupant.node_id == spec.node.0 || Some(occupant.cluster_id) != self.cluster_id() {
+            return None;
+        }
+        spec.peer_address = self.placeholder(1);
+        if spec.client_address != recorded.client_address {
+            spec.client_address = self.placeholder(2);
+        }
+        Some(spec)
+    }
+
+    /// A request that may take as long as a question may.
+    pub(super) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.set_timeout(self.0.options.call_timeout());
+        request
+    }
+
+    /// Waits for an answer no longer than a question may take.
+    pub(super) async fn within<T>(
+        &self,
+        call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    ) -> Result<T, Status> {
+        match tokio::time::timeout(self.0.options.call_timeout(), call).await {
+            Ok(answer) => answer.map(tonic::Response::into_inner),
+            Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Sets of partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kontiki_state::group::TopicPartition;
+use kontiki_storage::id::TopicId;
+use minicbor::decode::{Decoder, Error as DecodeError};
+use minicbor::encode::{Encoder, Error as EncodeError, Write};
+use minicbor::{Decode, Encode};
+
+/// Partitions of topics. As bytes, each topic with the numbers of its partitions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Partitions(pub BTreeSet<TopicPartition>);
+
+impl Partitions {
+    /// The numbers of the partitions, by topic.
+    #[must_use]
+    pub fn by_topic(&self) -> BTreeMap<TopicId, Vec<u32>> {
+        let mut topics: BTreeMap<TopicId, Vec<u32>> = BTreeMap::new();
+        for at in &self.0 {
+            topics.entry(at.topic).or_default().push(at.partition);
+        }
+        topics
+    }
+}
+
+impl FromIterator<TopicPartition> for Partitions {
+    fn from_iter<I: IntoIterator<Item = TopicPartition>>(partitions: I) -> Self {
+        Self(partitions.into_iter().collect())
+    }
+}
+
+impl<C> Encode<C> for Partitions {
+    fn encode<W: Write>(
+        &self,
+        e: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), EncodeError<W::Error>> {
+        let topics: BTreeMap<u64, Vec<u32>> =
+            self.by_topic().into_iter().map(|(topic, numbers)| (topic.0, numbers)).collect();
+        topics.encode(e, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Partitions {
+    fn decode(d: &mut Decoder<'b>, context: &mut C) -> Result<Self, DecodeError> {
+        let topics = BTreeMap::<u64, Vec<u32>>::decode(d, context)?;
+        let each = topics.into_iter().flat_map(|(topic, numbers)| {
+            let at = move |partition| TopicPartition { topic: TopicId(topic), partition };
+            numbers.into_iter().map(at)
+        });
+        Ok(each.collect())
+    }
+}
+
+/// Partitions that a member has, each since an epoch of the group: what it commits with an earlier
+/// one is not about them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Held(pub(crate) BTreeMap<TopicPartition, u32>);
+
+impl Held {
+    pub(crate) fn partitions(&self) -> Partitions {
+        self.0.keys().copied().collect()
+    }
+}
+
+impl<C> Encode<C> for Held {
+    fn encode<W: Write>(
+        &self,
+        e: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), EncodeError<W::Error>> {
+        let mut since: BTreeMap<u32, Partitions> = BTreeMap::new();
+        for (at, epoch) in &self.0 {
+            since.entry(*epoch).or_default().0.insert(*at);
+        }
+        since.encode(e, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Held {
+    fn decode(d: &mut Decoder<'b>, context: &mut C) -> Result<Self, DecodeError> {
+        let since = BTreeMap::<u32, Partitions>::decode(d, context)?;
+        let each = since
+            .into_iter()
+            .flat_map(|(epoch, partitions)| partitions.0.into_iter().map(move |at| (at, epoch)));
+        Ok(Self(each.collect()))
+    }
+}

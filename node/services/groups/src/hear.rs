@@ -1,0 +1,124 @@
+//! Asks a coordinator for a member, until it can answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_coordinator::{Answer, Ask, Beaten, Heartbeat, Partitions, TopicPartition};
+use kontiki_state::group::Committed;
+use kontiki_shards::{Code, Error, Kind, Routing};
+use kontiki_storage::id::TopicId;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use crate::Groups;
+
+/// What the coordinator said, with what the client has to know of it.
+pub(crate) struct Heard {
+    pub(crate) beaten: Beaten,
+    pub(crate) names: BTreeMap<TopicId, String>,
+    /// Where the group has come to in partitions that the client didn't have.
+    pub(crate) committed: BTreeMap<TopicPartition, Option<Committed>>,
+}
+
+/// Whether the coordinator may answer in a moment.
+pub(crate) fn passes(error: &Error) -> bool {
+    matches!(error.kind, Kind::NotLeader | Kind::Unavailable | Kind::Unknown)
+        || error.code == Code::THROTTLED
+}
+
+impl Groups {
+    /// A place among those that the coordinator tells of changes at once; `None`: it is on another
+    /// node, and there are too many of them.
+    pub(crate) fn hold(&self, group: &str) -> Option<OwnedSemaphorePermit> {
+        let is_here = self.coordinator(group).is_ok_and(|node| node == Some(self.node.id));
+        Arc::clone(&self.held).try_acquire_many_owned(u32::from(!is_here)).ok()
+    }
+
+    async fn heartbeat(&self, group: &str, beat: Heartbeat) -> Result<Beaten, Error> {
+        let answer = self.ask(group, Ask::Heartbeat(beat), Routing::Forward).await?;
+        let Answer::Beaten(beaten) = answer else { return Err(Self::misunderstood()) };
+        Ok(beaten)
+    }
+
+    /// Asks the coordinator, again until this time where it can't answer.
+    pub(crate) async fn hear(
+        &self,
+        group: &str,
+        beat: Heartbeat,
+        until: Instant,
+    ) -> Result<Heard, Error> {
+        let had = beat.owned.clone().unwrap_or_default();
+        let beaten = self.beat(group, beat, until).await?;
+        let names = self.names(&beaten.assignment).await;
+        let new = beaten.assignment.0.iter().filter(|at| !had.0.contains(at));
+        let mut committed: BTreeMap<_, _> = new.map(|at| (*at, None)).collect();
+        if !committed.is_empty() {
+            let wanted: Vec<TopicPartition> = committed.keys().copied().collect();
+            let read = || self.read_committed(group, Some(wanted.clone()), Routing::Forward);
+            for (at, found) in self.until(until, read).await? {
+                committed.insert(at, Some(found));
+            }
+        }
+        Ok(Heard { beaten, names, committed })
+    }
+
+    pub(crate) async fn beat(
+        &self,
+        group: &str,
+        beat: Heartbeat,
+        until: Instant,
+    ) -> Result<Beaten, Error> {
+        self.until(until, || self.heartbeat(group, beat.clone())).await
+    }
+
+    async fn until<T, F>(&self, until: Instant, ask: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let pause = Duration::from_millis(self.node.options.route.retry_ms);
+        loop {
+            match ask().await {
+                Err(error) if passes(&error) && Instant::now() < until => {
+                    if self.node.is_stopping() {
+                        return Err(error);
+                    }
+                    tracing::debug!(%error, "a group's coordinator is asked again");
+                    tokio::time::sleep(error.retry_after().unwrap_or(pause)).await;
+                }
+                done => return done,
+            }
+        }
+    }
+
+    /// The names of topics, as soon as this node has heard of them; those of deleted ones are left
+    /// out.
+    async fn names(&self, partitions: &Partitions) -> BTreeMap<TopicId, String> {
+        let topics: BTreeSet<TopicId> = partitions.0.iter().map(|at| at.topic).collect();
+        let mut versions = self.node.catalog.watch();
+        loop {
+            versions.mark_unchanged();
+            let (names, behind) = self.node.catalog.look(|catalog| {
+                let active = |id: &TopicId| catalog.topic(*id).filter(|topic| topic.is_active());
+                let name = |id: &TopicId| Some((*id, active(id)?.name.clone()));
+                let names: BTreeMap<TopicId, String> = topics.iter().filter_map(name).collect();
+                (names, topics.iter().any(|id| *id >= catalog.next_topic()))
+            });
+            if !behind || versions.changed().await.is_err() {
+                return names;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_passes_is_asked_again() {
+        let full = Error::new(Kind::Throttled, Code::GROUP_FULL, "");
+        assert!(!passes(&full));
+        assert!(passes(&Error::throttled("x", 1, 1)) && passes(&Error::not_leader("x", None)));
+    }
+}

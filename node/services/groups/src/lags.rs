@@ -1,0 +1,278 @@
+//! How far groups are behind, for `/metrics`: those whose shards this node leads.
+//!
+//! Their offsets are here, and most of their partitions are led elsewhere. So leaders are asked
+//! from time to time, about many partitions at once; it takes a fiftieth of a core at most. Only
+//! groups with members, the [recent](crate::recent) ones and those shown last time are read.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use kontiki_state::group::read;
+use kontiki_log::offsets::{At, Query};
+use kontiki_raft::Shard;
+use kontiki_shards::options::bounds;
+use kontiki_shards::{Error, Routing, leads};
+use kontiki_storage::id::ShardId;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::Groups;
+use crate::offsets::Position;
+use crate::recent::used_ms;
+
+/// Between two looks at all groups, at least.
+const EVERY: Duration = Duration::from_secs(10);
+/// ... and so long for each group with members, where that is more.
+const FOR_EACH: Duration = Duration::from_millis(30);
+/// ... and after each question, so many times as long as it took.
+const REST: u32 = 50;
+/// Groups that are read in one step.
+const PAGE: usize = 100;
+/// One in so many places is reserved for groups that are behind and have no members: their
+/// consumers may have crashed.
+const RESERVED_PART: usize = 10;
+
+/// What a group hasn't read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Behind {
+    records: u64,
+    /// When the oldest of them was stored, in milliseconds since 1970.
+    oldest_ms: Option<i64>,
+    /// Not all leaders have answered.
+    unknown: bool,
+    has_members: bool,
+    /// It has had members at some time.
+    was_joined: bool,
+    /// The time of its last commit or change of members.
+    used_ms: i64,
+}
+
+type Found = BTreeMap<(ShardId, String), Behind>;
+
+/// The results of the last round.
+#[derive(Debug, Default)]
+pub(crate) struct Lags {
+    /// The groups that are shown, and how many are not.
+    shown: Mutex<(Found, usize)>,
+    /// Starts the next round early.
+    pub(crate) refresh: Notify,
+}
+
+/// Ends never.
+pub(crate) async fn run(groups: &Arc<Groups>) {
+    let every = EVERY.min(Duration::from_millis(groups.node.options.timers.expiry_check_ms));
+    let max = groups.node.options.groups.gauges_max;
+    // Candidates from the last round, so that newer groups cannot push out one that is behind.
+    let mut kept: BTreeSet<(ShardId, String)> = BTreeSet::new();
+    loop {
+        let mut names: BTreeSet<(ShardId, String)> = groups.kept_names().into_iter().collect();
+        names.extend(groups.recent.latest());
+        names.extend(kept.iter().cloned());
+        let mut found = Found::new();
+        for shard in groups.node.led() {
+            if let Err(error) = of_shard(groups, &shard, &names, &mut found).await {
+                tracing::debug!(shard = %shard.id(), %error, "groups of a shard aren't shown");
+                found.retain(|(id, _), _| *id != shard.id());
+            }
+        }
+        let active = found.values().filter(|one| one.has_members).count();
+        let pause = every.max(FOR_EACH * u32::try_from(active).unwrap_or(u32::MAX));
+        kept.retain(|key| found.get(key).is_some_and(|one| one.unknown));
+        let shown = select(found, max);
+        kept = kept.into_iter().take(max).chain(shown.keys().cloned()).collect();
+        let omitted = groups.recent.count().saturating_sub(shown.len());
+        *groups.lags.shown.lock().unwrap_or_else(PoisonError::into_inner) = (shown, omitted);
+        let _ = tokio::time::timeout(pause, groups.lags.refresh.notified()).await;
+    }
+}
+
+/// At most `max` groups: those with members that are furthest behind, then those without that are
+/// behind, then the others. Among those without members, the last used come first.
+fn select(found: Found, max: usize) -> Found {
+    // Unknown is not zero.
+    let known = found.into_iter().filter(|(_, one)| !one.unknown);
+    let (mut active, mut idle): (Vec<_>, Vec<_>) = known.partition(|(_, one)| one.has_members);
+    active.sort_by_key(|(_, one)| Reverse(one.records));
+    idle.sort_by_key(|(_, one)| (one.records == 0, Reverse(one.used_ms)));
+    let idle_behind = idle.iter().filter(|(_, one)| one.records > 0).count();
+    active.truncate(max - idle_behind.min(max / RESERVED_PART));
+    let may_have_crashed = |(_, one): &mut (_, Behind)| one.was_joined && one.records > 0;
+    let crashed: Vec<_> = idle.extract_if(.., may_have_crashed).take(max / RESERVED_PART).collect();
+    active.into_iter().chain(crashed).chain(idle).take(max).collect()
+}
+
+async fn of_shard(
+    groups: &Groups,
+    shard: &Shard,
+    names: &BTreeSet<(ShardId, String)>,
+    found: &mut Found,
+) -> Result<(), Error> {
+    let mut positions: Vec<(String, Position)> = Vec::new();
+    let id = shard.id();
+    let names: Vec<&String> = names.iter().filter(|key| key.0 == id).map(|key| &key.1).collect();
+    for name in names {
+        let (head, committed) = {
+            let (view, space) = shard.view();
+            let Some((head, _)) = read::group(view.as_ref(), space, name)? else { continue };
+            (head, read::all_committed(view.as_ref(), space, name)?)
+        };
+        let (has_members, used_ms) = (head.members > 0, used_ms(&head, &committed));
+        let was_joined = head.epoch > 0;
+        let behind = Behind { has_members, was_joined, used_ms, ..Behind::default() };
+        found.insert((id, name.clone()), behind);
+        let named = groups.named(committed).into_iter();
+        positions.extend(named.map(|position| (name.clone(), position)));
+        while positions.len() >= bounds::PARTITIONS_MAX {
+            let some = positions.drain(..bounds::PARTITIONS_MAX).collect();
+            ask(groups, id, some, found).await?;
+        }
+        if found.len().is_multiple_of(PAGE) {
+            tokio::task::yield_now().await;
+        }
+    }
+    if positions.is_empty() {
+        return Ok(());
+    }
+    ask(groups, id, positions, found).await
+}
+
+/// Adds what is unread in these partitions.
+async fn ask(
+    groups: &Groups,
+    shard: ShardId,
+    positions: Vec<(String, Position)>,
+    found: &mut Found,
+) -> Result<(), Error> {
+    let begun = Instant::now();
+    let asked = |at: fn(&Position) -> At| {
+        let query = |(_, one): &(String, Position)| Query {
+            topic: one.topic.clone(),
+            partition: one.partition,
+            at: at(one),
+        };
+        groups.log.list_offsets(positions.iter().map(query).collect(), Routing::Forward)
+    };
+    let next = |one: &Position| At::Offset(one.committed.as_ref().map_or(0, |its| its.offset));
+    let (ends, unread) = tokio::try_join!(asked(|_| At::Latest), asked(next))?;
+    for (((group, _), end), unread) in positions.into_iter().zip(ends).zip(unread) {
+        let behind = found.entry((shard, group)).or_default();
+        let (Ok(end), Ok(unread)) = (end, unread) else {
+            behind.unknown = true;
+            continue;
+        };
+        if let (Some((end, _)), Some((first, stored_ms))) = (end.offset, unread.offset)
+            && end > first
+        {
+            behind.records += end - first;
+            behind.oldest_ms = behind.oldest_ms.into_iter().chain(stored_ms).min();
+        }
+    }
+    tokio::time::sleep(begun.elapsed() * REST).await;
+    Ok(())
+}
+
+/// For `/metrics`.
+pub(crate) struct ShowLags(pub(crate) Weak<Groups>);
+
+impl fmt::Debug for ShowLags {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ShowLags").finish_non_exhaustive()
+    }
+}
+
+impl ShowLags {
+    /// Names, records and seconds of the groups that are shown, and how many are not.
+    fn figures(groups: &Groups) -> (Vec<(String, u64, u64)>, usize) {
+        let node = &groups.node;
+        let (found, omitted) =
+            groups.lags.shown.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        // One that has moved away since is shown by its new leader.
+        let is_here = |id: ShardId| node.raft.shard(id).is_some_and(|shard| leads(&shard));
+        let shown = found.into_iter().filter(|((id, _), _)| is_here(*id));
+        let now_ms = node.time_ms();
+        let figures = shown.map(|((_, name), behind)| {
+            let age_ms = behind.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
+            (name, behind.records, u64::try_from(age_ms / 1_000).unwrap_or(0))
+        });
+        let mut figures: Vec<_> = figures.collect();
+        figures.sort();
+        (figures, omitted)
+    }
+}
+
+impl Collector for ShowLags {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let (figures, omitted) =
+            self.0.upgrade().map(|groups| Self::figures(&groups)).unwrap_or_default();
+        let help = "Records that a consumer group hasn't read yet, of groups that this node \
+                    coordinates";
+        let name = "broker_group_behind_records";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (group, records, _) in &figures {
+            let labels = [("group", group.as_str())];
+            ConstGauge::new(*records).encode(family.encode_family(&labels)?)?;
+        }
+        let help = "Age of the oldest of these records";
+        let name = "broker_group_behind_seconds";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (group, _, seconds) in &figures {
+            let labels = [("group", group.as_str())];
+            ConstGauge::new(*seconds).encode(family.encode_family(&labels)?)?;
+        }
+        let help = "Consumer groups that this node coordinates and whose lag is not shown";
+        let family =
+            encoder.encode_descriptor("broker_groups_omitted", help, None, MetricType::Gauge)?;
+        ConstGauge::new(omitted as u64).encode(family)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(groups: Vec<(String, Behind)>, max: usize) -> Vec<String> {
+        let found = groups.into_iter().map(|(name, one)| ((ShardId(1), name), one)).collect();
+        select(found, max).into_keys().map(|(_, name)| name).collect()
+    }
+
+    fn group(name: &str, has_members: bool, used_ms: i64, records: u64) -> (String, Behind) {
+        (name.to_owned(), Behind { records, has_members, used_ms, ..Behind::default() })
+    }
+
+    #[test]
+    fn members_come_first_and_then_recent_use() {
+        let groups = vec![
+            group("abandoned", false, 5, 1_000),
+            group("active", true, 1, 0),
+            group("crashed", false, 9, 1),
+        ];
+        assert_eq!(selected(groups.clone(), 1), ["active"]);
+        assert_eq!(selected(groups, 2), ["active", "crashed"]);
+    }
+
+    #[test]
+    fn newer_groups_without_members_do_not_hide_a_crashed_group() {
+        for (was_joined, records_of_newer) in [(false, 0), (true, 0), (true, 50)] {
+            let newer = (0..100).map(|n| group(&format!("g{n}"), false, 9, records_of_newer));
+            let (name, behind) = group("crashed", false, 5, 1);
+            let shown =
+                selected(newer.chain([(name, Behind { was_joined, ..behind })]).collect(), 100);
+            assert_eq!((shown.len(), shown[0].as_str()), (100, "crashed"));
+        }
+    }
+
+    #[test]
+    fn a_crashed_group_is_shown_among_many_with_members() {
+        let mut groups: Vec<_> = (0..20).map(|n| group(&format!("g{n}"), true, 9, n)).collect();
+        groups.extend([group("crashed", false, 5, 1), group("done", false, 7, 0)]);
+        let shown = selected(groups, 10);
+        assert_eq!((shown.len(), shown[0].as_str()), (10, "crashed"));
+    }
+}

@@ -1,0 +1,243 @@
+//! How far groups have come.
+
+use std::collections::BTreeMap;
+
+use kontiki_coordinator::{Committer, TopicPartition};
+use kontiki_state::group::{Commit, Committed, OFFSETS_MAX};
+use kontiki_log::offsets::{At, Query};
+use kontiki_shards::options::bounds;
+use kontiki_shards::{Code, Error, Kind, Routing};
+use kontiki_storage::id::TopicId;
+
+use crate::Groups;
+use crate::question::{Told, What};
+
+/// An offset that a group wants to begin with next time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Offset {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: u32,
+    /// The next record that it wants.
+    pub offset: u64,
+    /// Leader epoch of the record before, where it is known.
+    pub leader_epoch: Option<u32>,
+    /// Whatever the client wants to note with it.
+    pub metadata: String,
+}
+
+impl Offset {
+    /// Committing it removes the offset, as a negative one does for Kafka's clients.
+    pub const NONE: u64 = u64::MAX;
+}
+
+/// How far a group is in a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Position {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: u32,
+    /// What it has committed; `None`: nothing.
+    pub committed: Option<Committed>,
+}
+
+/// How far a group is behind in a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Lag {
+    /// How far it is.
+    pub position: Position,
+    /// Where the partition begins and ends.
+    pub range: Result<(u64, u64), Error>,
+    /// When the oldest record that it hasn't read was appended, in milliseconds since 1970.
+    pub oldest_ms: Option<i64>,
+}
+
+impl Lag {
+    /// Records that it hasn't read; `None`: that isn't known.
+    #[must_use]
+    pub fn records(&self) -> Option<u64> {
+        let (start, end) = *self.range.as_ref().ok()?;
+        let from = self.position.committed.as_ref().map_or(start, |one| one.offset);
+        Some(end.saturating_sub(from.max(start)))
+    }
+}
+
+impl Groups {
+    /// Commits offsets: one answer for each, in their order.
+    ///
+    /// # Errors
+    /// Too many of them; or whoever commits may not, and nothing is committed.
+    pub async fn commit(
+        &self,
+        group: &str,
+        by: Committer,
+        offsets: Vec<Offset>,
+        routing: Routing,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        if offsets.len() > OFFSETS_MAX {
+            let expected = format!("at most {OFFSETS_MAX}");
+            return Err(Error::invalid("the number of offsets", offsets.len(), &expected));
+        }
+        let mut commits = Vec::with_capacity(offsets.len());
+        let mut outcomes = Vec::with_capacity(offsets.len());
+        for offset in offsets {
+            outcomes.push(self.located(&offset).map(|at| {
+                let Offset { offset, leader_epoch, metadata, .. } = offset;
+                commits.push(Commit { at, offset, leader_epoch, metadata });
+            }));
+        }
+        match self.ask_leader(group, What::Commit { by, offsets: commits }, routing).await? {
+            Told::Done => Ok(outcomes),
+            Told::Answer(_) | Told::Committed(_) | Told::Listed(_) => Err(Self::misunderstood()),
+        }
+    }
+
+    fn located(&self, offset: &Offset) -> Result<TopicPartition, Error> {
+        let Offset { topic, partition, metadata, .. } = offset;
+        let limit = bounds::OFFSET_METADATA_BYTES_MAX;
+        if metadata.len() > limit {
+            let detail = format!(
+                "{topic}/{partition}: metadata of {} bytes with an offset, more than {limit}: \
+                 shorten it",
+                metadata.len()
+            );
+            return Err(Error::new(Kind::Invalid, Code::OFFSET_METADATA, detail));
+        }
+        let place = self.node.catalog.place(topic, *partition)?;
+        Ok(TopicPartition { topic: place.topic, partition: *partition })
+    }
+
+    /// How far a group has come: in these partitions, in their order, or in all in which it has
+    /// committed anything.
+    ///
+    /// # Errors
+    /// Its leader can't be asked.
+    pub async fn committed(
+        &self,
+        group: &str,
+        wanted: Option<Vec<(String, u32)>>,
+        routing: Routing,
+    ) -> Result<Vec<Position>, Error> {
+        // An old catalog would hide the offsets of new topics, and the consumer would skip records.
+        self.node.ensure_current_catalog(self.node.default_deadline()).await?;
+        let Some(wanted) = wanted else {
+            let found = self.read_committed(group, None, routing).await?;
+            let mut positions = self.named(found);
+            positions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+            return Ok(positions);
+        };
+        let places: Vec<Option<TopicPartition>> = wanted
+            .iter()
+            .map(|(topic, partition)| {
+                let place = self.node.catalog.place(topic, *partition).ok()?;
+                Some(TopicPartition { topic: place.topic, partition: *partition })
+            })
+            .collect();
+        let asked = places.iter().flatten().copied().collect();
+        let found = self.read_committed(group, Some(asked), routing).await?;
+        let found: BTreeMap<TopicPartition, Committed> = found.into_iter().collect();
+        let position = |((topic, partition), at): ((String, u32), Option<TopicPartition>)| {
+            let committed = at.and_then(|at| found.get(&at).cloned());
+            Position { topic, partition, committed }
+        };
+        Ok(wanted.into_iter().zip(places).map(position).collect())
+    }
+
+    pub(crate) async fn read_committed(
+        &self,
+        group: &str,
+        wanted: Option<Vec<TopicPartition>>,
+        routing: Routing,
+    ) -> Result<Vec<(TopicPartition, Committed)>, Error> {
+        match self.ask_leader(group, What::Committed(wanted), routing).await? {
+            Told::Committed(found) => Ok(found),
+            Told::Answer(_) | Told::Done | Told::Listed(_) => Err(Self::misunderstood()),
+        }
+    }
+
+    /// With the names of their topics; those of deleted ones are left out.
+    pub(crate) fn named(&self, found: Vec<(TopicPartition, Committed)>) -> Vec<Position> {
+        let mut names: BTreeMap<TopicId, Option<String>> = BTreeMap::new();
+        self.node.catalog.look(|catalog| {
+            let name = |topic: TopicId| {
+                let known = catalog.topic(topic).filter(|topic| topic.is_active());
+                known.map(|topic| topic.name.clone())
+            };
+            let position = |(at, committed): (TopicPartition, Committed)| {
+                let topic = names.entry(at.topic).or_insert_with(|| name(at.topic)).clone()?;
+                Some(Position { topic, partition: at.partition, committed: Some(committed) })
+            };
+            found.into_iter().filter_map(position).collect()
+        })
+    }
+
+    /// Forgets how far a group has come in some partitions, if it has no members.
+    ///
+    /// # Errors
+    /// It has members, doesn't exist, or its leader can't be asked.
+    pub async fn forget(
+        &self,
+        group: &str,
+        partitions: Vec<(String, u32)>,
+        routing: Routing,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        let place = |(topic, partition): &(String, u32)| {
+            let place = self.node.catalog.place(topic, *partition)?;
+            Ok(TopicPartition { topic: place.topic, partition: *partition })
+        };
+        let places: Vec<Result<TopicPartition, Error>> = partitions.iter().map(place).collect();
+        let there = places.iter().filter_map(|at| at.as_ref().ok()).copied().collect();
+        match self.ask_leader(group, What::Forget(there), routing).await? {
+            Told::Done => Ok(places.into_iter().map(|at| at.map(drop)).collect()),
+            Told::Answer(_) | Told::Committed(_) | Told::Listed(_) => Err(Self::misunderstood()),
+        }
+    }
+
+    /// How far a group is behind in partitions after this one, a page; and whether more follow.
+    ///
+    /// # Errors
+    /// Its leader can't be asked.
+    pub async fn lag(
+        &self,
+        group: &str,
+        after: Option<(String, u32)>,
+    ) -> Result<(Vec<Lag>, bool), Error> {
+        let mut positions = self.committed(group, None, Routing::Forward).await?;
+        if let Some((topic, partition)) = after {
+            let after = (topic.as_str(), partition);
+            positions.retain(|one| (one.topic.as_str(), one.partition) > after);
+        }
+        let more = positions.len() > bounds::PARTITIONS_MAX;
+        positions.truncate(bounds::PARTITIONS_MAX);
+        Ok((self.lags(positions).await?, more))
+    }
+
+    async fn lags(&self, positions: Vec<Position>) -> Result<Vec<Lag>, Error> {
+        let mut lags = Vec::with_capacity(positions.len());
+        for some in positions.chunks(bounds::PARTITIONS_MAX) {
+            let asked = |at: fn(&Position) -> At| {
+                let query = |one: &Position| Query {
+                    topic: one.topic.clone(),
+                    partition: one.partition,
+                    at: at(one),
+                };
+                self.log.list_offsets(some.iter().map(query).collect(), Routing::Forward)
+            };
+            let next = |one: &Position| {
+                At::Offset(one.committed.as_ref().map_or(0, |committed| committed.offset))
+            };
+            let (starts, ends, unread) =
+                tokio::try_join!(asked(|_| At::Earliest), asked(|_| At::Latest), asked(next))?;
+            for (((position, start), end), unread) in some.iter().zip(starts).zip(ends).zip(unread)
+            {
+                let offset = |found: kontiki_log::offsets::Found| found.offset.map_or(0, |it| it.0);
+                let range = start.and_then(|start| Ok((offset(start), offset(end?))));
+                let oldest_ms = unread.ok().and_then(|found| found.offset).and_then(|it| it.1);
+                lags.push(Lag { position: position.clone(), range, oldest_ms });
+            }
+        }
+        Ok(lags)
+    }
+}

@@ -1,0 +1,143 @@
+//! What is asked of the leader of a group's shard, as bytes between nodes: one version byte, then
+//! CBOR with numbers that are only ever appended to.
+
+use std::time::Duration;
+
+use kontiki_coordinator::{Answer, Ask, Committer, Heartbeat};
+use kontiki_state::codec;
+use kontiki_state::group::{Commit, Committed, Head, TopicPartition};
+use kontiki_shards::wire::{Request, Response};
+use kontiki_shards::{Error, Routing};
+use kontiki_storage::id::ShardId;
+use minicbor::{Decode, Encode};
+use tokio::time::Instant;
+
+use crate::Groups;
+
+const VERSION: u8 = 1;
+/// A member may wait so long for the leader of its group to say who gets what.
+const SYNC: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct Question {
+    /// Which group; of a list: the name after which it begins.
+    #[n(0)]
+    pub(crate) group: String,
+    #[n(1)]
+    pub(crate) what: What,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) enum What {
+    /// Of its coordinator.
+    #[n(0)]
+    Ask(#[n(0)] Ask),
+    /// Note how far it has come.
+    #[n(1)]
+    Commit {
+        #[n(0)]
+        by: Committer,
+        #[n(1)]
+        offsets: Vec<Commit>,
+    },
+    /// How far has it come? In these partitions; `None`: in all.
+    #[n(2)]
+    Committed(#[n(0)] Option<Vec<TopicPartition>>),
+    /// Forget how far it has come, if it has no members.
+    #[n(3)]
+    Forget(#[n(0)] Vec<TopicPartition>),
+    /// Delete it, if it has no members.
+    #[n(4)]
+    Delete,
+    /// The groups of the shard; at most so many.
+    #[n(5)]
+    List(#[n(0)] u32),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) enum Told {
+    #[n(0)]
+    Answer(#[n(0)] Answer),
+    #[n(1)]
+    Committed(#[n(0)] Vec<(TopicPartition, Committed)>),
+    #[n(2)]
+    Done,
+    #[n(3)]
+    Listed(#[n(0)] Vec<(String, Head)>),
+}
+
+impl What {
+    /// So long it may take to answer, on top of what any call may take.
+    fn wait(&self) -> Duration {
+        let ms = |ms: u32| Duration::from_millis(ms.into());
+        match self {
+            Self::Ask(Ask::Join(join)) => ms(join.rebalance_ms),
+            Self::Ask(Ask::Heartbeat(Heartbeat { wait_ms, .. })) => ms(*wait_ms),
+            Self::Ask(Ask::Sync(_)) => SYNC,
+            Self::Ask(
+                Ask::Beat(_) | Ask::Leave(_) | Ask::Commit { .. } | Ask::Describe | Ask::Change,
+            )
+            | Self::Commit { .. }
+            | Self::Committed(_)
+            | Self::Forget(_)
+            | Self::Delete
+            | Self::List(_) => Duration::ZERO,
+        }
+    }
+
+    /// Done twice, it is as if it were done once: it may be asked again where an answer is lost.
+    fn may_repeat(&self) -> bool {
+        match self {
+            Self::Ask(Ask::Heartbeat(beat)) => !beat.member.is_empty(),
+            Self::Ask(Ask::Beat(_) | Ask::Describe | Ask::Change | Ask::Commit { .. })
+            | Self::Commit { .. }
+            | Self::Committed(_)
+            | Self::Forget(_)
+            | Self::List(_) => true,
+            Self::Ask(Ask::Join(_) | Ask::Sync(_) | Ask::Leave(_)) | Self::Delete => false,
+        }
+    }
+}
+
+impl Question {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        Ok(codec::decode(VERSION, bytes)?)
+    }
+}
+
+impl From<Told> for Response {
+    fn from(told: Told) -> Self {
+        Self::Group(codec::encode(VERSION, &told).into())
+    }
+}
+
+impl Groups {
+    /// Asks the leader of a group's shard.
+    pub(crate) async fn ask_leader(
+        &self,
+        group: &str,
+        what: What,
+        routing: Routing,
+    ) -> Result<Told, Error> {
+        let shard = self.shard_of(group)?;
+        self.ask_shard(shard, Question { group: group.to_owned(), what }, routing).await
+    }
+
+    pub(crate) async fn ask_shard(
+        &self,
+        shard: ShardId,
+        question: Question,
+        routing: Routing,
+    ) -> Result<Told, Error> {
+        let deadline: Instant = self.node.default_deadline() + question.what.wait();
+        let once = !question.what.may_repeat();
+        let request = Request::Group { asked: codec::encode(VERSION, &question).into(), once };
+        let (response, _) = self.node.read(shard, request, deadline, routing).await?;
+        let Response::Group(bytes) = response else { return Err(Self::misunderstood()) };
+        Ok(codec::decode(VERSION, &bytes)?)
+    }
+
+    pub(crate) fn misunderstood() -> Error {
+        Error::internal("the answer of a group's leader doesn't fit the question")
+    }
+}

@@ -1,0 +1,54 @@
+//! Answers what is asked of the leader of a shard about its groups.
+
+use std::sync::Arc;
+
+use kontiki_state::group::read;
+use kontiki_shards::reading::{Answer, Reading};
+use kontiki_shards::wire::Response;
+use kontiki_shards::{Error, leads};
+use kontiki_storage::View;
+use kontiki_storage::key::Space;
+
+use crate::Groups;
+use crate::question::{Question, Told, What};
+
+impl Groups {
+    /// Answers another node, or this one.
+    ///
+    /// # Errors
+    /// This node doesn't lead the shard, or the group's coordinator refuses.
+    pub async fn serve(
+        self: &Arc<Self>,
+        reading: &Reading<'_>,
+        question: &[u8],
+    ) -> Result<Answer, Error> {
+        let Question { group, what } = Question::decode(question)?;
+        let told = match what {
+            What::List(limit) => {
+                let look = |view: &dyn View, space: Space| {
+                    read::groups(view, space, &group, limit as usize)
+                };
+                Told::Listed(reading.current(look).await?)
+            }
+            What::Committed(Some(partitions)) => {
+                let look = |view: &dyn View, space: Space| {
+                    read::committed(view, space, &group, &partitions)
+                };
+                let found = partitions.iter().copied().zip(reading.current(look).await?);
+                Told::Committed(found.filter_map(|(at, one)| Some((at, one?))).collect())
+            }
+            What::Committed(None) => {
+                let look = |view: &dyn View, space: Space| read::all_committed(view, space, &group);
+                Told::Committed(reading.current(look).await?)
+            }
+            what @ (What::Ask(_) | What::Commit { .. } | What::Forget(_) | What::Delete) => {
+                if !leads(reading.replica) {
+                    let (shard, leader) = (reading.replica.id(), None);
+                    return Err(Error::not_leader(&format!("shard {shard}"), leader));
+                }
+                self.ask_keeper(reading, group, what).await?
+            }
+        };
+        Ok(Response::from(told).into())
+    }
+}

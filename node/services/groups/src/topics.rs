@@ -1,0 +1,152 @@
+//! The topics that there are, for coordinators.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kontiki_access::readable_topics;
+use kontiki_coordinator::{Pattern, PatternSyntax, Topics};
+use kontiki_state::catalog::access::Access;
+use kontiki_state::catalog::{Catalog, Topic};
+use kontiki_routing::Syntax;
+use kontiki_shards::{CatalogCopy, Seen};
+use kontiki_storage::id::TopicId;
+use regex::RegexBuilder;
+
+/// What a compiled pattern may take.
+const PATTERN_BYTES_MAX: usize = 1 << 20;
+
+/// Patterns whose matches are cached; the cache is emptied when it is full.
+const CACHED_MAX: usize = 256;
+
+/// Those of this node's copy of the catalog; queues are none.
+pub(crate) struct CatalogTopics<'a> {
+    pub(crate) catalog: &'a CatalogCopy,
+    pub(crate) index: &'a Mutex<TopicIndex>,
+}
+
+/// The topics without the queues, and the matches of patterns. All groups of a node share it, and a
+/// change of the catalog that concerns neither topics nor rights leaves it valid.
+#[derive(Default)]
+pub(crate) struct TopicIndex {
+    catalog_version: u64,
+    /// Topics below this id have been looked at.
+    next_topic: u64,
+    /// The number of partitions of each topic.
+    topics: BTreeMap<TopicId, u32>,
+    access: Arc<Access>,
+    /// Rises when `topics` or `access` changes.
+    version: u64,
+    matches: HashMap<Pattern, Vec<(TopicId, u32)>>,
+}
+
+fn counted(topic: &Topic) -> Option<(TopicId, u32)> {
+    let count = u32::try_from(topic.partitions.len()).ok()?;
+    (topic.is_active() && topic.queue.is_none()).then_some((topic.topic, count))
+}
+
+impl TopicIndex {
+    fn update(&mut self, catalog: &Catalog) {
+        if self.catalog_version == catalog.version().0 {
+            return;
+        }
+        self.catalog_version = catalog.version().0;
+        let mut changed = !Arc::ptr_eq(&self.access, catalog.access());
+        self.access = Arc::clone(catalog.access());
+        self.topics.retain(|id, count| {
+            let now = catalog.topic(*id).and_then(counted).map(|(_, count)| count);
+            changed |= now != Some(*count);
+            *count = now.unwrap_or(0);
+            now.is_some()
+        });
+        for (id, count) in catalog.topics_from(TopicId(self.next_topic)).filter_map(counted) {
+            changed |= self.topics.insert(id, count) != Some(count);
+        }
+        self.next_topic = catalog.next_topic().0;
+        if changed {
+            self.version += 1;
+            self.matches.clear();
+        }
+    }
+}
+
+impl CatalogTopics<'_> {
+    fn current(&self) -> MutexGuard<'_, TopicIndex> {
+        let mut index = self.index.lock().unwrap_or_else(PoisonError::into_inner);
+        self.catalog.look(|catalog| index.update(catalog));
+        index
+    }
+}
+
+impl Topics for CatalogTopics<'_> {
+    fn version(&self) -> u64 {
+        self.current().version
+    }
+
+    fn named(&self, name: &str) -> Option<(TopicId, u32)> {
+        self.catalog.look(|catalog| catalog.topic_named(name).and_then(counted))
+    }
+
+    fn matching(&self, pattern: &Pattern) -> Option<Vec<(TopicId, u32)>> {
+        let mut index = self.current();
+        if let Some(found) = index.matches.get(pattern) {
+            return Some(found.clone());
+        }
+        let matches = matcher(pattern)?;
+        let readable = pattern.reader.as_ref().map_or_else(Seen::all, |reader| {
+            readable_topics(&index.access, &reader.user, &reader.roles)
+        });
+        let found: Vec<(TopicId, u32)> = self.catalog.look(|catalog| {
+            let all = index.topics.keys().filter_map(|id| catalog.topic(*id));
+            let all = all.filter(|topic| matches(&topic.name) && readable.has(&topic.name));
+            all.filter_map(counted).collect()
+        });
+        if index.matches.len() >= CACHED_MAX {
+            index.matches.clear();
+        }
+        index.matches.insert(pattern.clone(), found.clone());
+        Some(found)
+    }
+}
+
+/// Says of a name whether it matches.
+type Matcher = Box<dyn Fn(&str) -> bool>;
+
+/// A pattern, compiled; `None`: it can't be understood.
+pub(crate) fn matcher(pattern: &Pattern) -> Option<Matcher> {
+    let syntax = match pattern.syntax {
+        PatternSyntax::Regex => {
+            let whole = format!("^(?:{})$", pattern.text);
+            let mut regex = RegexBuilder::new(&whole);
+            let regex = regex.size_limit(PATTERN_BYTES_MAX).build().ok()?;
+            return Some(Box::new(move |name| regex.is_match(name)));
+        }
+        PatternSyntax::Amqp => Syntax::Amqp,
+        PatternSyntax::Nats => Syntax::Nats,
+    };
+    let pattern = kontiki_routing::Pattern::compile(&pattern.text, syntax).ok()?;
+    Some(Box::new(move |name| pattern.matches(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_is_for_the_whole_name() {
+        let rows = [
+            (PatternSyntax::Regex, "orders.*", "orders.eu", true),
+            (PatternSyntax::Regex, "orders", "orders.eu", false),
+            (PatternSyntax::Regex, "a|b", "ab", false),
+            (PatternSyntax::Amqp, "orders.*", "orders.eu", true),
+            (PatternSyntax::Amqp, "orders.*", "orders.eu.de", false),
+            (PatternSyntax::Nats, "orders.>", "orders.eu.de", true),
+        ];
+        for (syntax, text, name, expected) in rows {
+            let pattern = Pattern { text: text.to_owned(), syntax, reader: None };
+            let matches = matcher(&pattern).expect("it can be understood");
+            assert_eq!(matches(name), expected, "{text} {name}");
+        }
+        let pattern = Pattern { text: "(".to_owned(), syntax: PatternSyntax::Regex, reader: None };
+        assert!(matcher(&pattern).is_none());
+    }
+}

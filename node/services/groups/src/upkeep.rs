@@ -1,0 +1,114 @@
+//! Groups that nobody uses any more are forgotten, and offsets of topics that are deleted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_state::group::{Command, Committed, Head, OFFSETS_MAX, TopicPartition, read};
+use kontiki_raft::Shard;
+use kontiki_shards::{Error, leads};
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+use crate::Groups;
+use crate::recent::used_ms;
+
+/// Groups looked at in one step.
+const PAGE: usize = 100;
+/// A shard that this node has begun to lead is scanned within this time.
+const POLL: Duration = Duration::from_secs(5);
+/// Groups that are scanned per `timers.expiry_check_ms`. More groups make scans rarer, so that
+/// their cost stays the same.
+const GROUPS_PER_CHECK: usize = 1_000;
+
+/// Ends never.
+pub(crate) async fn run(groups: &Arc<Groups>) {
+    let every = Duration::from_millis(groups.node.options.timers.expiry_check_ms);
+    // The term and the time of each shard's last scan.
+    let mut scanned: BTreeMap<ShardId, (u64, Instant)> = BTreeMap::new();
+    loop {
+        let led = groups.node.led();
+        let is_led = |id: ShardId| led.iter().any(|shard| shard.id() == id);
+        scanned.retain(|id, _| is_led(*id));
+        groups.recent.retain(is_led);
+        let checks = groups.recent.count().div_ceil(GROUPS_PER_CHECK).max(1);
+        let pause = every.saturating_mul(u32::try_from(checks).unwrap_or(u32::MAX));
+        for shard in &led {
+            let term = shard.role().term;
+            let last = scanned.get(&shard.id()).copied().filter(|(known, _)| *known == term);
+            if last.is_some_and(|(_, at)| at.elapsed() < pause) {
+                continue;
+            }
+            if let Err(error) = scan(groups, shard).await {
+                // Retried soon: until a scan ends, the lag metrics miss the groups after the error.
+                tracing::debug!(shard = %shard.id(), %error, "groups are kept for now");
+                continue;
+            }
+            scanned.insert(shard.id(), (term, Instant::now()));
+            if last.is_none() {
+                groups.lags.refresh.notify_one();
+            }
+        }
+        tokio::time::sleep(every.min(POLL)).await;
+    }
+}
+
+/// Looks at all groups of a shard.
+async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
+    let (mut after, mut count) = (String::new(), 0_usize);
+    while leads(shard) {
+        let (view, space) = shard.view();
+        let found = read::groups(view.as_ref(), space, &after, PAGE)?;
+        let is_last = found.len() < PAGE;
+        for (name, head) in found {
+            let committed = read::all_committed(view.as_ref(), space, &name)?;
+            let command = due(groups, name.clone(), &head, &committed);
+            let is_end = matches!(command, Some(Command::Delete { .. }));
+            if head.members > 0 {
+                // Members that died with the former coordinator never ask this one.
+                groups.wake(shard, &name);
+            } else if is_end {
+                groups.recent.remove(shard.id(), &name);
+            } else {
+                groups.recent.record_use(shard.id(), &name, used_ms(&head, &committed));
+            }
+            if let Some(command) = command {
+                let deadline = groups.node.default_deadline();
+                // Where somebody has changed it since, nothing happens.
+                groups.node.ask_group(shard.id(), command, deadline).await?;
+                groups.metrics.forgotten.inc_by(is_end.into());
+            }
+            count += usize::from(!is_end);
+            after = name;
+        }
+        if is_last {
+            groups.recent.update_count(shard.id(), |_| count);
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+fn due(
+    groups: &Groups,
+    group: String,
+    head: &Head,
+    committed: &[(TopicPartition, Committed)],
+) -> Option<Command> {
+    let (node, version) = (&groups.node, head.version);
+    let kept_until = used_ms(head, committed).saturating_add(node.options.groups.retention_ms);
+    if head.members == 0 && kept_until <= node.time_ms() {
+        return Some(Command::Delete { group, version });
+    }
+    let is_gone = |at: &TopicPartition| {
+        node.catalog.look(|catalog| {
+            // A copy that lags behind doesn't know new topics yet: their ids are higher.
+            let is_known = catalog.topic(at.topic).is_some_and(|topic| topic.is_active());
+            !is_known && at.topic < catalog.next_topic()
+        })
+    };
+    let gone = committed.iter().map(|(at, _)| *at).filter(is_gone).take(OFFSETS_MAX);
+    let partitions: Vec<TopicPartition> = gone.collect();
+    (!partitions.is_empty()).then_some(Command::Forget { group, version, partitions })
+}

@@ -1,0 +1,177 @@
+//! From what a client sent to one sound record batch.
+
+use std::cell::RefCell;
+
+use bytes::Bytes;
+use kontiki_state::settings::{self, CompressionPolicy, Settings};
+use kontiki_records::{
+    Batch, BatchBuilder, Compression, Decompressor, HEADER_BYTES, Limits, TimestampType,
+    inspect_records,
+};
+use kontiki_shards::options::{ProduceOptions, bounds};
+use kontiki_shards::{Code, Error, Kind, batch};
+
+use super::{Data, Record, RecordSet};
+use crate::Log;
+
+impl Log {
+    /// One batch that everybody can decode, within the limits of its topic.
+    pub(super) fn checked_batch(&self, data: Data, settings: &Settings) -> Result<Batch, Error> {
+        let limits = batch::limits(&self.node.options.produce, settings);
+        let batch = match data {
+            Data::Batch(bytes) => sound(bytes, settings, &limits),
+            Data::Records(set) => self.encoded(set, settings, limits),
+        };
+        let batch = batch.map_err(|error| batch::too_large(error, settings))?;
+        Ok(match settings.timestamp_type {
+            settings::TimestampType::Create => batch,
+            // The time that counts is that of the append, which readers are given.
+            settings::TimestampType::Append => batch.with_log_append_time(self.node.timestamp_ms()),
+        })
+    }
+
+    fn encoded(&self, set: RecordSet, settings: &Settings, limits: Limits) -> Result<Batch, Error> {
+        let RecordSet { records, compression, producer } = set;
+        if records.is_empty() {
+            return Err(Error::invalid("the number of records", 0, "1 or more"));
+        }
+        let compression = match settings.compression {
+            CompressionPolicy::Producer => compression,
+            CompressionPolicy::Only(wanted) => batch::codec(wanted),
+        };
+        let now = self.node.timestamp_ms();
+        let mut builder = BatchBuilder::new(limits);
+        for record in &records {
+            let timestamp = if record.timestamp_ms == 0 { now } else { record.timestamp_ms };
+            check_record(record, timestamp)?;
+            let (key, value) = (record.key.as_deref(), record.value.as_deref());
+            builder.push(timestamp, key, value, &record.headers)?;
+        }
+        Ok(builder.finish(compression, producer)?)
+    }
+}
+
+thread_local! {
+    /// What decompressors need is large, and the same for every batch.
+    static DECOMPRESSOR: RefCell<Decompressor> = RefCell::default();
+}
+
+/// A batch as it came, if everybody can decode it, and it has no header that only nodes may give.
+fn sound(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<Batch, Error> {
+    let batch = Batch::parse(bytes, limits)?;
+    refuse_control(&batch)?;
+    let mut reserved = None;
+    let largest = DECOMPRESSOR.with_borrow_mut(|decompressor| {
+        inspect_records(&batch, limits, decompressor, |name| {
+            if is_reserved(name) && reserved.is_none() {
+                reserved = Some(reserved_name(name));
+            }
+        })
+    })?;
+    if let Some(error) = reserved {
+        return Err(error);
+    }
+    // Some clients don't compute it. Kafka corrects it as well.
+    let is_wrong = largest != batch.header().max_timestamp;
+    let batch = if is_wrong && batch.header().timestamp_type == TimestampType::Create {
+        batch.with_max_timestamp(largest)
+    } else {
+        batch
+    };
+    recompressed(batch, settings, limits)
+}
+
+/// Checks a set by itself, so that it can be stored together with others.
+pub(super) fn set(
+    set: &RecordSet,
+    settings: &Settings,
+    options: &ProduceOptions,
+) -> Result<(), Error> {
+    if set.records.is_empty() {
+        return Err(Error::invalid("the number of records", 0, "1 or more"));
+    }
+    let mut bytes = HEADER_BYTES;
+    for record in &set.records {
+        check_record(record, record.timestamp_ms)?;
+        if record.headers.len() > options.headers_max as usize {
+            let expected = format!("at most broker.produce.headers_max = {}", options.headers_max);
+            return Err(Error::invalid("the number of headers", record.headers.len(), &expected));
+        }
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        bytes += BatchBuilder::record_bytes_max(key, value, &record.headers);
+    }
+    let limit = settings.message_bytes_max as usize;
+    // What compression makes of it is only known when it is done.
+    if bytes > limit && set.compression == Compression::None {
+        let detail = format!(
+            "record batch of up to {bytes} bytes; message_bytes_max of the topic is {limit}: send \
+             fewer records at a time, or raise the setting"
+        );
+        return Err(Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail));
+    }
+    Ok(())
+}
+
+fn check_record(record: &Record, timestamp: i64) -> Result<(), Error> {
+    if timestamp < 0 {
+        return Err(Error::invalid("timestamp_ms", timestamp, "0 or more"));
+    }
+    for header in &record.headers {
+        let name = &header.name;
+        if name.len() > bounds::HEADER_NAME_BYTES_MAX {
+            let expected = format!("at most {}", bounds::HEADER_NAME_BYTES_MAX);
+            return Err(Error::invalid("the bytes of a header's name", name.len(), &expected));
+        }
+        if is_reserved(name) {
+            return Err(reserved_name(name));
+        }
+    }
+    Ok(())
+}
+
+fn is_reserved(name: &[u8]) -> bool {
+    name.starts_with(bounds::RESERVED_PREFIX.as_bytes())
+}
+
+fn reserved_name(name: &[u8]) -> Error {
+    let expected = format!("a name without the reserved prefix {}", bounds::RESERVED_PREFIX);
+    Error::invalid("a header's name", String::from_utf8_lossy(name), &expected)
+}
+
+fn refuse_control(batch: &Batch) -> Result<(), Error> {
+    if batch.header().control {
+        let detail = "record batch: a control batch; only nodes write these: send records";
+        return Err(Error::new(Kind::Invalid, Code::INVALID_BATCH, detail));
+    }
+    Ok(())
+}
+
+/// The batch in the compression that its topic wants.
+fn recompressed(batch: Batch, settings: &Settings, limits: &Limits) -> Result<Batch, Error> {
+    let wanted = match settings.compression {
+        CompressionPolicy::Producer => return Ok(batch),
+        CompressionPolicy::Only(wanted) => batch::codec(wanted),
+    };
+    if wanted == batch.header().compression {
+        return Ok(batch);
+    }
+    let mut builder = BatchBuilder::new(*limits);
+    for record in batch.records(limits)? {
+        let record = record?;
+        let headers: Vec<_> = record.headers.iter().collect();
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        builder.push(record.timestamp, key, value, &headers)?;
+    }
+    Ok(builder.finish(wanted, batch.header().producer)?)
+}
+
+/// What a record costs while it waits.
+pub(super) fn record_bytes(record: &Record) -> usize {
+    let headers: usize = record
+        .headers
+        .iter()
+        .map(|header| header.name.len() + header.value.as_ref().map_or(0, Bytes::len))
+        .sum();
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    64 + length(&record.key) + length(&record.value) + headers
+}

@@ -1,0 +1,145 @@
+//! Where a subscription begins in each partition.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use kontiki_state::catalog::{Start, Subscription};
+use kontiki_shards::options::bounds;
+use kontiki_shards::wire::{At, Found};
+use kontiki_shards::{Error, Kind, Routing};
+use kontiki_storage::id::PartitionId;
+use tokio::time::Instant;
+
+use super::commit::{self, ByShard, Committer};
+use crate::Log;
+
+/// Offsets by partition, as a start says. Where there is nothing to say (the partition is being
+/// created, or deleted), it is 0: the log start.
+///
+/// # Errors
+/// A shard has no leader in time.
+pub(super) async fn resolved(
+    log: &Arc<Log>,
+    start: Start,
+    partitions: &ByShard<()>,
+    deadline: Instant,
+) -> Result<BTreeMap<PartitionId, u64>, Error> {
+    let at = match start {
+        Start::Earliest => return Ok(BTreeMap::new()),
+        Start::Latest => At::Latest,
+        Start::Timestamp(time) => At::Timestamp(time),
+    };
+    let chunks = partitions.iter().flat_map(|(shard, partitions)| {
+        partitions.chunks(bounds::PARTITIONS_MAX).map(move |some| (*shard, some))
+    });
+    let asked = chunks.map(|(shard, some)| {
+        let read = move |at: At| {
+            let queries = some.iter().map(|(id, ())| (*id, at)).collect();
+            log.read_offsets(shard, queries, deadline, Routing::Forward)
+        };
+        async move {
+            let starts = some.iter().zip(offsets_at(at, read).await?);
+            let known = starts.filter_map(|((id, ()), start)| Some((*id, start?)));
+            Ok::<_, Error>(known.collect::<Vec<_>>())
+        }
+    });
+    let mut all = BTreeMap::new();
+    for starts in join_all(asked).await {
+        all.extend(starts?);
+    }
+    Ok(all)
+}
+
+/// The offset at `at` of each partition that `read` asks about, or its end if no record is that
+/// new. The ends are read first: a later end would skip the records that arrived in between.
+async fn offsets_at<F>(at: At, read: impl Fn(At) -> F) -> Result<Vec<Option<u64>>, Error>
+where
+    F: Future<Output = Result<Vec<Result<Found, Error>>, Error>>,
+{
+    let ends = read(At::Latest).await?;
+    let found = if at == At::Latest { ends.clone() } else { read(at).await? };
+    let start = |(found, end): (Result<Found, Error>, Result<Found, Error>)| match found
+        .and_then(|found| if found.offset.is_some() { Ok(found) } else { end })
+    {
+        Ok(found) => Ok(found.offset),
+        Err(error) if error.kind == Kind::Internal => Err(error),
+        Err(_) => Ok(None),
+    };
+    found.into_iter().zip(ends).map(start).collect()
+}
+
+/// Where a durable subscription goes on in partitions; what isn't noted yet is noted.
+///
+/// # Errors
+/// A shard has no leader in time.
+pub(super) async fn of_durable(
+    log: &Arc<Log>,
+    subscription: &Subscription,
+    generation: u64,
+    partitions: &ByShard<()>,
+    deadline: Instant,
+) -> Result<BTreeMap<PartitionId, u64>, Error> {
+    let mut positions = commit::noted(log, subscription.id, partitions, deadline).await?;
+    // Partitions that were made after the subscription are read from their beginning.
+    let is_open =
+        |id: &PartitionId| !positions.contains_key(id) && id.0 < subscription.next_partition.0;
+    let open = only(partitions, is_open);
+    if open.is_empty() {
+        return Ok(positions);
+    }
+    let committer = Committer { subscription: subscription.id, generation, reset: false };
+    let starts = set(log, committer, subscription.start, &open, deadline).await?;
+    positions.extend(starts);
+    Ok(positions)
+}
+
+/// Resolves where a durable subscription begins in partitions, and notes it.
+///
+/// # Errors
+/// A shard has no leader in time.
+pub(super) async fn set(
+    log: &Arc<Log>,
+    committer: Committer,
+    start: Start,
+    partitions: &ByShard<()>,
+    deadline: Instant,
+) -> Result<BTreeMap<PartitionId, u64>, Error> {
+    let starts = resolved(log, start, partitions, deadline).await?;
+    let mut positions = ByShard::new();
+    for (shard, ids) in partitions {
+        let of_shard = ids.iter().map(|(id, ())| (*id, starts.get(id).copied().unwrap_or(0)));
+        positions.insert(*shard, of_shard.collect());
+    }
+    commit::commit(log, committer, positions, deadline).await?;
+    Ok(starts)
+}
+
+fn only(partitions: &ByShard<()>, wanted: impl Fn(&PartitionId) -> bool) -> ByShard<()> {
+    let mut some = ByShard::new();
+    for (shard, ids) in partitions {
+        let ids: Vec<_> = ids.iter().copied().filter(|(id, ())| wanted(id)).collect();
+        if !ids.is_empty() {
+            some.insert(*shard, ids);
+        }
+    }
+    some
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_record_that_arrives_after_the_search_by_time_is_not_skipped() {
+        let end = Cell::new(5);
+        let read = |at: At| {
+            let offset = (at == At::Latest).then(|| end.get());
+            end.set(end.get() + u64::from(at != At::Latest));
+            std::future::ready(Ok(vec![Ok(Found { offset, timestamp_ms: None, leader_epoch: 1 })]))
+        };
+        assert_eq!(offsets_at(At::Timestamp(1), read).await, Ok(vec![Some(5)]));
+    }
+}

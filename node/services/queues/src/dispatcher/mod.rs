@@ -1,0 +1,520 @@
+//! Receivers of one queue share commands: on the leader, one task for each queue that somebody
+//! waits for asks for all of them at a time. While there is nothing for them, its next command is
+//! left with [`prepared`](super::prepared), and goes with the next message.
+//!
+//! Those of the highest consumer priority are served first, equal ones in turn. Which consumers
+//! may be served at all where settings say something of them is in `consumers`.
+//!
+//! Memory: some 300 bytes for each receiver that waits, of whom there are at most
+//! `broker.fetch.waiting_max` on a node. Receives that do not wait are limited only per queue.
+
+mod demand;
+mod rest;
+mod sweep;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_state::partition::read as partitions;
+use kontiki_state::queue::{
+    Acquire, Command, Grant, QueueSettings, QueueState, Reply, read as rows,
+};
+use kontiki_state::shard::{self, decode_outcome};
+use kontiki_raft::{Applied, ProposeError, Shard};
+use kontiki_shards::{Code, Error, Kind, Missing, Watch};
+use kontiki_storage::id::PartitionId;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use self::demand::Credits;
+use self::rest::Event;
+use self::sweep::Schedule;
+use crate::consumers::{OfQueue, Plan};
+use crate::leased::Leased;
+use crate::prepared::Place;
+use crate::state::Queues;
+use crate::waiting::ReceiveWaiter;
+
+/// Receivers whose waiters are not taken over by the task yet.
+const QUEUED_MAX: usize = 32_768;
+/// Receivers that one command serves.
+const SERVED_AT_ONCE: usize = 256;
+/// Messages that one command leases.
+const LEASED_AT_ONCE: u32 = 4_096;
+/// How long the task of a queue waits for another receiver.
+const IDLE: Duration = Duration::from_secs(1);
+/// How long a queue that the catalog knows, but its shard doesn't yet, is waited for.
+const CREATION: Duration = Duration::from_secs(2);
+/// How often it is looked for meanwhile.
+const LOOK_FOR: Duration = Duration::from_millis(50);
+/// Whoever is of a higher priority and was just served has so long to ask again, before those of
+/// lower ones are served.
+const ASKS_AGAIN: Duration = Duration::from_millis(10);
+
+impl Queues {
+    /// Asks for messages of a queue that is led here.
+    pub(crate) fn wait_for_messages(
+        self: &Arc<Self>,
+        replica: &Shard,
+        queue: PartitionId,
+        waiter: ReceiveWaiter,
+    ) -> Result<(), Error> {
+        let mut dispatchers = self.dispatchers.0.lock().expect("nothing panics under this lock");
+        let dispatcher = dispatchers.entry(queue).or_insert_with(|| self.dispatch(replica, queue));
+        match dispatcher.try_send(waiter) {
+            Ok(()) => Ok(()),
+            Err(mpsc::error::TrySendError::Full(_)) => {
+                let retry_ms = self.node.options.fetch.retry_after_ms;
+                Err(Error::throttled("receivers of one queue", QUEUED_MAX, retry_ms))
+            }
+            // Its task has ended with a panic.
+            Err(mpsc::error::TrySendError::Closed(waiter)) => {
+                *dispatcher = self.dispatch(replica, queue);
+                dispatcher.try_send(waiter).map_err(|_| Error::internal("a task that ends at once"))
+            }
+        }
+    }
+
+    fn dispatch(
+        self: &Arc<Self>,
+        replica: &Shard,
+        queue: PartitionId,
+    ) -> mpsc::Sender<ReceiveWaiter> {
+        let (sender, waiters) = mpsc::channel(QUEUED_MAX);
+        let term = replica.role().term;
+        let dispatcher = Dispatcher {
+            queues: Arc::clone(self),
+            replica: replica.clone(),
+            queue,
+            waiters,
+            waiting: VecDeque::new(),
+            schedule: Schedule::default(),
+            empty_at: None,
+            held_up: false,
+            prioritized: false,
+            served: None,
+            credits: Credits::default(),
+            consumers: self.consumers.of(queue, replica.id(), term),
+            place: self.prepared.open(queue),
+            term,
+            opened: Instant::now(),
+        };
+        tokio::spawn(dispatcher.run());
+        sender
+    }
+}
+
+struct Dispatcher {
+    queues: Arc<Queues>,
+    replica: Shard,
+    queue: PartitionId,
+    waiters: mpsc::Receiver<ReceiveWaiter>,
+    waiting: VecDeque<ReceiveWaiter>,
+    schedule: Schedule,
+    /// The queue, as it was looked at before there turned out to be nothing for anybody. What
+    /// happened while that was found out is looked at again.
+    empty_at: Option<QueueState>,
+    /// Nobody who waits may be served now.
+    held_up: bool,
+    /// Somebody has another consumer priority than 0.
+    prioritized: bool,
+    /// The highest priority that was served last, and how long it has to ask again.
+    served: Option<(i32, Instant)>,
+    credits: Credits,
+    consumers: Arc<OfQueue>,
+    /// Where its next command waits for what brings something.
+    place: Place,
+    term: u64,
+    opened: Instant,
+}
+
+/// A command for some of those who wait: by their places.
+struct Order {
+    places: Vec<usize>,
+    wanted: Vec<Acquire>,
+}
+
+/// A queue, as its rows say.
+struct Looked {
+    settings: Option<Arc<QueueSettings>>,
+    state: QueueState,
+    /// Bytes of its messages, in batches of which some may be settled.
+    bytes: u64,
+}
+
+impl Dispatcher {
+    async fn run(mut self) {
+        let watch = self.queues.node.hub.watch(vec![self.queue]);
+        while self.somebody_waits().await {
+            if self.queues.node.is_stopping() {
+                self.refuse(&Error::stopping());
+                continue;
+            }
+            let role = self.replica.role();
+            if !role.leads {
+                let leader = role.leader.map(|replica| replica.node());
+                let thing = format!("shard {}", self.replica.id());
+                // Another replica of the shard on this node would have a dispatcher of its own.
+                self.close();
+                self.refuse(&Error::not_leader(&thing, leader));
+                return;
+            }
+            self.renew(role.term);
+            if let Some(missing) = self.queues.node.router.missing(self.replica.id()) {
+                self.wait_for_quorum(&watch, &missing).await;
+                continue;
+            }
+            match self.look() {
+                Ok(Some(looked)) => {
+                    let mut plan = self.plan(looked.settings.as_deref(), &looked.state);
+                    self.report_demand(&mut plan, &looked).await;
+                    let same = self.empty_at.as_ref() == Some(&looked.state);
+                    self.held_up = !self.waiting.iter().any(|waiter| self.may(waiter, &plan));
+                    if self.waiting.is_empty() {
+                        continue;
+                    }
+                    if looked.state.counts().available == 0 || same || self.held_up {
+                        if !self.held_up {
+                            // There was nothing to ask for: that counts as having asked.
+                            self.empty_at = Some(looked.state.clone());
+                        }
+                        self.rest(&watch, &plan, looked).await;
+                    } else {
+                        self.acquire(&plan, looked).await;
+                    }
+                }
+                Ok(None) => {
+                    // Nobody is answered before it is known.
+                    let until = Instant::now() + LOOK_FOR;
+                    if let Event::Receiver(Some(waiter)) = self.wait(&watch, None, until).await {
+                        self.take(waiter);
+                    }
+                }
+                Err(error) => self.refuse(&error),
+            }
+        }
+    }
+
+    /// Nothing can be leased. Nobody is told that there is nothing: it may be otherwise.
+    async fn wait_for_quorum(&mut self, watch: &Watch, missing: &Missing) {
+        self.empty_at = None;
+        self.held_up = false;
+        let now = Instant::now();
+        let (late, others): (Vec<_>, _) =
+            std::mem::take(&mut self.waiting).into_iter().partition(|waiter| waiter.until <= now);
+        self.waiting = others.into();
+        for waiter in late {
+            self.answer(waiter, Err(Error::no_quorum(missing)));
+        }
+        if let Event::Receiver(Some(waiter)) = self.wait(watch, None, now + LOOK_FOR).await {
+            self.take(waiter);
+        }
+    }
+
+    /// Takes over new waiters, and lets those go that have waited long enough. Ends when there have
+    /// been none for a while.
+    async fn somebody_waits(&mut self) -> bool {
+        loop {
+            while let Ok(waiter) = self.waiters.try_recv() {
+                self.take(waiter);
+            }
+            self.sweep();
+            if !self.waiting.is_empty() {
+                return true;
+            }
+            self.empty_at = None;
+            self.report_idle().await;
+            match tokio::time::timeout(IDLE, self.waiters.recv()).await {
+                Ok(Some(waiter)) => self.take(waiter),
+                Ok(None) => return false,
+                Err(_) => {
+                    self.report_idle().await;
+                    let mut dispatchers =
+                        self.queues.dispatchers.0.lock().expect("nothing panics under it");
+                    // Nobody can send another waiter while the lock is held.
+                    if self.waiters.is_empty() {
+                        dispatchers.remove(&self.queue);
+                        return false;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Takes no more waiters.
+    fn close(&mut self) {
+        let mut dispatchers =
+            self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
+        dispatchers.remove(&self.queue);
+        drop(dispatchers);
+        self.waiters.close();
+        while let Ok(waiter) = self.waiters.try_recv() {
+            self.take(waiter);
+        }
+    }
+
+    /// Takes over a waiter, behind those of its priority.
+    fn take(&mut self, waiter: ReceiveWaiter) {
+        let mut attached = self.consumers.of_term(self.term);
+        let now = Instant::now();
+        if !waiter.passing && !attached.has_consumer() {
+            self.consumers.wake();
+        }
+        let may = if waiter.passing {
+            attached.pass(now);
+            Ok(())
+        } else {
+            let alone = if waiter.sole { attached.reserve(now, &waiter.consumer) } else { Ok(()) };
+            alone.and_then(|()| attached.attend(now, &waiter.consumer, waiter.priority, true))
+        };
+        drop(attached);
+        if let Err(error) = may {
+            // Whoever asked may have gone.
+            let _ = waiter.answer.send(Err(error));
+            return;
+        }
+        self.credits.forget(&waiter.consumer);
+        self.schedule.add(waiter.until);
+        self.prioritized |= waiter.priority != 0;
+        let before = |other: &ReceiveWaiter| other.priority >= waiter.priority;
+        if self.waiting.back().is_none_or(before) {
+            self.waiting.push_back(waiter);
+        } else {
+            let at = self.waiting.partition_point(before);
+            self.waiting.insert(at, waiter);
+        }
+    }
+
+    /// Answers a waiter. Whoever asked may have gone: others may have the messages then.
+    fn answer(&mut self, waiter: ReceiveWaiter, answer: Result<Vec<Grant>, Error>) {
+        let mut attached = self.consumers.of_term(self.term);
+        let grants = answer.as_deref().unwrap_or(&[]);
+        if !waiter.passing {
+            attached.answered(Instant::now(), &waiter.consumer, grants);
+        }
+        drop(attached);
+        if answer.is_ok() {
+            self.credits.keep(&waiter, grants.len());
+        }
+        let shard = self.replica.id();
+        let leased = answer.map(|grants| Leased::new(&self.queues.node, shard, self.queue, grants));
+        // What nobody takes is given back as it is dropped.
+        drop(waiter.answer.send(leased));
+    }
+
+    /// What is known of consumers is of one term.
+    fn renew(&mut self, term: u64) {
+        if self.term != term {
+            self.term = term;
+            for waiter in std::mem::take(&mut self.waiting) {
+                self.take(waiter);
+            }
+        }
+    }
+
+    /// Whom to serve, by the settings of the queue and by who was served last.
+    fn plan(&mut self, settings: Option<&QueueSettings>, state: &QueueState) -> Plan {
+        let now = Instant::now();
+        let (view, space) = self.replica.view();
+        // Rows that can't be read end nobody's time.
+        let is_live = |offset, lease| {
+            rows::lease(view.as_ref(), space, self.queue, offset)
+                .map_or(true, |held| held == Some(lease))
+        };
+        let mut attached = self.consumers.of_term(self.term);
+        if let Some(settings) = settings {
+            self.consumers.set(&mut attached, settings);
+            if settings.exclusive {
+                // They may have come before it was known whose the queue is.
+                for waiter in std::mem::take(&mut self.waiting) {
+                    match attached.own(&waiter.consumer) {
+                        Ok(()) => self.waiting.push_back(waiter),
+                        // Whoever asked may have gone.
+                        Err(error) => drop(waiter.answer.send(Err(error))),
+                    }
+                }
+            }
+        }
+        let first = self.waiting.front().map(|waiter| (&waiter.consumer, waiter.priority));
+        let mut plan = attached.plan(now, &state.totals, first, &is_live);
+        drop(attached);
+        self.served = self.served.filter(|(_, until)| *until > now);
+        if let Some((_, until)) = self.served {
+            plan.again = Some(plan.again.map_or(until, |again| again.min(until)));
+        }
+        plan
+    }
+
+    fn may(&self, waiter: &ReceiveWaiter, plan: &Plan) -> bool {
+        plan.at_most != Some(0)
+            && plan.only.as_ref().is_none_or(|only| *only == waiter.consumer)
+            && self.served.is_none_or(|(priority, _)| waiter.priority >= priority)
+    }
+
+    fn refuse(&mut self, error: &Error) {
+        for waiter in std::mem::take(&mut self.waiting) {
+            self.answer(waiter, Err(error.clone()));
+        }
+    }
+
+    /// The queue, if it is here, and what it is set to.
+    fn look(&self) -> Result<Option<Looked>, Error> {
+        let (view, space) = self.replica.view();
+        let partition = partitions::partition(view.as_ref(), space, self.queue)?;
+        match partition {
+            Some(state) if state.queue.is_none() => {
+                Err(kontiki_state::Rejection::NotAQueue(self.queue).into())
+            }
+            Some(state) if state.is_live() => {
+                let queue = rows::queue(view.as_ref(), space, self.queue)?;
+                let (settings, bytes) = (state.queue, state.bytes);
+                Ok(queue.map(|state| Looked { settings, state, bytes }))
+            }
+            Some(_) => Err(gone()),
+            None => {
+                let known = |catalog: &kontiki_state::catalog::Catalog| {
+                    catalog.partition(self.queue).is_some()
+                };
+                if !self.queues.node.catalog.look(known) {
+                    return Err(gone());
+                }
+                if self.opened.elapsed() < CREATION {
+                    return Ok(None);
+                }
+                let detail = "it is being created: try again";
+                let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
+                Err(Error { retry_after_ms: 200, ..error })
+            }
+        }
+    }
+
+    /// Messages for which there is room in one answer, by their average size: nobody leases many
+    /// more, only to give them back.
+    fn fitting(&self, looked: &Looked) -> u32 {
+        let average = looked.bytes / looked.state.unsettled.max(1);
+        let most = self.queues.node.options.queues.receive_bytes_max as u64;
+        u32::try_from(2 * most / average.max(1)).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// What those who may be served want.
+    fn order(&self, plan: &Plan, looked: &Looked) -> Order {
+        let fitting = self.fitting(looked);
+        let mut left = plan.at_most.map_or(LEASED_AT_ONCE, |most| most.min(LEASED_AT_ONCE));
+        let mut order = Order { places: Vec::new(), wanted: Vec::new() };
+        for (place, waiter) in self.waiting.iter().enumerate() {
+            if left == 0 || order.places.len() == SERVED_AT_ONCE {
+                break;
+            }
+            if self.may(waiter, plan) {
+                let max = waiter.wanted.max.min(left).min(fitting);
+                left -= max;
+                order.places.push(place);
+                order.wanted.push(Acquire { max, ..waiter.wanted });
+            }
+        }
+        let mut behind: Option<(i32, u32)> = None;
+        for (place, wanted) in order.places.iter().zip(&mut order.wanted).rev() {
+            let ReceiveWaiter { priority, evenly, .. } = self.waiting[*place];
+            let peers = behind.filter(|(of, _)| *of == priority).map_or(0, |(_, count)| count);
+            wanted.peers = if evenly { peers } else { 0 };
+            behind = Some((priority, peers + 1));
+        }
+        order
+    }
+
+    /// Takes out those whom an order is for; the others go on waiting, in their order.
+    fn split(&mut self, order: &Order) -> Vec<ReceiveWaiter> {
+        // From the back, so that the other places stay valid. They are near the front as a rule,
+        // where a removal costs the same however many wait.
+        let places = order.places.iter().rev();
+        let mut asking: Vec<_> = places.filter_map(|place| self.waiting.remove(*place)).collect();
+        asking.reverse();
+        asking
+    }
+
+    fn command(&self, wanted: Vec<Acquire>) -> Bytes {
+        shard::Command::from(Command::Acquire { queue: self.queue, wanted }).encode()
+    }
+
+    async fn acquire(&mut self, plan: &Plan, looked: Looked) {
+        let order = self.order(plan, &looked);
+        let asking = self.split(&order);
+        let command = self.command(order.wanted);
+        self.place.ask();
+        let outcome = self.replica.submit(command, Vec::new()).await;
+        self.acquired(asking, outcome, looked.state);
+    }
+
+    fn acquired(
+        &mut self,
+        asking: Vec<ReceiveWaiter>,
+        outcome: Result<Applied, ProposeError>,
+        before: QueueState,
+    ) {
+        let shard = self.replica.id();
+        let outcome = match outcome {
+            Ok(applied) => decode_outcome(&applied.reply).map_err(Error::from),
+            Err(error) => Err(Error::propose(shard, &error)),
+        };
+        let granted = outcome.and_then(|outcome| {
+            let reply = outcome.map_err(Error::from)?;
+            let shard::Reply::Queue(Reply::Acquired(granted)) = reply else {
+                return Err(Error::internal(format!("an acquisition was answered with {reply:?}")));
+            };
+            Ok(granted)
+        });
+        match granted {
+            Ok(granted) => self.distribute(asking, granted, before),
+            Err(error) => {
+                self.waiting.extend(asking);
+                self.refuse(&error);
+            }
+        }
+    }
+
+    /// They wait again, before the others.
+    fn put_back(&mut self, asking: Vec<ReceiveWaiter>) {
+        for waiter in asking.into_iter().rev() {
+            self.waiting.push_front(waiter);
+        }
+        if self.prioritized {
+            // Some may not have been asked for, between others that were.
+            self.waiting.make_contiguous().sort_by_key(|waiter| std::cmp::Reverse(waiter.priority));
+        }
+    }
+
+    /// `before`: what was looked at. Where nothing was granted, and nothing came or went either,
+    /// that is what the next look finds, and the dispatcher comes to rest.
+    fn distribute(
+        &mut self,
+        asking: Vec<ReceiveWaiter>,
+        granted: Vec<Vec<Grant>>,
+        before: QueueState,
+    ) {
+        let mut again = Vec::new();
+        let nothing = granted.iter().all(Vec::is_empty);
+        let mut served: Option<i32> = None;
+        for (waiter, grants) in asking.into_iter().zip(granted) {
+            if grants.is_empty() {
+                again.push(waiter);
+            } else {
+                served = served.max(Some(waiter.priority));
+                self.answer(waiter, Ok(grants));
+            }
+        }
+        self.put_back(again);
+        if self.prioritized
+            && let Some(priority) = served
+        {
+            self.served = Some((priority, Instant::now() + ASKS_AGAIN));
+        }
+        self.empty_at = nothing.then_some(before);
+    }
+}
+
+fn gone() -> Error {
+    let detail = "it is deleted: correct the name, or stop receiving from it";
+    Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail)
+}

@@ -1,0 +1,170 @@
+//! Creates exchanges, deletes them, looks at them.
+
+use std::sync::Arc;
+
+use kontiki_state::catalog::{
+    AlterExchange, Command, CreateExchange, Exchange, ExchangeKind, FeatureLevel, Reply,
+};
+use kontiki_shards::options::bounds;
+use kontiki_shards::{Code, Error, Kind, Seen};
+
+use crate::exchanges::unknown::other_answer;
+use crate::exchanges::unknown::unknown_exchange;
+use crate::state::Queues;
+use kontiki_shards::Repeat;
+
+/// An exchange, as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Description {
+    /// What it was declared to be.
+    pub exchange: Arc<Exchange>,
+    /// How many bindings lead from it.
+    pub bindings_from: u64,
+}
+
+impl Queues {
+    /// Creates an exchange; when it returns, it can be used through any node. False: it was there
+    /// already, just as declared.
+    ///
+    /// # Errors
+    /// It exists and is another one, a name that can't be, a limit, or the catalog can't be asked.
+    pub async fn create_exchange(self: &Arc<Self>, create: CreateExchange) -> Result<bool, Error> {
+        let name = create.name.clone();
+        let is_new_kind = matches!(create.kind, ExchangeKind::Random | ExchangeKind::ModulusHash);
+        if is_new_kind || create.auto_delete || create.delayed || !create.labels.is_empty() {
+            self.check_amqp_level("such an exchange")?;
+        }
+        let changed = self.reroute(&name, Command::CreateExchange(create)).await?;
+        Ok(changed.here)
+    }
+
+    /// Replaces the alternate exchange and the labels of an exchange.
+    ///
+    /// # Errors
+    /// No such exchange, a value that can't be, or the catalog can't be asked.
+    pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
+        self.check_amqp_level("changing an exchange")?;
+        let name = alter.name.clone();
+        self.reroute(&name, Command::AlterExchange(alter)).await.map(drop)
+    }
+
+    /// An exchange, as this node's copy of the catalog has it.
+    ///
+    /// # Errors
+    /// No such exchange, or no catalog yet.
+    pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
+        self.node.catalog.look_up(|catalog| {
+            catalog.cluster().ok_or_else(Error::not_ready)?;
+            catalog.exchange(name).ok_or_else(|| unknown_exchange(name))
+        })
+    }
+
+    /// Refuses a command that nodes of earlier releases would apply differently.
+    ///
+    /// # Errors
+    /// The cluster's feature level is too low for `what`.
+    pub fn check_amqp_level(&self, what: &str) -> Result<(), Error> {
+        let needed = FeatureLevel::SQS_AMQP;
+        if self.node.is_at(needed) {
+            return Ok(());
+        }
+        self.node
+            .catalog
+            .look(|catalog| catalog.cluster().map(drop))
+            .ok_or_else(Error::not_ready)?;
+        let detail = format!(
+            "{what} needs feature level {needed}: run this release on every node, then `kontiki \
+             cluster raise-feature-level`"
+        );
+        Err(Error::new(Kind::Invalid, Code::NOT_OFFERED, detail))
+    }
+
+    /// Deletes an exchange with all bindings that lead from it and to it; answers how many.
+    ///
+    /// # Errors
+    /// No such exchange, with `if_unused` one from which bindings lead, or the catalog can't be
+    /// asked.
+    pub async fn delete_exchange(
+        self: &Arc<Self>,
+        name: &str,
+        if_unused: bool,
+    ) -> Result<u64, Error> {
+        let command = Command::DeleteExchange { name: name.to_owned(), if_unused };
+        let changed = self.reroute(name, command).await?;
+        Ok(changed.unbound)
+    }
+
+    /// What an exchange is.
+    ///
+    /// # Errors
+    /// No such exchange, or the catalog can't be asked.
+    pub async fn describe_exchange(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        self.node.catalog.look(|catalog| {
+            let routes = catalog.routes();
+            let exchange = catalog.exchange(name).ok_or_else(|| unknown_exchange(name))?;
+            let bindings_from = routes.bindings_from(name).count() as u64;
+            Ok(Description { exchange, bindings_from })
+        })
+    }
+
+    /// Exchanges whose names have a prefix, after a name, at most `limit` (0 is the default); and
+    /// whether more follow. The default exchange is not among them.
+    ///
+    /// # Errors
+    /// A limit out of bounds, or no catalog yet.
+    pub fn list_exchanges(
+        self: &Arc<Self>,
+        prefix: &str,
+        after: &str,
+        limit: u32,
+        seen: &Seen,
+    ) -> Result<(Vec<Arc<Exchange>>, bool), Error> {
+        let limit = bounds::LIST.size(limit)? as usize;
+        self.node.catalog.require_current()?;
+        self.node.catalog.look(|catalog| {
+            // The prefix itself may be a name, and is the first that has it.
+            let (from, inclusive) = if after < prefix { (prefix, true) } else { (after, false) };
+            let rest = catalog.routes().exchanges_from(from, inclusive);
+            let mut matching = rest
+                .take_while(|exchange| exchange.name.starts_with(prefix))
+                .filter(|exchange| seen.has(&exchange.name));
+            let listed = matching.by_ref().take(limit).cloned().collect();
+            Ok((listed, matching.next().is_some()))
+        })
+    }
+}
+
+/// What the catalog has changed.
+pub(super) struct Changed {
+    /// It was changed by this call, as far as that can be told.
+    pub(super) here: bool,
+    pub(super) unbound: u64,
+}
+
+impl Queues {
+    /// Changes exchanges and bindings, and waits until the other nodes have it. All of these
+    /// commands may be committed twice without harm.
+    pub(super) async fn reroute(&self, name: &str, command: Command) -> Result<Changed, Error> {
+        let is_delete = matches!(command, Command::DeleteExchange { .. });
+        let asked = self
+            .node
+            .propose_to_catalog(command, Repeat::Always, self.node.default_deadline())
+            .await;
+        let changed = match asked.outcome {
+            Ok(Reply::Rerouted { changed, unbound }) => {
+                Changed { here: changed || asked.maybe_before, unbound }
+            }
+            Ok(_) => return Err(other_answer(name)),
+            // An earlier attempt has deleted it.
+            Err(error)
+                if is_delete && asked.maybe_before && error.code == unknown_exchange(name).code =>
+            {
+                Changed { here: true, unbound: 0 }
+            }
+            Err(error) => return Err(error),
+        };
+        self.node.catalog_everywhere().await;
+        Ok(changed)
+    }
+}

@@ -1,0 +1,245 @@
+//! Binds queues and exchanges to exchanges, takes that back, and lists bindings.
+
+use std::sync::Arc;
+
+use kontiki_state::Rejection;
+use kontiki_state::catalog::{
+    Argument, Bind, Binding, BindingId, Catalog, Command, Destination, Labels, Route,
+};
+use kontiki_state::filter::{FilterText, PatternSyntax};
+use kontiki_shards::options::bounds;
+use kontiki_shards::{Code, Error, Seen};
+use kontiki_storage::id::TopicId;
+
+use crate::exchanges::check::check;
+use crate::exchanges::unknown::unknown_exchange;
+use crate::state::Queues;
+
+/// Where a binding leads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum To {
+    /// The queue of this name.
+    Queue(String),
+    /// The exchange of this name.
+    Exchange(String),
+    /// The first partition of the topic of this name: a stream.
+    Topic(String),
+}
+
+/// A binding, by names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Bound {
+    /// The exchange whose messages it leads on.
+    pub source: String,
+    /// Where it leads them.
+    pub to: To,
+    /// The routing key, pattern or weight, by the kind of the source.
+    pub key: String,
+    /// How a pattern is written.
+    pub syntax: PatternSyntax,
+    /// What a headers exchange asks for.
+    pub arguments: Vec<Argument>,
+    /// Which of the messages.
+    pub filter: Option<FilterText>,
+    /// Free text that is kept with it. Unless empty, it replaces that of the same binding.
+    pub labels: Labels,
+}
+
+/// Bindings to be listed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Ends {
+    /// Only those of this exchange.
+    pub source: Option<String>,
+    /// Only those that lead there.
+    pub to: Option<To>,
+    /// After this number.
+    pub after: u64,
+    /// At most so many; 0 is the default.
+    pub limit: u32,
+}
+
+/// A binding in a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed {
+    /// Its number.
+    pub id: u64,
+    /// What it is.
+    pub bound: Bound,
+    /// When it was made, in milliseconds since 1970.
+    pub created_ms: i64,
+}
+
+impl Queues {
+    /// Binds; when it returns, it counts on every node. False: it was bound already.
+    ///
+    /// # Errors
+    /// No such exchange or queue, a key, argument or filter that can't be, a limit, or the
+    /// catalog can't be asked.
+    pub async fn bind(self: &Arc<Self>, bound: Bound) -> Result<bool, Error> {
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let name = bound.source.clone();
+        let (filter, labels) = (bound.filter.clone(), bound.labels.clone());
+        if !labels.is_empty() {
+            self.check_amqp_level("a binding with labels")?;
+        }
+        let to = bound.to.clone();
+        let (route, kind) = self.node.catalog.look(|catalog| {
+            let kind = catalog.exchange(&name).map(|exchange| exchange.kind.clone());
+            Ok::<_, Error>((route(catalog, bound)?, kind))
+        })?;
+        let bind = Bind { route, filter, labels };
+        // Where the exchange isn't known, the catalog says what is wrong with its name.
+        if let Some(kind) = kind {
+            check(&bind, &kind)?;
+        }
+        let changed = self.reroute(&name, Command::Bind(bind)).await;
+        changed.map(|changed| changed.here).map_err(|error| by_name(&to, error))
+    }
+
+    /// Takes a binding back; its filter doesn't matter. False: there was none.
+    ///
+    /// # Errors
+    /// No such exchange or queue, or the catalog can't be asked.
+    pub async fn unbind(self: &Arc<Self>, bound: Bound) -> Result<bool, Error> {
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let name = bound.source.clone();
+        let route = self.node.catalog.look(|catalog| route(catalog, bound))?;
+        let changed = self.reroute(&name, Command::Unbind { route }).await?;
+        Ok(changed.here)
+    }
+
+    /// The keys of up to `limit` bindings of an exchange that are not suspended.
+    ///
+    /// # Errors
+    /// The catalog is not current.
+    pub fn active_keys(&self, source: &str, limit: usize) -> Result<Vec<String>, Error> {
+        self.node.catalog.require_current()?;
+        Ok(self.node.catalog.look(|catalog| {
+            let active = catalog.routes().active_from(source).take(limit);
+            active.map(|binding| binding.route.key.clone()).collect()
+        }))
+    }
+
+    /// The suspended SNS subscriptions of an exchange whose queues exist again.
+    #[must_use]
+    pub fn resumable_bindings(&self, source: &str) -> Vec<Listed> {
+        self.node.catalog.look(|catalog| {
+            let all = catalog.routes().resumable_from(source);
+            all.filter_map(|binding| listed(catalog, binding)).collect()
+        })
+    }
+
+    /// Resumes one of them for the queue of this id, unless either is gone by now.
+    ///
+    /// # Errors
+    /// The catalog can't be asked.
+    pub async fn resume_binding(&self, listed: &Listed, queue: u64) -> Result<(), Error> {
+        let (binding, queue) = (BindingId(listed.id), TopicId(queue));
+        self.reroute(&listed.bound.source, Command::ResumeBinding { binding, queue })
+            .await
+            .map(drop)
+    }
+
+    /// Bindings by number, a page; and whether more follow.
+    ///
+    /// # Errors
+    /// No such exchange or queue, a limit out of bounds, or no catalog yet.
+    pub fn list_bindings(
+        self: &Arc<Self>,
+        ends: &Ends,
+        seen: &Seen,
+    ) -> Result<(Vec<Listed>, bool), Error> {
+        let limit = bounds::LIST.size(ends.limit)? as usize;
+        let after = BindingId(ends.after);
+        self.node.catalog.require_current()?;
+        self.node.catalog.look(|catalog| {
+            let routes = catalog.routes();
+            if let Some(source) = &ends.source {
+                catalog.exchange(source).ok_or_else(|| unknown_exchange(source))?;
+            }
+            let mut found: Vec<Listed> = Vec::new();
+            let mut take = |binding: &Binding| {
+                found.extend(listed(catalog, binding).filter(|one| seen.has(&one.bound.source)));
+                found.len() <= limit
+            };
+            match (&ends.to, &ends.source) {
+                (Some(to), source) => {
+                    let to = destination(catalog, to)?;
+                    let of = |binding: &Binding| {
+                        source.as_ref().is_none_or(|name| *name == binding.route.source)
+                    };
+                    let all = routes.bindings_to(&to, after).filter(|binding| of(binding));
+                    all.map(|binding| take(binding)).take_while(|more| *more).for_each(drop);
+                }
+                (None, Some(source)) => {
+                    let mut all: Vec<_> = routes.bindings_from(source).collect();
+                    all.retain(|binding| binding.id > after);
+                    all.sort_unstable_by_key(|binding| binding.id);
+                    all.into_iter().map(|binding| take(binding)).take_while(|m| *m).for_each(drop);
+                }
+                (None, None) => {
+                    let all = routes.bindings_after(after);
+                    all.map(|binding| take(binding)).take_while(|more| *more).for_each(drop);
+                }
+            }
+            let more = found.len() > limit;
+            found.truncate(limit);
+            Ok((found, more))
+        })
+    }
+}
+
+fn route(catalog: &Catalog, bound: Bound) -> Result<Route, Error> {
+    let destination = destination(catalog, &bound.to);
+    let destination = destination.or_else(|error| suspended(catalog, &bound).ok_or(error))?;
+    let Bound { source, key, syntax, arguments, .. } = bound;
+    Ok(Route { source, destination, key, syntax, arguments })
+}
+
+/// An SNS subscription can be changed and ended while its queue is missing.
+fn suspended(catalog: &Catalog, bound: &Bound) -> Option<Destination> {
+    let To::Queue(name) = &bound.to else { return None };
+    let destination = Destination::Suspended(name.clone());
+    let is_known = (catalog.routes().bindings_to(&destination, BindingId(0)))
+        .any(|binding| binding.route.source == bound.source);
+    is_known.then_some(destination)
+}
+
+fn destination(catalog: &Catalog, to: &To) -> Result<Destination, Error> {
+    match to {
+        To::Queue(name) => {
+            let (place, _) = crate::lookup::find(catalog, name)?;
+            Ok(Destination::Queue(place.topic))
+        }
+        To::Topic(name) => {
+            let topic = catalog.topic_named(name).filter(|topic| topic.queue.is_none());
+            Ok(Destination::Queue(topic.ok_or_else(|| Error::unknown_topic(name))?.topic))
+        }
+        To::Exchange(name) => Ok(Destination::Exchange(name.clone())),
+    }
+}
+
+/// `None`: its queue was deleted this moment.
+fn listed(catalog: &Catalog, binding: &Binding) -> Option<Listed> {
+    let Binding { id, route, filter, created_ms, labels } = binding.clone();
+    let Route { source, destination, key, syntax, arguments } = route;
+    let to = match destination {
+        Destination::Queue(topic) => match catalog.topic(topic)? {
+            queue if queue.queue.is_some() => To::Queue(queue.name.clone()),
+            topic => To::Topic(topic.name.clone()),
+        },
+        Destination::Exchange(name) => To::Exchange(name),
+        Destination::Suspended(name) => To::Queue(name),
+    };
+    let bound = Bound { source, to, key, syntax, arguments, filter, labels };
+    Some(Listed { id: id.0, bound, created_ms })
+}
+
+/// The caller knows queues by name.
+fn by_name(to: &To, error: Error) -> Error {
+    let gone = Rejection::UnknownTopic { topic: TopicId(0) }.code();
+    match to {
+        To::Queue(name) if error.code == Code(gone.into()) => crate::lookup::unknown(name),
+        To::Queue(_) | To::Topic(_) | To::Exchange(_) => error,
+    }
+}

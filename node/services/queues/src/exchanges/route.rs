@@ -1,0 +1,51 @@
+//! Routes a message through any exchange: a default one, a built-in one or a declared one.
+
+use kontiki_state::catalog::{Catalog, Exchange, ParameterKey, host};
+use kontiki_shards::filters::Turn;
+use kontiki_shards::{Error, Kind};
+use kontiki_storage::id::TopicId;
+
+use crate::exchanges::compiled::{Content, Ways};
+use crate::state::Queues;
+
+impl Queues {
+    /// The queues and streams that a message goes to.
+    ///
+    /// # Errors
+    /// No such exchange, or a routing key that is too long.
+    pub(crate) async fn route(
+        &self,
+        exchange: &str,
+        keys: &[&str],
+        content: Content<'_>,
+        turn: &mut Turn,
+    ) -> Result<Ways, Error> {
+        if host::local(exchange).is_empty() {
+            let mut queues: Vec<TopicId> = self.node.catalog.look(|catalog| {
+                keys.iter().filter_map(|key| named(catalog, exchange, key)).collect()
+            });
+            queues.sort_unstable();
+            queues.dedup();
+            return Ok(Ways { queues, filter_errors: 0 });
+        }
+        match self.exchanges.route(exchange, keys, content, turn).await {
+            // Nothing was ever bound to it.
+            Err(error)
+                if error.kind == Kind::NotFound && Exchange::built_in(exchange).is_some() =>
+            {
+                Ok(Ways::default())
+            }
+            ways => ways,
+        }
+    }
+}
+
+/// Where a default exchange leads a routing key. Only those of virtual hosts lead to streams.
+fn named(catalog: &Catalog, exchange: &str, key: &str) -> Option<TopicId> {
+    let Some(host) = host::of_default_exchange(exchange) else {
+        return catalog.topic_named(key).filter(|it| it.queue.is_some()).map(|it| it.topic);
+    };
+    let topic = catalog.topic_named(&host::native(&host, key))?;
+    let is_stream = || catalog.parameters().get(&ParameterKey::of_stream(&topic.name)).is_some();
+    (topic.queue.is_some() || is_stream()).then_some(topic.topic)
+}

@@ -1,0 +1,62 @@
+//! Appends published messages and dead letters to a topic that is bound to an exchange.
+
+use kontiki_state::partition::{self, Append};
+use kontiki_state::shard::{self, decode_outcome};
+use kontiki_shards::batch::{self, Record};
+use kontiki_shards::{Error, Place, ProposeOptions, Retries};
+use kontiki_storage::id::Offset;
+use tokio::time::{Instant, timeout_at};
+
+use crate::message::{Outgoing, Sent};
+use crate::receipt::Ids;
+use crate::state::Queues;
+
+impl Queues {
+    /// Appends messages as one batch. They have their place in the partition when this returns.
+    pub(super) fn append(
+        &self,
+        place: Place,
+        messages: Vec<Outgoing>,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + Send + use<> {
+        let timestamp_ms = self.node.timestamp_ms();
+        let record = |Outgoing { key, body, headers, .. }| Record {
+            key,
+            value: Some(body),
+            headers,
+            timestamp_ms,
+        };
+        let records: Vec<Record> = messages.into_iter().map(record).collect();
+        self.append_records(place, records.iter().collect(), deadline)
+    }
+
+    /// The same for messages that are records already.
+    pub(crate) fn append_records(
+        &self,
+        place: Place,
+        records: Vec<&Record>,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + Send + use<> {
+        let count = records.len() as u64;
+        let settings = self.node.catalog.settings_of(place.topic);
+        let batch = batch::own(records, &self.node.options.produce, &settings);
+        let partition = place.partition;
+        let proposed = batch.map(|(header, payload)| {
+            let append = Append { partition, payload: 0, header, leader_term: None };
+            let command = shard::Command::from(self.node.append_command(append)).encode();
+            let options = ProposeOptions::applied_by(deadline).of(Retries::Unsafe);
+            self.node.router.propose(place.shard, command, vec![payload], options)
+        });
+        async move {
+            let mut proposed = proposed?;
+            let answer = timeout_at(deadline, &mut proposed).await;
+            let reply = decode_outcome(&answer.unwrap_or_else(|_| Err(proposed.late()))?)??;
+            let shard::Reply::Partition(partition::Reply::Appended(appended)) = reply else {
+                return Err(Error::internal(format!("an append was answered with {reply:?}")));
+            };
+            let ids = Ids::without_eras(partition);
+            let id = |number| ids.message_id(Offset(appended.base_offset.0 + number));
+            Ok((0..count).map(|number| Sent { message_id: id(number), duplicate: false }).collect())
+        }
+    }
+}

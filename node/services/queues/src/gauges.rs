@@ -1,0 +1,250 @@
+//! Figures of single queues for `/metrics`: of those led here, the ones that have messages and
+//! had a consumer most recently, so that abandoned queues don't hide them; then the longest.
+//!
+//! Nothing is kept up to date for them: they are read when somebody asks. One question looks at
+//! [`LOOKED_AT_MAX`] queues at most, where the one before stopped; with more queues on the node,
+//! the longest are found within some questions.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::sync::{Arc, Mutex, Weak};
+
+use kontiki_state::catalog::Catalog;
+use kontiki_state::partition::read as partitions;
+use kontiki_state::queue::{QueueState, read as rows};
+use kontiki_raft::Shard;
+use kontiki_storage::id::{PartitionId, ShardId};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use tokio::time::Instant;
+
+use crate::state::Queues;
+
+/// Queues that one question looks at.
+const LOOKED_AT_MAX: usize = 20_000;
+/// Queues read in one step.
+const PAGE: usize = 1_000;
+
+/// What is shown of one queue.
+struct Figures {
+    queue: String,
+    available: u64,
+    leased: u64,
+    scheduled: u64,
+    oldest_seconds: u64,
+    consumers: u64,
+    breaker: u64,
+}
+
+type Column = (&'static str, &'static str, fn(&Figures) -> u64);
+
+const COLUMNS: [Column; 6] = [
+    ("broker_queue_available", "Messages of a queue that can be received", |one| one.available),
+    ("broker_queue_leased", "Messages of a queue that consumers have", |one| one.leased),
+    ("broker_queue_scheduled", "Messages of a queue that wait for a time", |one| one.scheduled),
+    (
+        "broker_queue_oldest_seconds",
+        "Age of the oldest message of a queue; 0 where there is none",
+        |one| one.oldest_seconds,
+    ),
+    ("broker_queue_consumers", "Consumers of a queue that are there", |one| one.consumers),
+    (
+        "broker_queue_breaker",
+        "Circuit breaker of a queue: 0 none, 1 closed, 2 open, 3 half-open",
+        |one| one.breaker,
+    ),
+];
+
+/// The queues that are looked at, and where to go on.
+#[derive(Debug, Default)]
+struct Round {
+    at: (ShardId, Option<PartitionId>),
+    longest: HashMap<PartitionId, (ShardId, Rank)>,
+    /// When a queue was last seen with a consumer; only queues that exist and are led here.
+    consumed_at: BTreeMap<PartitionId, Instant>,
+}
+
+/// Whether a queue has messages, when it last had a consumer, and its length; highest first.
+type Rank = (bool, Option<Instant>, u64);
+
+/// See the module.
+pub struct Gauges {
+    queues: Weak<Queues>,
+    round: Mutex<Round>,
+}
+
+impl fmt::Debug for Gauges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Gauges").finish_non_exhaustive()
+    }
+}
+
+impl Gauges {
+    pub(crate) fn new(queues: &Arc<Queues>) -> Self {
+        Self { queues: Arc::downgrade(queues), round: Mutex::default() }
+    }
+
+    fn dead_letters(&self) -> Vec<(String, u64)> {
+        let Some(queues) = self.queues.upgrade() else { return Vec::new() };
+        let most = queues.node.options.queues.gauges_max;
+        let counts = &queues.metrics.queue.dead_letters;
+        queues.node.catalog.look(|catalog| counts.shown(most, |queue| name_of(catalog, queue)))
+    }
+
+    fn figures(&self, queues: &Queues) -> Vec<Figures> {
+        let most = queues.node.options.queues.gauges_max;
+        let shards: BTreeMap<ShardId, Shard> =
+            queues.node.led().into_iter().map(|shard| (shard.id(), shard)).collect();
+        let mut round = self.round.lock().expect("nothing panics under this lock");
+        let now = Instant::now();
+        queues.node.catalog.look(|catalog| {
+            let is_led =
+                |id| catalog.partition(id).is_some_and(|it| shards.contains_key(&it.shard));
+            round.consumed_at.retain(|queue, _| is_led(*queue));
+        });
+        let has_consumer = |queue: PartitionId| {
+            queues.consumers.known(queue).is_some_and(|known| known.look().show(now).consumers > 0)
+        };
+        round.go_on(&shards, most, has_consumer);
+        let figures = round.longest.iter().filter_map(|(queue, (shard, _))| {
+            let shard = shards.get(shard)?;
+            let name = queues.node.catalog.look(|catalog| name_of(catalog, *queue))?;
+            let (view, space) = shard.view();
+            let partition = partitions::partition(view.as_ref(), space, *queue).ok()??;
+            let state = rows::queue(view.as_ref(), space, *queue).ok()??;
+            let first = partition.first_base_offset;
+            let oldest = rows::batches(view.as_ref(), space, *queue, first, 1).ok()?;
+            let oldest_ms =
+                oldest.first().map_or(0, |batch| shard.time_ms() - batch.row.append_time);
+            let known = queues.consumers.known(*queue).map(|known| known.look().show(now));
+            let known = known.unwrap_or_default();
+            let counts = state.counts();
+            Some(Figures {
+                queue: name,
+                available: counts.available,
+                leased: counts.leased,
+                scheduled: counts.scheduled,
+                oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
+                consumers: known.consumers.into(),
+                breaker: known.breaker.number().into(),
+            })
+        });
+        let mut figures: Vec<Figures> = figures.collect();
+        figures.sort_by(|one, other| one.queue.cmp(&other.queue));
+        figures
+    }
+}
+
+/// A deleted queue has no name: another one may have taken it.
+fn name_of(catalog: &Catalog, queue: PartitionId) -> Option<String> {
+    let topic = catalog.topic(catalog.partition(queue)?.topic)?;
+    topic.is_active().then(|| topic.name.clone())
+}
+
+impl Round {
+    /// Looks at the next queues, and at those again that were the longest.
+    fn go_on(
+        &mut self,
+        shards: &BTreeMap<ShardId, Shard>,
+        most: usize,
+        has_consumer: impl Fn(PartitionId) -> bool,
+    ) {
+        let (now, consumed_at) = (Instant::now(), &mut self.consumed_at);
+        let mut rank = |queue: PartitionId, state: &QueueState| -> Rank {
+            if state.leased > 0 || has_consumer(queue) {
+                consumed_at.insert(queue, now);
+            }
+            (state.unsettled > 0, consumed_at.get(&queue).copied(), state.unsettled)
+        };
+        let mut lengths: HashMap<PartitionId, (ShardId, Rank)> = HashMap::new();
+        for (queue, (shard, _)) in std::mem::take(&mut self.longest) {
+            let state = shards.get(&shard).and_then(|shard| {
+                let (view, space) = shard.view();
+                rows::queue(view.as_ref(), space, queue).ok().flatten()
+            });
+            if let Some(state) = state {
+                lengths.insert(queue, (shard, rank(queue, &state)));
+            }
+        }
+        let mut left = LOOKED_AT_MAX;
+        let mut ends = 0;
+        while left > 0 && ends <= shards.len() {
+            let (id, after) = self.at;
+            let Some((next, shard)) = shards.range(id..).next() else {
+                self.at = (ShardId(0), None);
+                ends += 1;
+                if shards.is_empty() {
+                    break;
+                }
+                continue;
+            };
+            let after = after.filter(|_| *next == id);
+            let (view, space) = shard.view();
+            let page = rows::queues(view.as_ref(), space, after, PAGE.min(left));
+            let page = page.unwrap_or_default();
+            left -= page.len();
+            self.at = match page.last() {
+                Some((last, _)) => (*next, Some(*last)),
+                None => (ShardId(next.0 + 1), None),
+            };
+            ends += usize::from(page.is_empty());
+            lengths
+                .extend(page.iter().map(|(queue, state)| (*queue, (*next, rank(*queue, state)))));
+            if lengths.len() > most + PAGE {
+                longest(&mut lengths, most);
+            }
+        }
+        longest(&mut lengths, most);
+        self.longest = lengths;
+    }
+}
+
+/// The number of queues on the shards that this node leads.
+fn led_count(queues: &Queues) -> usize {
+    let led: Vec<ShardId> = queues.node.led().iter().map(Shard::id).collect();
+    queues.node.catalog.look(|catalog| {
+        let all = catalog.active_topics().filter(|topic| topic.queue.is_some());
+        all.filter(|topic| topic.partitions.iter().any(|it| led.contains(&it.shard))).count()
+    })
+}
+
+/// Keeps so many.
+fn longest(lengths: &mut HashMap<PartitionId, (ShardId, Rank)>, most: usize) {
+    if lengths.len() <= most {
+        return;
+    }
+    let mut all: Vec<_> = lengths.drain().collect();
+    all.sort_by_key(|(queue, (_, length))| (std::cmp::Reverse(*length), *queue));
+    all.truncate(most);
+    lengths.extend(all);
+}
+
+impl Collector for Gauges {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+        let figures = self.queues.upgrade().map(|queues| self.figures(&queues)).unwrap_or_default();
+        for (name, help, value) in COLUMNS {
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for one in &figures {
+                let labels = [("queue", one.queue.as_str())];
+                ConstGauge::new(value(one)).encode(family.encode_family(&labels)?)?;
+            }
+        }
+        let count = self.queues.upgrade().map_or(0, |queues| led_count(&queues));
+        let help = "Queues that this node leads and that are not shown one by one";
+        let family =
+            encoder.encode_descriptor("broker_queues_omitted", help, None, MetricType::Gauge)?;
+        ConstGauge::new(count.saturating_sub(figures.len()) as u64).encode(family)?;
+        let help = "Messages of a queue that were moved to its dead-letter queue, by the leaders \
+                    of this node";
+        let name = "broker_queue_dead_letters";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for (queue, count) in self.dead_letters() {
+            let labels = [("queue", queue.as_str())];
+            ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,137 @@
+//! Names of queues, page by page, and how many messages are in them: the leader of each shard is
+//! asked for many queues at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{StreamExt as _, iter};
+use kontiki_state::catalog::{PartitionPlacement, Topic};
+use kontiki_shards::wire::{QueueCounts, QueuePart, Request, Response};
+use kontiki_shards::{Error, Seen};
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::time::Instant;
+
+use crate::state::Queues;
+
+/// Queues that one request to a leader is about.
+const COUNTED_AT_ONCE: usize = 1_000;
+/// Requests that are under way for one page.
+const REQUESTS_MAX: usize = 8;
+/// How long leaders are waited for: a list without some of the numbers is better than none.
+const COUNTED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Which queues to list.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct List {
+    /// Only names that begin like this.
+    pub prefix: String,
+    /// Only names after this one.
+    pub after: String,
+    /// At most so many; 0 is the default.
+    pub limit: u32,
+    /// Whether to ask how many messages are in them.
+    pub counts: bool,
+}
+
+/// A queue in a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed {
+    /// Its name.
+    pub queue: String,
+    /// Its id.
+    pub queue_id: u64,
+    /// What is in it, if it was asked for and the queue's leader answered in time.
+    pub counts: Option<Counts>,
+}
+
+/// What is in a queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Messages that can be received now.
+    pub available: u64,
+    /// Messages that consumers have.
+    pub leased: u64,
+    /// Messages that wait for a time.
+    pub scheduled: u64,
+    /// Messages on their way to another queue.
+    pub moving: u64,
+    /// Consumers that are there, as the leader knows.
+    pub consumers: u32,
+}
+
+impl Queues {
+    /// Queues in the order of their names; and whether more follow.
+    ///
+    /// # Errors
+    /// A limit out of bounds, or no catalog yet.
+    pub async fn list_queues(
+        self: &Arc<Self>,
+        list: List,
+        seen: &Seen,
+    ) -> Result<(Vec<Listed>, bool), Error> {
+        let List { prefix, after, limit, counts } = list;
+        let (found, more) = self.topics.list(&prefix, &after, limit, |topic| {
+            listed(topic).filter(|_| seen.has(&topic.name))
+        })?;
+        let (mut queues, places): (Vec<Listed>, Vec<_>) = found.into_iter().unzip();
+        if counts {
+            let placed = places.iter().flatten().copied().collect();
+            let known = self.count_all(placed).await;
+            for (queue, place) in queues.iter_mut().zip(places) {
+                queue.counts = place.and_then(|place| known.get(&place.partition).copied());
+            }
+        }
+        Ok((queues, more))
+    }
+}
+
+impl Queues {
+    /// What is in queues, as far as their leaders say so in time.
+    async fn count_all(
+        self: &Arc<Self>,
+        places: Vec<PartitionPlacement>,
+    ) -> BTreeMap<PartitionId, Counts> {
+        let mut by_shard: BTreeMap<ShardId, Vec<u64>> = BTreeMap::new();
+        for PartitionPlacement { partition, shard } in places {
+            by_shard.entry(shard).or_default().push(partition.0);
+        }
+        let mut parts: Vec<(ShardId, Vec<u64>)> = Vec::new();
+        for (shard, queues) in by_shard {
+            parts.extend(queues.chunks(COUNTED_AT_ONCE).map(|some| (shard, some.to_vec())));
+        }
+        let deadline = (Instant::now() + COUNTED_WITHIN).min(self.node.default_deadline());
+        let asked = parts.into_iter().map(|(shard, queues)| async move {
+            let request = Request::Queues(queues.clone());
+            let answer = self.node.read_shard(shard, request, deadline).await;
+            match answer {
+                Ok((Response::Queues(parts), _)) => queues.into_iter().zip(parts).collect(),
+                Ok(_) => Vec::new(),
+                Err(error) => {
+                    tracing::debug!(%shard, %error, "what is in its queues is not known");
+                    Vec::new()
+                }
+            }
+        });
+        let answers: Vec<Vec<(u64, QueuePart)>> =
+            iter(asked).buffer_unordered(REQUESTS_MAX).collect().await;
+        let known = answers.into_iter().flatten().filter_map(|(queue, part)| match part {
+            QueuePart::Done(counts) => Some((PartitionId(queue), shown(counts))),
+            QueuePart::Failed(_) => None,
+        });
+        known.collect()
+    }
+}
+
+/// A queue without its counts, and where it is.
+fn listed(topic: &Topic) -> Option<(Listed, Option<PartitionPlacement>)> {
+    topic.queue.as_ref()?;
+    let listed = Listed { queue: topic.name.clone(), queue_id: topic.topic.0, counts: None };
+    Some((listed, topic.partitions.first().copied()))
+}
+
+fn shown(counts: QueueCounts) -> Counts {
+    let QueueCounts { available, leased, scheduled, moving, consumers, .. } = counts;
+    let consumers = consumers.map_or(0, |consumers| consumers.count);
+    Counts { available, leased, scheduled, moving, consumers }
+}

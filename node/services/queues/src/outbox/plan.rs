@@ -1,0 +1,272 @@
+//! Where messages go that leave a queue, and what they are told on their way.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kontiki_state::queue::Transfer;
+use kontiki_records::{BatchBuilder, Header};
+use kontiki_shards::batch::Record;
+use kontiki_shards::filters::Turn;
+use kontiki_shards::wire::Delivered;
+use kontiki_shards::{Error, Place};
+use kontiki_storage::id::{PartitionId, TopicId};
+use tokio::time::Instant;
+
+use crate::envelope::envelope;
+use crate::envelope::{bare, unchanged};
+use crate::exchanges::compiled::Content;
+use crate::exchanges::keys;
+use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
+use crate::limits::ASKED;
+use crate::lookup::{Destination, destination, unknown};
+use crate::outbox::{Goal, Leaving, Source, Step, Way, give};
+use crate::path::Path;
+use crate::receive::records_of;
+use crate::send::asked;
+use crate::state::Queues;
+
+/// Bytes of messages that are handed over in one command.
+const MOVED_BYTES: usize = 1 << 20;
+/// What a record batch has besides its records, and more.
+const BATCH_BYTES: usize = 128;
+/// How a message was published before it was moved for the first time.
+const ORIGINAL_EXCHANGE: &str = "kontiki.dlq.original-exchange";
+const ORIGINAL_ROUTING_KEY: &str = "kontiki.dlq.original-routing-key";
+/// CC keys that counted until the message got another routing key.
+const ORIGINAL_CC: &str = "kontiki.dlq.original-cc";
+
+/// What messages are told about their move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Told {
+    Everything,
+    Nothing,
+}
+
+/// A queue or stream that gets messages.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Target {
+    pub(super) name: String,
+    pub(super) place: Place,
+    /// Whether it has groups.
+    pub(super) grouped: bool,
+    /// It is a topic, which doesn't recognize a message that it is given twice.
+    pub(super) is_stream: bool,
+    bytes_max: usize,
+}
+
+/// Messages that go to the same queues, one after the other.
+pub(super) struct Run {
+    pub(super) messages: Vec<(Leaving, Record)>,
+    /// None: they are dropped.
+    pub(super) targets: Vec<Target>,
+    /// They would have targets, but have come from there by themselves.
+    pub(super) goes_round: bool,
+}
+
+/// Hands over as many of the messages as go together.
+pub(super) async fn bring(
+    queues: &Arc<Queues>,
+    source: &Source<'_>,
+    way: &Way,
+    messages: Vec<Leaving>,
+    told: Told,
+) -> Result<Step, Error> {
+    let loaded = load(queues, source, way, messages, told).await?;
+    // An old copy of the catalog may lack some of the bindings.
+    queues.node.ensure_current_catalog(Instant::now() + ASKED).await?;
+    let mut run = plan(queues, source, way, loaded.clone()).await?;
+    if run.targets.is_empty() && !run.goes_round {
+        // Before anything is dropped: this node's copy of the catalog may be old.
+        queues.node.catalog_barrier(Instant::now() + ASKED).await?;
+        run = plan(queues, source, way, loaded).await?;
+    }
+    let targets: Vec<PartitionId> = run.targets.iter().map(|one| one.place.partition).collect();
+    match way.parked {
+        // Others are to have them by now.
+        Some(parked) if !targets.is_empty() && targets != [parked] => {
+            let messages: Vec<Leaving> = run.messages.into_iter().map(|(one, _)| one).collect();
+            source.park(queues, way, &messages, targets, None).await
+        }
+        Some(_) | None => give::deliver(queues, source, way, run).await,
+    }
+}
+
+/// The messages with their records.
+async fn load(
+    queues: &Arc<Queues>,
+    source: &Source<'_>,
+    way: &Way,
+    messages: Vec<Leaving>,
+    told: Told,
+) -> Result<Vec<(Leaving, Record)>, Error> {
+    let delivered: Vec<Delivered> = messages
+        .iter()
+        .map(|Leaving { outgoing, .. }| Delivered {
+            offset: outgoing.offset.0,
+            lease: 0,
+            until_ms: 0,
+            acquired: outgoing.message.acquired,
+            failed: outgoing.message.failed,
+            append_time_ms: 0,
+            standing: 0,
+            payload: 0,
+            number: 0,
+            first_ms: None,
+        })
+        .collect();
+    let (deadline, queue) = (Instant::now() + ASKED, source.queue);
+    let loaded =
+        crate::serve::load_here(&queues.node, source.shard, deadline, queue, delivered).await;
+    let (found, payloads) = loaded?;
+    if found.len() != messages.len() {
+        return Err(Error::internal("the outbox has messages whose records are not there"));
+    }
+    let records = records_of(&found, &payloads)?;
+    let ids = queues.ids(queue);
+    let wrapped = messages.into_iter().zip(records).map(|(message, record)| {
+        let Leaving { outgoing, history, .. } = &message;
+        let edits = match outgoing.transfer {
+            Transfer::Redriven { redrive, .. } => way.edits.get(&redrive),
+            Transfer::Rejected
+            | Transfer::Expired
+            | Transfer::MaxLength
+            | Transfer::AttemptsExhausted
+            | Transfer::Diverted { .. } => None,
+        };
+        let record = match (told, &way.goal) {
+            (_, Goal::Back) => unchanged(record),
+            (Told::Nothing, _) => bare(record),
+            (Told::Everything, goal) => {
+                let direct = matches!(goal, Goal::Queue(_));
+                envelope(&source.name, &ids, direct, outgoing, history.as_ref(), edits, record)
+            }
+        };
+        (message, record)
+    });
+    Ok(wrapped.collect())
+}
+
+/// The first of the messages, as many as go to the same queues and fit into one batch.
+async fn plan(
+    queues: &Queues,
+    source: &Source<'_>,
+    way: &Way,
+    loaded: Vec<(Leaving, Record)>,
+) -> Result<Run, Error> {
+    let mut run = Run { messages: Vec::new(), targets: Vec::new(), goes_round: false };
+    let mut sum = BATCH_BYTES;
+    let mut turn = Turn::default();
+    // One queue for all of them, unless an exchange says where they go.
+    let fixed = match &way.goal {
+        _ if way.shared => None,
+        Goal::Queue(name) => Some((queues.queue(name)?.0.topic, name)),
+        Goal::Back if source.is_deleted => None,
+        Goal::Back => Some((source.topic, &source.name)),
+        Goal::Exchange { .. } => None,
+    };
+    let fixed = fixed.map(|(topic, name)| target(queues, topic).ok_or_else(|| unknown(name)));
+    let fixed = fixed.transpose()?;
+    for (message, mut record) in loaded {
+        let is_first = run.messages.is_empty();
+        let own = way.parked.filter(|_| way.shared).and_then(|queue| target_at(queues, queue));
+        let mut targets: Vec<Target> = fixed.iter().cloned().chain(own).collect();
+        if let Goal::Exchange { name, key } = &way.goal {
+            let keys = stamp(source, (name, key.as_deref()), &mut record);
+            if !way.shared {
+                targets = routed(queues, source, (name, &keys), &record, &mut turn).await?;
+            }
+        }
+        let led = targets.len();
+        if message.outgoing.transfer.wanted().is_none() {
+            let path = Path::of(&record.headers);
+            targets.retain(|target| !path.goes_round(&target.name));
+        }
+        let goes_round = targets.is_empty() && led > 0;
+        if !is_first && (targets != run.targets || goes_round != run.goes_round) {
+            break;
+        }
+        (run.targets, run.goes_round) = (targets, goes_round);
+        let limit = run.targets.iter().map(|target| target.bytes_max).min();
+        let limit = limit.map_or(MOVED_BYTES, |limit| limit.min(MOVED_BYTES));
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        sum += BatchBuilder::record_bytes_max(key, value, &record.headers);
+        if !is_first && sum > limit {
+            break;
+        }
+        run.messages.push((message, record));
+    }
+    Ok(run)
+}
+
+fn target(queues: &Queues, topic: TopicId) -> Option<Target> {
+    let Destination { name, place, settings, bytes_max } =
+        destination(&queues.node.catalog, topic)?;
+    let grouped = settings.as_ref().is_some_and(|queue| queue.fifo || queue.fair_groups);
+    Some(Target { name, place, grouped, is_stream: settings.is_none(), bytes_max })
+}
+
+/// The same by its partition.
+fn target_at(queues: &Queues, queue: PartitionId) -> Option<Target> {
+    let topic =
+        queues.node.catalog.look(|catalog| catalog.partition(queue).map(|found| found.topic));
+    topic.and_then(|topic| target(queues, topic))
+}
+
+/// Tells a record which exchange it goes through. Returns the routing keys that count there.
+fn stamp(
+    source: &Source<'_>,
+    (exchange, key): (&str, Option<&str>),
+    record: &mut Record,
+) -> Vec<String> {
+    let published = record.headers.iter().rev().find(|one| one.name == ROUTING_KEY.as_bytes());
+    let published = published.and_then(|header| header.value.as_deref());
+    let published = published.map(|key| String::from_utf8_lossy(key).into_owned());
+    if key.is_some() {
+        retire_cc(&mut record.headers);
+    }
+    let cc = keys::kept(&record.headers);
+    let key = key.map(str::to_owned).or(published).unwrap_or_else(|| source.name.clone());
+    for (name, original) in [(EXCHANGE, ORIGINAL_EXCHANGE), (ROUTING_KEY, ORIGINAL_ROUTING_KEY)] {
+        let is = |header: &Header, name: &str| header.name == name.as_bytes();
+        let before = record.headers.iter().position(|header| is(header, name));
+        let before = before.map(|at| record.headers.remove(at));
+        if !record.headers.iter().any(|header| is(header, original)) {
+            let value = before.and_then(|header| header.value).unwrap_or_default();
+            record.headers.push(Header::new(original, value));
+        }
+    }
+    record.headers.push(Header::new(EXCHANGE, exchange.to_owned()));
+    record.headers.push(Header::new(ROUTING_KEY, key.clone()));
+    std::iter::once(key).chain(cc).collect()
+}
+
+/// The queues to which an exchange leads a message.
+async fn routed(
+    queues: &Queues,
+    source: &Source<'_>,
+    (exchange, keys): (&str, &[String]),
+    record: &Record,
+    turn: &mut Turn,
+) -> Result<Vec<Target>, Error> {
+    let content = Content {
+        headers: &record.headers,
+        key: record.key.as_deref(),
+        body: record.value.as_deref().unwrap_or_default(),
+        timestamp_ms: record.timestamp_ms,
+        priority: asked(&record.headers).0.unwrap_or(0),
+    };
+    let all: Vec<&str> = keys.iter().map(String::as_str).collect();
+    let ways = queues.route(exchange, &all, content, turn).await?;
+    queues.metrics.binding_filter_errors.inc_by(ways.filter_errors);
+    // Not where it comes from: it would go round for ever.
+    let to_self = source.settings.rejected_may_return;
+    let others = ways.queues.into_iter().filter(|queue| to_self || *queue != source.topic);
+    Ok(others.filter_map(|queue| target(queues, queue)).collect())
+}
+
+/// With another routing key, the CC keys don't count any more. They stay as what they were.
+fn retire_cc(headers: &mut [Header]) {
+    for header in headers.iter_mut().filter(|header| header.name == keys::CC.as_bytes()) {
+        header.name = Bytes::from_static(ORIGINAL_CC.as_bytes());
+    }
+}

@@ -1,0 +1,160 @@
+//! What names a lease to a client: text that says which message of which queue was delivered under
+//! which lease. It means the same on every node and to every leader.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use kontiki_state::era::{Era, EraStarts};
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_storage::id::{Offset, PartitionId};
+
+use crate::state::Queues;
+
+/// The version and the length without the checksum, of a receipt of the first era.
+const PLAIN: (u8, usize) = (1, 25);
+/// The same of a receipt that ends with its era.
+const WITH_ERA: (u8, usize) = (2, 33);
+const CHECKSUM_BYTES: usize = 4;
+
+/// See the module.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Receipt {
+    pub queue: PartitionId,
+    pub offset: Offset,
+    pub lease: u64,
+    /// The era in which the message was stored.
+    pub era: Era,
+}
+
+impl Receipt {
+    pub(super) fn encode(&self) -> String {
+        let (version, length) = if self.era == Era::FIRST { PLAIN } else { WITH_ERA };
+        let mut bytes = [0; WITH_ERA.1 + CHECKSUM_BYTES];
+        bytes[0] = version;
+        bytes[1..9].copy_from_slice(&self.queue.0.to_be_bytes());
+        bytes[9..17].copy_from_slice(&self.offset.0.to_be_bytes());
+        bytes[17..25].copy_from_slice(&self.lease.to_be_bytes());
+        bytes[25..33].copy_from_slice(&self.era.0.to_be_bytes());
+        let sum = crc32c::crc32c(&bytes[..length]);
+        bytes[length..length + CHECKSUM_BYTES].copy_from_slice(&sum.to_be_bytes());
+        BASE64.encode(&bytes[..length + CHECKSUM_BYTES])
+    }
+
+    /// # Errors
+    /// It is not one: shortened, changed, or from somewhere else.
+    pub(super) fn decode(text: &str) -> Result<Self, Error> {
+        let decoded = BASE64.decode(text).unwrap_or_default();
+        let checked = decoded.split_last_chunk::<CHECKSUM_BYTES>().filter(|(bytes, sum)| {
+            let form = (bytes.first().copied().unwrap_or(0), bytes.len());
+            [PLAIN, WITH_ERA].contains(&form) && crc32c::crc32c(bytes).to_be_bytes() == **sum
+        });
+        let (bytes, _) = checked.ok_or_else(|| {
+            let shown: String = text.chars().take(64).collect();
+            let detail =
+                format!("{shown:?} is not a receipt: hand back what Receive has given, unchanged");
+            Error::new(Kind::Invalid, Code::INVALID_RECEIPT, detail)
+        })?;
+        let number = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight"));
+        let (queue, offset) = (PartitionId(number(1)), Offset(number(9)));
+        let era = if bytes[0] == WITH_ERA.0 { Era(number(25)) } else { Era::FIRST };
+        Ok(Self { queue, offset, lease: number(17), era })
+    }
+}
+
+/// Makes the ids and receipts of one queue. Offsets are reused after a restore, so both include
+/// the era of their message.
+pub(crate) struct Ids {
+    queue: PartitionId,
+    eras: Option<Arc<EraStarts>>,
+}
+
+impl Queues {
+    /// Takes the catalog's lock: call it once per batch.
+    pub(crate) fn ids(&self, queue: PartitionId) -> Ids {
+        let eras = self
+            .node
+            .catalog
+            .look(|catalog| catalog.topic(catalog.partition(queue)?.topic)?.eras.clone());
+        Ids { queue, eras }
+    }
+}
+
+impl Ids {
+    /// For a stream, whose records are identified by their offsets alone.
+    pub(crate) fn without_eras(queue: PartitionId) -> Self {
+        Self { queue, eras: None }
+    }
+
+    pub(crate) fn era_of(&self, offset: Offset) -> Era {
+        self.eras.as_ref().map_or(Era::FIRST, |eras| eras.era_of(offset))
+    }
+
+    /// The id of a message: the same for as long as it is in its queue.
+    pub(crate) fn message_id(&self, offset: Offset) -> String {
+        match self.era_of(offset) {
+            Era::FIRST => format!("{:x}-{:x}", self.queue.0, offset.0),
+            Era(era) => format!("{:x}.{era:x}-{:x}", self.queue.0, offset.0),
+        }
+    }
+
+    pub(crate) fn receipt(&self, offset: Offset, lease: u64) -> String {
+        Receipt { queue: self.queue, offset, lease, era: self.era_of(offset) }.encode()
+    }
+}
+
+/// Which message of its queue an id names.
+pub fn offset_of(message_id: &str) -> Option<Offset> {
+    let (_, offset) = message_id.split_once('-')?;
+    u64::from_str_radix(offset, 16).ok().map(Offset)
+}
+
+/// A number that rises from message to message of a queue and, unlike the offset, is not reused
+/// after a restore.
+pub fn sequence_of(message_id: &str) -> Option<u64> {
+    let (queue, _) = message_id.split_once('-')?;
+    let era = match queue.split_once('.') {
+        Some((_, era)) => Era(u64::from_str_radix(era, 16).ok()?),
+        None => Era::FIRST,
+    };
+    era.first_sequence().checked_add(offset_of(message_id)?.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn receipts_are_frozen() {
+        let receipt =
+            Receipt { queue: PartitionId(3), offset: Offset(258), lease: 7, era: Era::FIRST };
+        let text = receipt.encode();
+        assert_eq!(text, "AQAAAAAAAAADAAAAAAAAAQIAAAAAAAAAByGl1dM");
+        assert_eq!(Receipt::decode(&text), Ok(receipt));
+    }
+
+    #[test]
+    fn ids_and_receipts_name_the_era_of_their_message() {
+        let mut eras = EraStarts::default();
+        eras.begin(Era(0xabc), Offset(2));
+        let ids = Ids { queue: PartitionId(3), eras: Some(Arc::new(eras)) };
+        let [restored, later] = [1, 2].map(|offset| ids.message_id(Offset(offset)));
+        assert_eq!([&restored, &later], ["3-1", "3.abc-2"]);
+        assert_eq!(offset_of(&later), Some(Offset(2)));
+        assert_eq!((sequence_of(&restored), sequence_of(&later)), (Some(1), Some(0xabc0_0002)));
+        let receipt = Receipt { queue: ids.queue, offset: Offset(2), lease: 7, era: Era(0xabc) };
+        assert_eq!(Receipt::decode(&ids.receipt(Offset(2), 7)), Ok(receipt));
+    }
+
+    #[test]
+    fn what_is_no_receipt_is_refused() {
+        let receipt =
+            Receipt { queue: PartitionId(3), offset: Offset(258), lease: 7, era: Era::FIRST };
+        let text = receipt.encode();
+        let changed = text.replacen('A', "B", 1);
+        for wrong in ["", "garbage", "ü", &text[1..], &changed, &format!("{text}A")] {
+            let error = Receipt::decode(wrong).unwrap_err();
+            assert_eq!(error.code, Code::INVALID_RECEIPT, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,496 @@
+//! Sends messages: one record batch, and what they ask for beside it. Messages of several calls
+//! share a batch while an earlier one is under way.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{
+    Attributes, Command, Deduplication, Enqueue, Enqueued, LimitScope, Overflow, QueueSettings,
+    Reply, Scope,
+};
+use kontiki_records::{BatchBuilder, Header};
+use kontiki_shards::batch;
+use kontiki_shards::batch::Record;
+use kontiki_shards::options::bounds;
+use kontiki_shards::{Claim, Error, Kind, Place, ProposeOptions, Retries, Share};
+use kontiki_storage::id::{Offset, PartitionId};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::calls::SendCall;
+use crate::calls::SentAnswer;
+use crate::limits::{ID_BYTES_MAX, within};
+use crate::lookup::misunderstood;
+use crate::lookup::of_queue;
+use crate::message::DEDUPLICATION;
+use crate::message::DELIVER_AT;
+use crate::message::EXPIRES_AT;
+use crate::message::GROUP;
+use crate::message::Outgoing;
+use crate::message::PRIORITY;
+use crate::message::SENT_AT;
+use crate::message::Sent;
+use crate::message::{bytes_of, digest, group};
+use crate::pool::Pools;
+use crate::pooling::Batched;
+use crate::receipt::Ids;
+use crate::state::Queues;
+
+/// What a command that ends at its deadline has to say so.
+const LAST_WORD: Duration = Duration::from_millis(20);
+
+/// Messages for one queue.
+#[derive(Debug, Clone)]
+pub struct Send {
+    /// The queue's name.
+    pub queue: String,
+    /// 1 to [`super::MESSAGES_MAX`]. All are stored, or none.
+    pub messages: Vec<Outgoing>,
+    /// How long it may take.
+    pub timeout: Duration,
+}
+
+impl Queues {
+    /// Sends messages; answers when a quorum has them on disk, one answer for each message.
+    ///
+    /// They take their place in the queue before this returns: what is sent by a later call comes
+    /// behind them.
+    pub fn send(
+        self: &Arc<Self>,
+        send: Send,
+    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + std::marker::Send + use<> {
+        let begun = self.begin_send(send);
+        async move { begun?.await }
+    }
+}
+
+impl Queues {
+    fn begin_send(
+        self: &Arc<Self>,
+        send: Send,
+    ) -> Result<impl Future<Output = Result<Vec<Sent>, Error>> + use<>, Error> {
+        let Send { queue, messages, timeout } = send;
+        within("messages", messages.len())?;
+        let timeout_max = Duration::from_millis(bounds::TIMEOUT_MS_MAX.into());
+        let deadline = Instant::now() + timeout.min(timeout_max);
+        let bytes = messages.iter().map(bytes_of).sum();
+        let share = self.node.take_write(bytes)?;
+        let (place, settings) = self.queue(&queue)?;
+        let sent = self.enqueue(place, &settings, messages, deadline, Arc::new(share));
+        Ok(async move { sent.await.map_err(|error| of_queue(&queue, error)) })
+    }
+
+    /// Sends messages to a queue. They have their place in it when this returns.
+    pub(crate) fn enqueue(
+        self: &Arc<Self>,
+        place: Place,
+        settings: &QueueSettings,
+        messages: Vec<Outgoing>,
+        deadline: Instant,
+        share: Arc<Share>,
+    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + std::marker::Send + use<> {
+        let (answer, mut answered) = oneshot::channel();
+        let (claim, router) = (Claim::default(), self.node.router.clone());
+        let taken = self.rates.take(place.partition, settings, &messages, self.node.time_ms());
+        let begun = taken.and_then(|()| self.parcel(settings, messages, deadline, answer, share));
+        let begun = begun.map(|parcel| SendCall { claim: claim.clone(), ..parcel });
+        let begun = begun.and_then(|parcel| self.pool(place, parcel));
+        async move {
+            begun?;
+            let mut answer = tokio::time::timeout_at(deadline, &mut answered).await;
+            if answer.is_err() {
+                if claim.take() {
+                    return Err(router.no_leader(place.shard));
+                }
+                // The command ends at this time too, and knows more.
+                answer = tokio::time::timeout(LAST_WORD, answered).await;
+            }
+            answer.ok().and_then(Result::ok).unwrap_or_else(|| Err(router.unknown(place.shard)))
+        }
+    }
+
+    fn parcel(
+        &self,
+        settings: &QueueSettings,
+        messages: Vec<Outgoing>,
+        deadline: Instant,
+        answer: SentAnswer,
+        share: Arc<Share>,
+    ) -> Result<SendCall, Error> {
+        let (now_ms, skew_ms) = (self.node.time_ms(), self.node.raft.clock_skew_ms());
+        let mut attributes: Vec<Attributes> = Vec::new();
+        for (number, message) in (0..).zip(&messages) {
+            let asked = asks(number, message, settings);
+            let asked = asked.map_err(|error| error.about(format_args!("messages[{number}]")))?;
+            attributes.extend(asked);
+        }
+        for at_ms in attributes.iter_mut().filter_map(|one| one.deliver_at_ms.as_mut()) {
+            *at_ms = self.node.raft.time_at_wall_ms(*at_ms);
+        }
+        let bytes = messages.iter().map(bytes_of).sum();
+        // Nodes of earlier releases would show the header to consumers.
+        let has_sent_at = skew_ms > 0 && self.node.is_at(FeatureLevel::WALL_TIME);
+        let records =
+            messages.into_iter().map(|one| record(one, now_ms, skew_ms, has_sent_at)).collect();
+        let claim = Claim::default();
+        Ok(SendCall { records, attributes, bytes, deadline, answer, claim, share })
+    }
+
+    /// Proposes messages of a queue as one batch: all are stored, or none.
+    fn store<'a>(
+        &self,
+        place: Place,
+        records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
+        attributes: Vec<Attributes>,
+        deadline: Instant,
+    ) -> Result<Storing, Error> {
+        let settings = self.node.catalog.settings_of(place.topic);
+        let (records, queue) = (records.into_iter(), place.partition);
+        let (header, payload) = batch::own(records.clone(), &self.node.options.produce, &settings)?;
+        let sizes = self.sizes(queue, records);
+        let served = self.stored(queue, header.record_count, &attributes, deadline);
+        let enqueue = Enqueue { queue, payload: 0, header, attributes, origin: None, sizes };
+        let options = ProposeOptions::applied_by(deadline).of(served);
+        let asked =
+            self.node.ask_queue_so(place.shard, Command::Enqueue(enqueue), vec![payload], options);
+        Ok(Box::pin(async move {
+            let reply = asked.await?;
+            let Reply::Enqueued(enqueued) = reply else { return Err(misunderstood(&reply)) };
+            Ok(enqueued)
+        }))
+    }
+
+    /// The bytes that each record counts for in a queue's `bytes_max`.
+    pub(crate) fn sizes<'a>(
+        &self,
+        queue: PartitionId,
+        records: impl Iterator<Item = &'a Record>,
+    ) -> Vec<u32> {
+        if !self.node.is_at(FeatureLevel::MESSAGE_LIMITS) {
+            return Vec::new();
+        }
+        let scope = self.queue_settings(queue).map(|settings| settings.limit_scope);
+        let size = |Record { key, value, headers, .. }: &Record| match scope.unwrap_or_default() {
+            LimitScope::Stored => {
+                BatchBuilder::record_bytes(key.as_deref(), value.as_deref(), headers)
+            }
+            LimitScope::Ready => value.as_ref().map_or(0, |body| body.len()),
+        };
+        records.map(|record| u32::try_from(size(record)).unwrap_or(u32::MAX)).collect()
+    }
+
+    /// How often messages may be sent: again, where each has a deduplication id that the queue
+    /// remembers for longer than anybody would send them.
+    fn stored(
+        &self,
+        queue: PartitionId,
+        count: u32,
+        attributes: &[Attributes],
+        deadline: Instant,
+    ) -> Retries {
+        let known = |one: &Attributes| one.deduplication.is_some();
+        if attributes.len() < count as usize || !attributes.iter().all(known) {
+            return Retries::Unsafe;
+        }
+        let window_ms = self.queue_settings(queue).map_or(0, |set| set.deduplication_window_ms);
+        let window = Duration::from_millis(u64::try_from(window_ms).unwrap_or(0));
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left <= window { Retries::Safe } else { Retries::Unsafe }
+    }
+}
+
+type Storing = BoxFuture<'static, Result<Enqueued, Error>>;
+type Spilling = BoxFuture<'static, Result<Reply, Error>>;
+
+impl Batched for SendCall {
+    fn pools(queues: &Queues) -> &Pools<Self> {
+        &queues.sends
+    }
+
+    fn propose(queues: Arc<Queues>, place: Place, all: Vec<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(store_all(queues, place, all))
+    }
+}
+
+async fn store_all(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
+    let now = Instant::now();
+    let all = all.into_iter().filter(|one| one.claim.take());
+    let (all, late): (Vec<_>, Vec<_>) = all.partition(|one| one.deadline > now);
+    for parcel in late {
+        let error = queues.node.router.no_leader(place.shard);
+        parcel.end(&queues, place, Err(&error), 0);
+    }
+    let Some(deadline) = all.iter().map(|parcel| parcel.deadline).max() else { return };
+    let mut attributes = Vec::new();
+    let mut count: u32 = 0;
+    for parcel in &all {
+        let moved = |one: &Attributes| Attributes { number: count + one.number, ..*one };
+        attributes.extend(parcel.attributes.iter().map(moved));
+        count += parcel.count();
+    }
+    let records = all.iter().flat_map(|parcel| &parcel.records);
+    let stored = match queues.store(place, records, attributes, deadline) {
+        Ok(stored) => stored.await,
+        Err(error) => Err(error),
+    };
+    match &stored {
+        // One of them must not keep the others out.
+        Err(error) if all.len() > 1 && may_be_one(error) => {
+            store_each(queues, place, all).await;
+        }
+        Err(error) => {
+            let refused = all.into_iter().map(|parcel| (parcel, error.clone())).collect();
+            refuse(&queues, place, refused).await;
+        }
+        Ok(enqueued) => {
+            let mut first = 0;
+            for parcel in all {
+                let count = parcel.count();
+                parcel.end(&queues, place, Ok(enqueued), first);
+                first += count;
+            }
+        }
+    }
+}
+
+/// One command each, in their order.
+async fn store_each(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
+    let begun: Vec<_> = (all.into_iter())
+        .map(|parcel| {
+            let attributes = parcel.attributes.clone();
+            let stored = queues.store(place, &parcel.records, attributes, parcel.deadline);
+            (parcel, stored)
+        })
+        .collect();
+    let mut refused = Vec::new();
+    for (parcel, stored) in begun {
+        let stored = match stored {
+            Ok(stored) => stored.await,
+            Err(error) => Err(error),
+        };
+        match stored {
+            Ok(enqueued) => parcel.end(&queues, place, Ok(&enqueued), 0),
+            Err(error) => refused.push((parcel, error)),
+        }
+    }
+    refuse(&queues, place, refused).await;
+}
+
+/// Answers calls that failed. If a full queue wants them as dead letters, they become so first.
+async fn refuse(queues: &Queues, place: Place, refused: Vec<(SendCall, Error)>) {
+    let spills = queues.queue_settings(place.partition).is_some_and(|settings| {
+        settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
+    });
+    let begun: Vec<_> = (refused.into_iter())
+        .map(|(parcel, error)| {
+            let is_full = error.kind == Kind::Throttled && may_be_one(&error);
+            let spilled = (spills && is_full).then(|| parcel.spill(queues, place));
+            (parcel, error, spilled)
+        })
+        .collect();
+    for (parcel, error, spilled) in begun {
+        // "Full" would tell an AMQP channel without confirms that the dead letters exist. Told of
+        // the failure instead, it sends them again.
+        let failure = match spilled {
+            Some(Ok(spilling)) => spilling.await.err(),
+            Some(Err(failure)) => Some(failure),
+            None => None,
+        };
+        parcel.end(queues, place, Err(&failure.unwrap_or(error)), 0);
+    }
+}
+
+/// Whether a refusal may be because of one message among others. Nothing was stored then.
+pub(crate) fn may_be_one(error: &Error) -> bool {
+    match error.kind {
+        Kind::Invalid | Kind::Conflict | Kind::Denied => true,
+        // A queue that is full may have room for some; a node that has too much to do gets no more.
+        Kind::Throttled => error.code.is_of_a_state_machine(),
+        Kind::NotFound
+        | Kind::Exists
+        | Kind::NotLeader
+        | Kind::Fenced
+        | Kind::Unavailable
+        | Kind::Unknown
+        | Kind::Internal => false,
+    }
+}
+
+impl SendCall {
+    fn count(&self) -> u32 {
+        u32::try_from(self.records.len()).expect("bounded")
+    }
+
+    /// Proposes to make dead letters of the messages.
+    fn spill(&self, queues: &Queues, place: Place) -> Result<Spilling, Error> {
+        let (node, queue) = (&queues.node, place.partition);
+        let settings = node.catalog.settings_of(place.topic);
+        let (header, payload) = batch::own(&self.records, &node.options.produce, &settings)?;
+        let (attributes, sizes) = (Vec::new(), Vec::new());
+        let spill =
+            Command::Spill(Enqueue { queue, payload: 0, header, attributes, origin: None, sizes });
+        Ok(Box::pin(node.ask_queue(place.shard, spill, vec![payload], self.deadline)))
+    }
+
+    /// Answers; `first` is the number of its first message in the batch.
+    fn end(self, queues: &Queues, place: Place, stored: Result<&Enqueued, &Error>, first: u32) {
+        let ids = queues.ids(place.partition);
+        let answer = stored.map(|enqueued| sent(&ids, first, self.count(), enqueued));
+        if let Ok(sent) = &answer {
+            let duplicates = sent.iter().filter(|sent| sent.duplicate).count();
+            queues.metrics.queue.sent.inc_by(sent.len() as u64);
+            queues.traffic.came(place.topic, self.bytes);
+            queues.metrics.queue.duplicates.inc_by(duplicates as u64);
+        }
+        let Self { answer: asked, records, share, .. } = self;
+        // Whoever hears of it may want that memory.
+        drop((records, share));
+        // Whoever asked may have gone.
+        let _ = asked.send(answer.map_err(Error::clone));
+    }
+}
+
+fn sent(ids: &Ids, first: u32, count: u32, enqueued: &Enqueued) -> Vec<Sent> {
+    let begin = enqueued.duplicates.partition_point(|(at, _)| *at < first);
+    let mut duplicates = enqueued.duplicates[begin..].iter().peekable();
+    (first..first + count)
+        .map(|number| {
+            let before = duplicates.next_if(|(at, _)| *at == number).map(|(_, offset)| *offset);
+            let offset = before.unwrap_or(enqueued.base_offset.0 + u64::from(number));
+            let message_id = ids.message_id(Offset(offset));
+            Sent { message_id, duplicate: before.is_some() }
+        })
+        .collect()
+}
+
+/// Whether a queue with these settings can take a message.
+pub(crate) fn check(message: &Outgoing, settings: &QueueSettings) -> Result<(), Error> {
+    asks(0, message, settings).map(drop)
+}
+
+/// What a message asks for, if it is anything.
+fn asks(
+    number: u32,
+    message: &Outgoing,
+    settings: &QueueSettings,
+) -> Result<Option<Attributes>, Error> {
+    let Outgoing { delay_ms, deliver_at_ms, time_to_live_ms, priority, .. } = message;
+    for (field, value) in [("delay_ms", delay_ms), ("time_to_live_ms", time_to_live_ms)] {
+        if let Some(value) = value.filter(|value| *value < 0) {
+            return Err(Error::invalid(field, value, "0 or more"));
+        }
+    }
+    if settings.fifo && message.group.is_empty() {
+        return Err(Error::invalid("group", "empty", "the name of a group: the queue is FIFO"));
+    }
+    for (field, text) in
+        [("group", &message.group), ("deduplication_id", &message.deduplication_id)]
+    {
+        if text.len() > ID_BYTES_MAX {
+            let expected = format!("at most {ID_BYTES_MAX} bytes");
+            return Err(Error::invalid(field, format!("{} bytes", text.len()), &expected));
+        }
+    }
+    let attributes = Attributes {
+        number,
+        deliver_at_ms: *deliver_at_ms,
+        // By the shard's clock, not by this node's.
+        delay_ms: *delay_ms,
+        time_to_live_ms: *time_to_live_ms,
+        expires_at_ms: None,
+        priority: *priority,
+        group: ((settings.fifo || settings.fair_groups) && !message.group.is_empty())
+            .then(|| group(&message.group)),
+        deduplication: deduplication(message, settings),
+    };
+    let nothing = Attributes { number, ..Attributes::default() };
+    Ok((attributes != nothing).then_some(attributes))
+}
+
+/// What a queue recognizes a message by when it is sent again.
+fn deduplication(message: &Outgoing, settings: &QueueSettings) -> Option<[u8; 16]> {
+    let of_header = settings.deduplication_header.as_ref().and_then(|name| {
+        message.headers.iter().rfind(|header| header.name == name.as_bytes())?.value.as_deref()
+    });
+    let mut ids = [message.deduplication_id.as_bytes()].into_iter().chain(of_header);
+    let id = match (ids.find(|id| !id.is_empty()), settings.deduplication) {
+        (Some(id), _) => digest(b"id", id),
+        (None, Deduplication::Content) => digest(b"body", &message.body),
+        (None, Deduplication::Explicit) => return None,
+    };
+    let id = message.deduplication_namespace.map_or(id, |namespace| digest(&namespace, &id));
+    Some(match settings.deduplication_scope {
+        Scope::Queue => id,
+        Scope::Group => digest(&id, message.group.as_bytes()),
+    })
+}
+
+/// The priority and the group that a message was sent with, as its headers keep them. A queue keeps
+/// no more of them than it has a use for.
+pub(crate) fn asked(headers: &[Header]) -> (Option<u8>, Option<u64>) {
+    let text = |name: &str| {
+        let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;
+        std::str::from_utf8(header.value.as_deref()?).ok()
+    };
+    let priority = text(PRIORITY).and_then(|text| text.parse().ok());
+    (priority, text(GROUP).map(group))
+}
+
+fn record(message: Outgoing, now_ms: i64, skew_ms: i64, has_sent_at: bool) -> Record {
+    let wall_ms = now_ms.saturating_add(skew_ms);
+    let Outgoing { key, body, mut headers, delay_ms, deliver_at_ms, time_to_live_ms, .. } = message;
+    let mut own = |name: &'static str, text: String| headers.push(Header::new(name, text));
+    if !message.group.is_empty() {
+        own(GROUP, message.group);
+    }
+    if !message.deduplication_id.is_empty() {
+        own(DEDUPLICATION, message.deduplication_id);
+    }
+    if message.priority > 0 {
+        own(PRIORITY, message.priority.to_string());
+    }
+    if let Some(at) = deliver_at_ms.or(delay_ms.map(|delay| wall_ms.saturating_add(delay))) {
+        own(DELIVER_AT, at.to_string());
+    }
+    if let Some(time) = time_to_live_ms {
+        own(EXPIRES_AT, wall_ms.saturating_add(time).to_string());
+    }
+    if has_sent_at {
+        own(SENT_AT, wall_ms.to_string());
+    }
+    Record { key, value: Some(body), headers, timestamp_ms: now_ms }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_state::rejection::{QueueFull, Rejection};
+
+    use super::*;
+
+    #[test]
+    fn an_id_counts_before_the_deduplication_header_and_that_before_the_body() {
+        let settings = QueueSettings {
+            deduplication_header: Some("order".to_owned()),
+            deduplication: Deduplication::Content,
+            ..QueueSettings::default()
+        };
+        let of = |id: &str, name: &'static str, value: &'static str| {
+            let (deduplication_id, headers) = (id.to_owned(), vec![Header::new(name, value)]);
+            deduplication(&Outgoing { deduplication_id, headers, ..Outgoing::default() }, &settings)
+        };
+        assert_eq!(of("", "order", "7"), of("7", "order", "8"));
+        assert_ne!(of("", "order", "7"), of("", "order", "8"));
+        assert_eq!([of("", "order", ""), of("", "other", "7")], [Some(digest(b"body", b"")); 2]);
+    }
+
+    #[test]
+    fn a_full_queue_may_have_room_for_some_and_a_busy_node_is_not_asked_again() {
+        let full = QueueFull { queue: PartitionId(1), messages: 20, more: 1, limit: 20 };
+        assert!(may_be_one(&Error::from(Rejection::QueueFull(full))));
+        assert!(may_be_one(&Error::invalid("delay_ms", 5, "less")));
+        assert!(!may_be_one(&Error::throttled("broker.route.waiting_max", 4_096, 100)));
+        assert!(!may_be_one(&Error::outcome_unknown("the leader")));
+    }
+}

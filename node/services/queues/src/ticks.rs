@@ -1,0 +1,68 @@
+//! What leaders do for their queues when its time has come: leases that end, delays that are over,
+//! messages that expire.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt as _};
+use kontiki_state::queue::Command;
+use kontiki_state::queue::read as rows;
+use kontiki_raft::Shard;
+use kontiki_storage::id::PartitionId;
+use tokio::time::Instant;
+
+use crate::limits::{ASKED, PROPOSALS_AT_ONCE};
+use crate::state::Queues;
+
+/// Queues that are looked at in one round.
+const QUEUES_AT_ONCE: usize = 256;
+/// What one tick does at most.
+const TICK_MAX: u32 = 4_096;
+/// The longest pause between two looks.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+pub(super) async fn run(queues: &Arc<Queues>) {
+    loop {
+        let mut next: Option<i64> = None;
+        let mut due = Vec::new();
+        for shard in queues.node.led() {
+            let now_ms = shard.time_ms();
+            let (some, later) = queues.dues.due(shard.id(), now_ms, QUEUES_AT_ONCE);
+            due.extend(some.into_iter().map(|queue| (shard.clone(), queue)));
+            let later = later.map(|at| at.saturating_sub(now_ms));
+            next = next.into_iter().chain(later).min();
+        }
+        if due.is_empty() {
+            let pause = next.map_or(PAUSE_MAX, |at| {
+                let left = u64::try_from(at).unwrap_or(0).max(1);
+                Duration::from_millis(left).min(PAUSE_MAX)
+            });
+            tokio::select! {
+                () = queues.dues.changed() => {}
+                () = tokio::time::sleep(pause) => {}
+            }
+            continue;
+        }
+        let ticks = stream::iter(due).map(|(shard, queue)| async move {
+            let command = Command::Tick { queue, limit: TICK_MAX };
+            let deadline = Instant::now() + ASKED;
+            let before = leases_ended(&shard, queue);
+            let done = queues.node.ask_queue(shard.id(), command, Vec::new(), deadline).await;
+            let ended = leases_ended(&shard, queue).saturating_sub(before);
+            queues.metrics.queue.leases_ended.inc_by(ended);
+            if let Err(error) = done {
+                tracing::debug!(%queue, %error, "what is due in a queue is done later");
+                // Not at once, and not for ever the same one.
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        });
+        ticks.buffer_unordered(PROPOSALS_AT_ONCE).collect::<()>().await;
+    }
+}
+
+/// Leases of a queue that have ended by themselves; only ticks end them.
+fn leases_ended(shard: &Shard, queue: PartitionId) -> u64 {
+    let (view, space) = shard.view();
+    let state = rows::queue(view.as_ref(), space, queue).ok().flatten();
+    state.map_or(0, |state| state.totals.leases_ended)
+}

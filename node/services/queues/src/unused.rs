@@ -1,0 +1,279 @@
+//! Looks after the consumers of queues that are led here: forgets those that have gone, and deletes
+//! queues that go by themselves (`exclusive`, `auto_delete`, `expires_ms`).
+//!
+//! Only queues with such settings are looked at. They are found in the catalog when it or a
+//! leadership has changed, at most once in [`FIND_AGAIN`]. Each is swept only when a consumer or
+//! the queue may have timed out, or when it is woken.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _};
+use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, Topic};
+use kontiki_state::queue::read as rows;
+use kontiki_state::settings::Overrides;
+use kontiki_raft::Shard;
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::time::Instant;
+
+use crate::consumers::OfQueue;
+use crate::consumers::Why;
+use crate::limits::PROPOSALS_AT_ONCE;
+use crate::state::Queues;
+
+/// How often consumers are looked at.
+const LOOK: Duration = Duration::from_millis(500);
+/// The longest time between two sweeps of a queue. It bounds the entries of deleted queues.
+const SWEEP_MAX: Duration = Duration::from_secs(60);
+/// How often queues are looked for at most.
+const FIND_AGAIN: Duration = Duration::from_secs(2);
+/// How long the catalog is waited for: other queues wait as well.
+const ASKED: Duration = Duration::from_secs(3);
+/// How often what is of no use any more is forgotten.
+const TIDY: Duration = Duration::from_secs(10);
+/// Queues that are labelled in one round.
+const LABELS_AT_ONCE: usize = 64;
+
+/// The label by which a new leader knows whether an `auto_delete` queue has had a consumer. Whoever
+/// creates the queue sets it to `false`. Without it, any delivery counts as a sign of one.
+pub const CONSUMED_LABEL: &str = "kontiki.consumed";
+
+/// The time of each queue's next sweep.
+#[derive(Default)]
+struct Sweeps {
+    by_queue: BTreeMap<PartitionId, Instant>,
+    by_time: BTreeSet<(Instant, PartitionId)>,
+}
+
+impl Sweeps {
+    fn set(&mut self, queue: PartitionId, at: Instant) {
+        if let Some(before) = self.by_queue.insert(queue, at) {
+            self.by_time.remove(&(before, queue));
+        }
+        self.by_time.insert((at, queue));
+    }
+
+    /// Removes and returns the queues that are woken or due.
+    fn take(&mut self, mut woken: BTreeSet<PartitionId>, now: Instant) -> BTreeSet<PartitionId> {
+        let due = self.by_time.iter().take_while(|(at, _)| *at <= now);
+        woken.extend(due.map(|(_, queue)| *queue));
+        for queue in &woken {
+            if let Some(at) = self.by_queue.remove(queue) {
+                self.by_time.remove(&(at, *queue));
+            }
+        }
+        woken
+    }
+}
+
+pub(super) async fn run(queues: &Arc<Queues>) {
+    let mut sweeps = Sweeps::default();
+    let mut found: Option<(CatalogVersion, BTreeMap<ShardId, u64>)> = None;
+    let mut pruned: Option<CatalogVersion> = None;
+    let (mut find_at, mut tidy_at) = (Instant::now(), Instant::now() + TIDY);
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let shards: BTreeMap<ShardId, Shard> =
+            queues.node.led().into_iter().map(|shard| (shard.id(), shard)).collect();
+        let now = Instant::now();
+        let terms: BTreeMap<ShardId, u64> =
+            shards.iter().map(|(id, shard)| (*id, shard.role().term)).collect();
+        found.take_if(|(_, known)| *known != terms);
+        let version = queues.node.catalog.look(Catalog::version);
+        let since = found.as_ref().map(|(version, _)| *version);
+        if now >= find_at && since != Some(version) {
+            find(queues, since, &terms);
+            found = Some((version, terms));
+            find_at = now + FIND_AGAIN;
+        }
+        // Collected first: the others are to be looked at in time.
+        let (mut going, mut labelling) = (Vec::new(), Vec::new());
+        for queue in sweeps.take(queues.consumers.take_woken(), now) {
+            let Some(known) = queues.consumers.known(queue).filter(|known| known.is_watched())
+            else {
+                continue;
+            };
+            let Some(shard) = shards.get(&known.shard) else { continue };
+            if let Some(why) = look(queues, shard, queue, &known) {
+                going.push((queue, why, Arc::clone(&known)));
+            } else if labelling.len() < LABELS_AT_ONCE && lacks_label(queues, queue, &known) {
+                labelling.push(label(queues, queue));
+            }
+            sweeps.set(queue, known.look().next_sweep(now).min(now + SWEEP_MAX));
+        }
+        let going = stream::iter(going);
+        let deleted = going.map(|(queue, why, known)| delete(queues, queue, why, known));
+        deleted.buffer_unordered(PROPOSALS_AT_ONCE).collect::<()>().await;
+        join_all(labelling).await;
+        if now >= tidy_at {
+            queues.consumers.tidy(|shard| shards.contains_key(&shard));
+            if pruned.replace(version) != Some(version) {
+                forget_deleted(queues);
+            }
+            tidy_at = now + TIDY;
+        }
+    }
+}
+
+/// Frees the memory that this node has for deleted queues.
+fn forget_deleted(queues: &Queues) {
+    let mut gone = queues.consumers.queues();
+    queues.node.catalog.look(|catalog| {
+        gone.retain(|queue| catalog.is_purged(*queue));
+        queues.traffic.retain(|queue| catalog.topic(queue).is_some());
+        queues.metrics.queue.dead_letters.retain(|queue| !catalog.is_purged(queue));
+    });
+    for queue in gone {
+        queues.consumers.forget(queue);
+    }
+}
+
+/// Takes over the settings of the queues that changed after a version, and wakes them.
+fn find(queues: &Arc<Queues>, since: Option<CatalogVersion>, terms: &BTreeMap<ShardId, u64>) {
+    let changed: Vec<_> = queues.node.catalog.look(|catalog| {
+        let topics = catalog.topics_changed_since(since).into_iter();
+        let some = topics.filter(|topic| topic.is_active()).filter_map(|topic| {
+            let settings = topic.queue.as_ref()?;
+            let at = topic.partitions.first()?;
+            terms.get(&at.shard).map(|term| (at.partition, at.shard, *term, settings.clone()))
+        });
+        some.collect()
+    });
+    for (queue, shard, term, settings) in changed {
+        let is_watched = || queues.consumers.known(queue).is_some_and(|known| known.is_watched());
+        if settings.is_transient() || is_watched() {
+            let known = queues.consumers.of(queue, shard, term);
+            known.set(&mut known.of_term(term), &settings);
+            known.wake();
+        }
+    }
+}
+
+/// Whether a queue is to be deleted.
+pub(crate) fn look(
+    queues: &Queues,
+    shard: &Shard,
+    queue: PartitionId,
+    known: &OfQueue,
+) -> Option<Why> {
+    let (view, space) = shard.view();
+    let mut attached = known.of_term(shard.role().term);
+    // Rows that can't be read delete nothing.
+    let is_live = |offset, lease| {
+        rows::lease(view.as_ref(), space, queue, offset).map_or(true, |held| held == Some(lease))
+    };
+    let has_delivered = || {
+        let state = rows::queue(view.as_ref(), space, queue);
+        state.is_ok_and(|state| state.is_some_and(|state| state.totals.acquired > 0))
+    };
+    let consumed = attached.asks_whether_consumed()
+        && labelled(queues, queue).unwrap_or_else(|| !attached.passed && has_delivered());
+    attached.sweep(Instant::now(), consumed, &is_live)
+}
+
+/// What the queue's [`CONSUMED_LABEL`] says.
+fn labelled(queues: &Queues, queue: PartitionId) -> Option<bool> {
+    queues.queue_settings(queue)?.labels.get(CONSUMED_LABEL)?.parse().ok()
+}
+
+/// Whether a queue has a consumer that its label doesn't tell of yet.
+fn lacks_label(queues: &Queues, queue: PartitionId, known: &OfQueue) -> bool {
+    let mut attached = known.look();
+    if attached.is_labelled || !attached.has_consumer() {
+        return false;
+    }
+    attached.is_labelled = labelled(queues, queue) != Some(false);
+    !attached.is_labelled
+}
+
+/// Sets the [`CONSUMED_LABEL`]. By id: a new queue of the same name may have had no consumer.
+async fn label(queues: &Queues, queue: PartitionId) {
+    let found = queues.node.catalog.look(|catalog| {
+        let topic = catalog.topic(catalog.partition(queue)?.topic)?;
+        let mut settings = topic.queue.as_deref()?.clone();
+        settings.labels.insert(CONSUMED_LABEL.to_owned(), true.to_string());
+        let alter = AlterTopic {
+            topic: topic.topic,
+            set: Overrides::default(),
+            reset: Vec::new(),
+            settings_version: Some(topic.settings_version),
+            validate_only: false,
+            queue: Some(settings),
+        };
+        Some((topic.name.clone(), alter))
+    });
+    let Some((name, alter)) = found else { return };
+    if let Err(error) = queues.topics.change(&name, alter, Instant::now() + ASKED).await {
+        tracing::debug!(queue = name, %error, "a queue's first consumer is noted later");
+    }
+}
+
+pub(crate) async fn delete(
+    queues: &Arc<Queues>,
+    queue: PartitionId,
+    why: Why,
+    known: Arc<OfQueue>,
+) {
+    let found = queues.node.catalog.look(|catalog| {
+        let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
+        let stays = |topic: &Topic| topic.queue.as_ref().is_some_and(|q| !q.is_transient());
+        let topic = topic.filter(|topic| topic.is_active());
+        topic.map(|topic| (topic.topic, topic.name.clone(), stays(topic)))
+    });
+    let (topic, name) = match found {
+        Some((topic, name, false)) => (topic, name),
+        // Its settings were changed a moment ago.
+        Some((_, _, true)) => return known.look().stays(),
+        None => return queues.consumers.forget(queue),
+    };
+    match queues.topics.delete_of(topic, &name, Instant::now() + ASKED).await {
+        Ok(()) => {
+            tracing::info!(queue = name, why = why.text(), "a queue is deleted");
+            queues.metrics.queues_gone.inc();
+            queues.consumers.forget(queue);
+        }
+        Err(error) => {
+            tracing::warn!(queue = name, %error, "a queue that is to go is deleted later");
+            known.look().stays();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_state::queue::QueueSettings;
+
+    use super::*;
+    use crate::consumers::Consumers;
+
+    #[test]
+    fn an_idle_queue_is_swept_once_per_consumer_timeout() {
+        let (consumers, mut sweeps) = (Consumers::default(), Sweeps::default());
+        let settings = QueueSettings {
+            auto_delete: true,
+            consumer_timeout_ms: Some(10_000),
+            ..QueueSettings::default()
+        };
+        let (start, mut swept) = (Instant::now(), 0);
+        for queue in 0..100 {
+            let known = consumers.of(PartitionId(queue), ShardId(1), 1);
+            let mut attached = known.look();
+            known.set(&mut attached, &settings);
+            attached.attend(start, &Arc::from("idle"), 0, true).unwrap();
+            attached.is_labelled = true;
+        }
+        for round in 0..40 {
+            let now = start + LOOK * round;
+            for queue in sweeps.take(consumers.take_woken(), now) {
+                swept += 1;
+                sweeps.set(queue, consumers.known(queue).unwrap().look().next_sweep(now));
+            }
+        }
+        assert_eq!(swept, 200);
+        consumers.known(PartitionId(7)).unwrap().wake();
+        assert_eq!(sweeps.take(consumers.take_woken(), start), [PartitionId(7)].into());
+        assert_eq!((sweeps.by_queue.len(), sweeps.by_time.len()), (99, 99));
+    }
+}

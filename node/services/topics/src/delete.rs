@@ -1,0 +1,71 @@
+//! Deletes a topic: its name is free at once, its rows leave in the background.
+
+use std::time::Duration;
+
+use futures_util::stream::{StreamExt as _, iter};
+use kontiki_state::Rejection;
+use kontiki_state::catalog::{Command, PartitionPlacement, Reply, Topic};
+use kontiki_shards::{Asked, Code, Error, Repeat};
+use kontiki_storage::id::TopicId;
+use tokio::time::Instant;
+
+use crate::create::unexpected;
+use crate::{Topics, drain, no_queue, of_topic};
+
+impl Topics {
+    /// Deletes a topic; when it returns, its name is free.
+    ///
+    /// # Errors
+    /// No such topic, a queue, or the catalog can't be asked.
+    pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
+        let node = &self.node;
+        let deadline = node.default_deadline();
+        let look = |topic: &Topic| {
+            no_queue(topic, "delete it with DeleteQueue (kontiki queue delete)")
+                .map(|()| topic.topic)
+        };
+        let id = node.known_topic(topic, deadline, look).await??;
+        self.delete_of(id, topic, deadline).await
+    }
+
+    /// Deletes the topic of an id, which has or had that name.
+    ///
+    /// # Errors
+    /// There is none of that id, or the catalog can't be asked.
+    pub async fn delete_of(
+        &self,
+        id: TopicId,
+        topic: &str,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let command = Command::DeleteTopic { topic: id };
+        let Asked { outcome, maybe_before } =
+            self.node.propose_to_catalog(command, Repeat::Always, deadline).await;
+        let forgotten = Code(Rejection::UnknownTopic { topic: id }.code().into());
+        let partitions = match outcome {
+            Ok(Reply::TopicDeleted { partitions }) => partitions,
+            Ok(_) => return Err(unexpected(topic)),
+            // An earlier attempt has deleted it, and nothing of it is left.
+            Err(error) if maybe_before && error.code == forgotten => Vec::new(),
+            Err(error) => return Err(of_topic(topic, error)),
+        };
+        tokio::join!(self.close_partitions(partitions), self.node.catalog_everywhere());
+        Ok(())
+    }
+
+    /// Makes partitions of a deleted topic disappear for clients that still hold on to them. One
+    /// attempt, no failures: the background work removes the rows, and comes to those that this
+    /// didn't reach.
+    async fn close_partitions(&self, partitions: Vec<PartitionPlacement>) {
+        let deadline = Instant::now() + Duration::from_millis(self.node.options.topics.visible_ms);
+        let closed = partitions.into_iter().map(|at| async move {
+            let PartitionPlacement { partition, shard } = at;
+            let command = drain::command(&self.node, partition);
+            if let Err(error) = self.node.ask_partitions(shard, command, deadline).await {
+                tracing::debug!(%partition, %error, "a deleted partition is still there for now");
+            }
+        });
+        let mut closed = iter(closed).buffer_unordered(self.node.options.topics.partitions_at_once);
+        while closed.next().await.is_some() {}
+    }
+}

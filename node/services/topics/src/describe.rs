@@ -1,0 +1,80 @@
+//! One topic as it is: settings, partitions, sizes.
+
+use std::collections::BTreeMap;
+
+use futures_util::stream::{StreamExt as _, iter};
+use kontiki_state::catalog::PartitionPlacement;
+use kontiki_shards::Error;
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::time::Instant;
+
+use crate::settings::Setting;
+use crate::{
+    Description, PartitionDescription, PartitionSize, Topics, no_queue, queue_settings, settings,
+};
+
+impl Topics {
+    /// Settings, partitions, sizes; of a queue as well.
+    ///
+    /// # Errors
+    /// No such topic.
+    pub async fn describe_topic(&self, topic: &str) -> Result<Description, Error> {
+        let node = &self.node;
+        let deadline = node.default_deadline();
+        let look = |topic: &kontiki_state::catalog::Topic| {
+            let settings = match &topic.queue {
+                Some(queue) => queue_settings::show_all(&topic.settings(), queue),
+                None => settings::show(&topic.settings()),
+            };
+            (topic.topic, settings, topic.queue.is_some(), topic.partitions.clone())
+        };
+        let (id, settings, is_queue, placed) = node.known_topic(topic, deadline, look).await?;
+        let known = self.all_sizes(&placed, deadline).await;
+        let infos = self.shard_infos().partitions(&placed);
+        let partitions = infos.into_iter().zip(&placed);
+        let partitions = partitions
+            .map(|(info, at)| PartitionDescription {
+                info,
+                known: known.get(&at.partition).copied(),
+            })
+            .collect();
+        Ok(Description { topic_id: id.0, settings, is_queue, partitions })
+    }
+
+    /// The settings of a topic, with those that somebody has chosen.
+    ///
+    /// # Errors
+    /// No such topic, or a queue.
+    pub async fn topic_settings(&self, topic: &str) -> Result<Vec<Setting>, Error> {
+        let look = |topic: &kontiki_state::catalog::Topic| {
+            no_queue(topic, "describe it with DescribeQueue (kontiki queue describe)")
+                .map(|()| settings::all(&topic.overrides))
+        };
+        self.node.known_topic(topic, self.node.default_deadline(), look).await?
+    }
+
+    /// What is known of the sizes: shards whose leader doesn't answer are left out.
+    async fn all_sizes(
+        &self,
+        placed: &[PartitionPlacement],
+        deadline: Instant,
+    ) -> BTreeMap<PartitionId, PartitionSize> {
+        let mut by_shard: BTreeMap<ShardId, Vec<PartitionId>> = BTreeMap::new();
+        for at in placed {
+            by_shard.entry(at.shard).or_default().push(at.partition);
+        }
+        let asked = by_shard.into_iter().map(|(shard, partitions)| async move {
+            match self.known_sizes(shard, &partitions, deadline).await {
+                Ok(sizes) => partitions.into_iter().zip(sizes).collect(),
+                Err(error) => {
+                    tracing::debug!(%shard, %error, "the sizes of its partitions are not known");
+                    Vec::new()
+                }
+            }
+        });
+        let asked = iter(asked).buffer_unordered(self.node.options.topics.partitions_at_once);
+        let answers: Vec<Vec<(PartitionId, Option<PartitionSize>)>> = asked.collect().await;
+        let known = answers.into_iter().flatten();
+        known.filter_map(|(partition, size)| size.map(|size| (partition, size))).collect()
+    }
+}

@@ -1,0 +1,153 @@
+//! Deleted queues that still hand over their messages in transit, and when to give up on them.
+//!
+//! The limits count the time for which this leader has seen no progress, not the time since the
+//! deletion: an outage, or the age of a restored backup, must not use them up.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::mutant::{self, Mutant};
+use kontiki_state::partition::{Command, Phase, read};
+use kontiki_state::queue::read as rows;
+use kontiki_raft::Shard;
+use kontiki_shards::Node;
+use kontiki_storage::Error;
+use kontiki_storage::id::{PartitionId, ShardId};
+use prometheus_client::metrics::counter::Counter;
+use tokio::time::Instant;
+
+/// The command that deletes a partition, and keeps messages in transit if the cluster can.
+pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
+    let limit = node.options.timers.purge_rows;
+    if node.is_at(FeatureLevel::DRAINING) && !mutant::is(Mutant::DeleteDropsOutbox) {
+        Command::DrainPartition { partition, limit }
+    } else {
+        Command::DeletePartition { partition, limit }
+    }
+}
+
+/// The next step for a deleted partition.
+pub(crate) enum Next {
+    /// Its rows are gone, and it can't be created again.
+    Done,
+    Delete,
+    /// Messages are in transit.
+    Wait,
+    /// This many messages have waited too long, or too many queues wait.
+    Discard(u64),
+}
+
+/// The last progress of a draining queue.
+#[derive(Debug, Clone, Copy)]
+struct Progress {
+    moving: u64,
+    /// All of its messages wait for a queue or exchange that doesn't exist.
+    is_target_missing: bool,
+    at: Instant,
+    /// Its shard has more waiting queues than its share of `drain_queues_max`.
+    is_excess: bool,
+}
+
+/// The draining queues of the shards that this node leads.
+#[derive(Debug, Default)]
+pub(crate) struct Drains {
+    progress: Mutex<BTreeMap<(ShardId, PartitionId), Progress>>,
+    /// Messages that were given up on.
+    pub(crate) discarded: Counter,
+}
+
+impl Drains {
+    /// Forgets the queues of all other shards.
+    pub(crate) fn retain(&self, keep: impl Fn(&ShardId) -> bool) {
+        self.lock().retain(|(shard, _), _| keep(shard));
+    }
+
+    /// Whether a queue was last seen with messages in transit.
+    pub(crate) fn is_waiting(&self, shard: ShardId, queue: PartitionId) -> bool {
+        self.lock().contains_key(&(shard, queue))
+    }
+
+    /// The waiting queues of a shard. Those beyond its share are marked to be discarded.
+    pub(crate) fn poll(&self, node: &Node, shard: ShardId) -> Vec<PartitionId> {
+        let shards = node.catalog.look(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
+        let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
+        let mut all = self.lock();
+        let of_shard = all.range_mut((shard, PartitionId(0))..=(shard, PartitionId(u64::MAX)));
+        let mut waiting: Vec<_> = of_shard.map(|((_, queue), it)| (*queue, it)).collect();
+        waiting.sort_unstable_by_key(|(queue, progress)| (progress.at, *queue));
+        let excess = waiting.len().saturating_sub(share as usize);
+        for (rank, (_, progress)) in waiting.iter_mut().enumerate() {
+            progress.is_excess = rank < excess;
+        }
+        waiting.into_iter().map(|(queue, _)| queue).collect()
+    }
+
+    /// Decides from the rows, so that a queue that waits costs no commands.
+    pub(crate) fn next(
+        &self,
+        node: &Node,
+        shard: &Shard,
+        queue: PartitionId,
+    ) -> Result<Next, Error> {
+        let (view, space) = shard.view();
+        let partition = read::partition(view.as_ref(), space, queue)?;
+        let is_purged = match &partition {
+            Some(state) => matches!(state.phase, Phase::Deleted { .. }),
+            None => queue < read::floor(view.as_ref(), space)?,
+        };
+        let is_draining = partition.is_some_and(|state| state.draining_since_ms().is_some());
+        let state = rows::queue(view.as_ref(), space, queue)?;
+        let Some(state) = state.filter(|state| is_draining && state.moving() > 0) else {
+            self.lock().remove(&(shard.id(), queue));
+            return Ok(if is_purged { Next::Done } else { Next::Delete });
+        };
+        let is_target_missing = state.in_outbox() == 0
+            && rows::parked_targets(view.as_ref(), space, queue, None, 2)? == [rows::NOWHERE];
+        let moving = state.moving();
+        let at = Instant::now();
+        let now = Progress { moving, is_target_missing, at, is_excess: false };
+        let mut all = self.lock();
+        let last = all.entry((shard.id(), queue)).or_insert(now);
+        if (last.moving, last.is_target_missing) != (moving, is_target_missing) {
+            *last = now;
+        }
+        let timers = &node.options.timers;
+        let limit_ms =
+            if is_target_missing { timers.drain_missing_ms } else { timers.drain_stalled_ms };
+        if !last.is_excess && last.at.elapsed() < Duration::from_millis(limit_ms) {
+            return Ok(Next::Wait);
+        }
+        Ok(Next::Discard(moving))
+    }
+
+    /// Deletes a queue with its messages in transit.
+    pub(crate) async fn discard(
+        &self,
+        node: &Node,
+        shard: &Shard,
+        partition: PartitionId,
+        messages: u64,
+    ) -> Result<(), kontiki_shards::Error> {
+        let name = node
+            .catalog
+            .look(|catalog| Some(catalog.topic(catalog.partition(partition)?.topic)?.name.clone()));
+        let limit = node.options.timers.purge_rows;
+        node.ask_in_time(shard.id(), Command::DeletePartition { partition, limit }).await?;
+        self.lock().remove(&(shard.id(), partition));
+        self.discarded.inc_by(messages);
+        tracing::warn!(
+            queue = name.unwrap_or_default(),
+            messages,
+            "discarded messages of a deleted queue: their target accepted none within \
+             broker.timers.drain_stalled_ms or was missing for broker.timers.drain_missing_ms, \
+             or more deleted queues waited than broker.timers.drain_queues_max allows"
+        );
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(ShardId, PartitionId), Progress>> {
+        self.progress.lock().expect("nothing panics under this lock")
+    }
+}

@@ -1,0 +1,110 @@
+//! Removes the last rows that refer to deleted partitions: their markers, and the origin rows of
+//! the queues to which they moved messages. It finds those of earlier releases too.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::partition::{Command, Phase, Reply, read};
+use kontiki_raft::Shard;
+use kontiki_shards::{Node, leads, sound};
+use kontiki_storage::Error;
+use kontiki_storage::id::PartitionId;
+
+/// An origin row outlives its source by at least this time, and normally by at most twice that. By
+/// then every node that may lead the target knows of the purge, and refuses a repeated move.
+const ORIGIN_GRACE: Duration = Duration::from_secs(300);
+/// Rows read in one step.
+const PAGE: usize = 1_000;
+
+/// Raises a shard's creation floor to `below`, if that removes a marker. Every active partition of
+/// the shard with a lower id must exist. Returns whether no such marker is left.
+pub(crate) async fn markers(node: &Node, shard: &Shard, below: PartitionId) -> bool {
+    match sound(shard, has_marker(shard, below)).await {
+        None => return false,
+        Some(false) => return true,
+        Some(true) => {}
+    }
+    let limit = node.options.timers.purge_rows;
+    while leads(shard) {
+        match node.ask_in_time(shard.id(), Command::ForgetDeleted { below, limit }).await {
+            Ok(Reply::Expired { more: true, .. }) => {}
+            Ok(_) => return true,
+            Err(error) => {
+                tracing::debug!(shard = %shard.id(), %error, "removing markers failed; retrying");
+                break;
+            }
+        }
+    }
+    false
+}
+
+fn has_marker(shard: &Shard, below: PartitionId) -> Result<bool, Error> {
+    let (view, space) = shard.view();
+    let mut after = read::floor(view.as_ref(), space)?.0.checked_sub(1).map(PartitionId);
+    loop {
+        let page = read::partitions(view.as_ref(), space, after, PAGE)?;
+        if let Some((id, _)) = page.iter().find(|(_, it)| matches!(it.phase, Phase::Deleted { .. }))
+        {
+            return Ok(*id < below);
+        }
+        let Some((last, _)) = page.last() else { return Ok(false) };
+        after = Some(*last);
+    }
+}
+
+/// The partitions that the catalog had at one moment: 8 bytes for each.
+struct Existing {
+    /// Ascending.
+    ids: Vec<PartitionId>,
+    next: PartitionId,
+}
+
+impl Existing {
+    fn of(catalog: &Catalog) -> Self {
+        let ids = catalog.partitions_from(PartitionId(0)).map(|(id, _)| id).collect();
+        Self { ids, next: catalog.next_partition() }
+    }
+
+    fn was_purged(&self, partition: PartitionId) -> bool {
+        partition < self.next && self.ids.binary_search(&partition).is_err()
+    }
+}
+
+/// Removes origin rows of purged sources in the shards that this node leads. Never ends.
+pub(crate) async fn run(node: &Arc<Node>) {
+    loop {
+        let earlier = node.catalog.look(Existing::of);
+        tokio::time::sleep(ORIGIN_GRACE).await;
+        if !node.is_at(FeatureLevel::FORGET_DELETED) {
+            continue;
+        }
+        for shard in node.led() {
+            for renumbered in [false, true] {
+                origins(node, &shard, renumbered, &earlier).await;
+            }
+        }
+    }
+}
+
+async fn origins(node: &Node, shard: &Shard, renumbered: bool, earlier: &Existing) {
+    let mut after = None;
+    while leads(shard) {
+        let (view, space) = shard.view();
+        let page = read::origins(view.as_ref(), space, renumbered, after, PAGE);
+        drop(view);
+        let Some(mut rows) = sound(shard, page).await else { return };
+        after = rows.last().copied();
+        if after.is_none() {
+            return;
+        }
+        rows.retain(|row| earlier.was_purged(row.source));
+        if rows.is_empty() {
+            tokio::task::yield_now().await;
+        } else if let Err(error) = node.ask_in_time(shard.id(), Command::ForgetOrigins(rows)).await
+        {
+            tracing::debug!(shard = %shard.id(), %error, "removing origin rows failed; retrying");
+            return;
+        }
+    }
+}

@@ -1,0 +1,485 @@
+//! Settings of queues as texts: what a client writes, what it is shown, and what it is told when a
+//! value can't be.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use kontiki_state::queue::{
+    Backoff, Breaker, Counter, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
+    PurgeScope, QueueSettings, Scope,
+};
+use kontiki_state::settings::{Settings, UNLIMITED, Unit};
+use kontiki_shards::Error;
+
+use crate::{error_classes as classes, settings as topics};
+
+/// Every name, in the order in which they are shown.
+const NAMES: [&str; 44] = [
+    "attempts_counted",
+    "attempts_max",
+    "auto_delete",
+    "backoff_base_ms",
+    "backoff_factor",
+    "backoff_first_exponent",
+    "backoff_jitter",
+    "backoff_max_ms",
+    "breaker_failure_rate",
+    "breaker_half_open_probes",
+    "breaker_min_attempts",
+    "breaker_open_ms",
+    "breaker_window_ms",
+    "bytes_max",
+    "consumer_timeout_ms",
+    "dead_letter",
+    "dead_letter_exchange",
+    "dead_letter_routing_key",
+    "deduplication",
+    "deduplication_header",
+    "deduplication_scope",
+    "deduplication_window_ms",
+    "delay_ms",
+    "exclusive",
+    "expires_ms",
+    "fair_groups",
+    "fifo",
+    "in_flight_max",
+    "lease_ms",
+    "length_counted",
+    "length_max",
+    "limit_scope",
+    "overflow",
+    "priority_max",
+    "priority_min",
+    "priority_order",
+    "purge_interval_ms",
+    "purge_scope",
+    "rejected_may_return",
+    "retention_ms",
+    "send_rate_max",
+    "send_rate_scope",
+    "single_active_consumer",
+    "time_to_live_ms",
+];
+/// The name of a label is this and its key.
+const LABEL: &str = "label.";
+
+const OVERFLOW: [(&str, Overflow); 4] = [
+    ("reject", Overflow::Reject),
+    ("drop-head", Overflow::DropHead),
+    ("dead-letter-head", Overflow::DeadLetterHead),
+    ("reject-dead-letter", Overflow::RejectDeadLetter),
+];
+const SCOPE: [(&str, Scope); 2] = [("queue", Scope::Queue), ("group", Scope::Group)];
+const PURGE: [(&str, PurgeScope); 2] = [("waiting", PurgeScope::Waiting), ("all", PurgeScope::All)];
+const LENGTH: [(&str, LengthCounted); 2] =
+    [("all", LengthCounted::All), ("waiting", LengthCounted::Waiting)];
+const LIMIT: [(&str, LimitScope); 2] =
+    [("stored", LimitScope::Stored), ("ready", LimitScope::Ready)];
+const DEDUPLICATION: [(&str, Deduplication); 2] =
+    [("explicit", Deduplication::Explicit), ("content", Deduplication::Content)];
+const BOOL: [(&str, bool); 2] = [("false", false), ("true", true)];
+const COUNTED: [(&str, Counter); 2] =
+    [("deliveries", Counter::Acquired), ("failures", Counter::Failed)];
+
+const ORDER: [(&str, PriorityOrder); 2] =
+    [("strict", PriorityOrder::Strict), ("weighted", PriorityOrder::Weighted)];
+
+/// Characters of a value that an error repeats.
+const SHOWN_MAX: usize = 64;
+
+/// Whether it is the name of a setting of queues.
+#[must_use]
+pub fn is_known(name: &str) -> bool {
+    NAMES.contains(&name) || name.starts_with(classes::PREFIX) || name.starts_with(LABEL)
+}
+
+/// Sets one setting. `None`: back to its default, which is that of `defaults`.
+///
+/// # Errors
+/// It can't have that value, and what it may be.
+pub fn set(
+    settings: &mut QueueSettings,
+    name: &str,
+    value: Option<&str>,
+    defaults: &QueueSettings,
+) -> Result<(), Error> {
+    if let Some(class) = name.strip_prefix(classes::PREFIX) {
+        return classes::set(settings, name, class, value.unwrap_or_default());
+    }
+    if let Some(key) = name.strip_prefix(LABEL) {
+        match value {
+            Some(value) => settings.labels.insert(key.to_owned(), value.to_owned()),
+            None => settings.labels.remove(key),
+        };
+        return Ok(());
+    }
+    if name.starts_with("backoff_") {
+        return set_backoff(&mut settings.backoff, name, value, &defaults.backoff);
+    }
+    let default = show(defaults);
+    let value = value.unwrap_or_else(|| default.get(name).map_or("", String::as_str));
+    if set_life(settings, name, value)? {
+        return Ok(());
+    }
+    match name {
+        "attempts_counted" => settings.attempts_counted = word(name, value, &COUNTED)?,
+        "attempts_max" => settings.attempts_max = number(name, value)?,
+        "bytes_max" => settings.bytes_max = number(name, value)?,
+        "dead_letter" => settings.dead_letter = named(value),
+        "dead_letter_exchange" => settings.dead_letter_exchange = named(value),
+        "dead_letter_routing_key" => settings.dead_letter_routing_key = named(value),
+        "deduplication" => settings.deduplication = word(name, value, &DEDUPLICATION)?,
+        "deduplication_header" => settings.deduplication_header = named(value),
+        "deduplication_window_ms" => settings.deduplication_window_ms = number(name, value)?,
+        "delay_ms" => settings.delay_ms = number(name, value)?,
+        "fair_groups" => settings.fair_groups = word(name, value, &BOOL)?,
+        "fifo" => settings.fifo = word(name, value, &BOOL)?,
+        "in_flight_max" => settings.in_flight_max = number(name, value)?,
+        "lease_ms" => settings.lease_ms = number(name, value)?,
+        "length_max" => settings.length_max = number(name, value)?,
+        "overflow" => settings.overflow = word(name, value, &OVERFLOW)?,
+        "priority_max" => settings.priority_max = number(name, value)?,
+        "priority_min" => settings.priority_min = number(name, value)?,
+        "priority_order" => settings.priority_order = word(name, value, &ORDER)?,
+        "rejected_may_return" => settings.rejected_may_return = word(name, value, &BOOL)?,
+        "deduplication_scope" => settings.deduplication_scope = word(name, value, &SCOPE)?,
+        "length_counted" => settings.length_counted = word(name, value, &LENGTH)?,
+        "limit_scope" => settings.limit_scope = word(name, value, &LIMIT)?,
+        "purge_interval_ms" => settings.purge_interval_ms = number(name, value)?,
+        "purge_scope" => settings.purge_scope = word(name, value, &PURGE)?,
+        "send_rate_max" => settings.send_rate_max = number(name, value)?,
+        "send_rate_scope" => settings.send_rate_scope = word(name, value, &SCOPE)?,
+        "retention_ms" => settings.retention_ms = number(name, value)?,
+        "time_to_live_ms" => settings.time_to_live_ms = number(name, value)?,
+        _ => return Err(unknown(name)),
+    }
+    Ok(())
+}
+
+fn unknown(name: &str) -> Error {
+    let expected = format!("one of {}, {}NAME, {LABEL}KEY", NAMES.join(", "), classes::PREFIX);
+    Error::invalid("the name of a setting", shown(name), &expected)
+}
+
+/// Sets one of those that say how long a message waits after a failure. Whoever chooses the base
+/// chooses all of them: it neither grows nor has a maximum then, unless that is chosen as well.
+fn set_backoff(
+    backoff: &mut Backoff,
+    name: &str,
+    value: Option<&str>,
+    default: &Backoff,
+) -> Result<(), Error> {
+    let plain = Backoff { base_ms: backoff.base_ms, ..Backoff::default() };
+    let is_default = backoff.base_ms == default.base_ms;
+    match (name, value) {
+        ("backoff_base_ms", Some(value)) => {
+            let base_ms = number(name, value)?;
+            *backoff = if *backoff == *default { Backoff::default() } else { *backoff };
+            backoff.base_ms = base_ms;
+        }
+        ("backoff_base_ms", None) if *backoff == plain => *backoff = *default,
+        ("backoff_base_ms", None) => backoff.base_ms = default.base_ms,
+        (_, value) => {
+            let default = if is_default { *default } else { plain };
+            let default = show(&QueueSettings { backoff: default, ..QueueSettings::default() });
+            let value = value.or_else(|| default.get(name).map(String::as_str));
+            let value = value.ok_or_else(|| unknown(name))?;
+            match name {
+                "backoff_factor" => backoff.factor_milli = milli(name, value)?,
+                "backoff_first_exponent" => backoff.first_exponent = number(name, value)?,
+                "backoff_jitter" => {
+                    let milli = milli(name, value)?;
+                    let milli = u16::try_from(milli).map_err(|_| wrong(name, value, "0 to 1"));
+                    backoff.jitter_milli = milli?;
+                }
+                "backoff_max_ms" => backoff.max_ms = number(name, value)?,
+                _ => return Err(unknown(name)),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Sets what concerns consumers and the queue's own life; false: the name is another one.
+fn set_life(settings: &mut QueueSettings, name: &str, value: &str) -> Result<bool, Error> {
+    let mut breaker = settings.breaker.unwrap_or_default();
+    match name {
+        "auto_delete" => settings.auto_delete = word(name, value, &BOOL)?,
+        "breaker_failure_rate" => {
+            let milli = milli(name, value)?;
+            breaker.failure_milli =
+                u16::try_from(milli).map_err(|_| wrong(name, value, "0 to 1"))?;
+        }
+        "breaker_half_open_probes" => breaker.half_open_probes = number(name, value)?,
+        "breaker_min_attempts" => breaker.min_attempts = number(name, value)?,
+        "breaker_open_ms" => breaker.open_ms = number(name, value)?,
+        "breaker_window_ms" => breaker.window_ms = number(name, value)?,
+        "consumer_timeout_ms" => {
+            let timeout_ms: i64 = number(name, value)?;
+            let default = QueueSettings::default().consumer_timeout_ms();
+            settings.consumer_timeout_ms = (timeout_ms != default).then_some(timeout_ms);
+        }
+        "exclusive" => settings.exclusive = word(name, value, &BOOL)?,
+        "expires_ms" => {
+            let expires_ms: i64 = number(name, value)?;
+            settings.expires_ms = (expires_ms != UNLIMITED).then_some(expires_ms);
+        }
+        "single_active_consumer" => settings.single_active_consumer = word(name, value, &BOOL)?,
+        _ => return Ok(false),
+    }
+    // What is as without one is none: settings that do the same are equal.
+    settings.breaker = (breaker != Breaker::default()).then_some(breaker);
+    Ok(true)
+}
+
+/// All settings by name.
+#[must_use]
+pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
+    let QueueSettings { backoff, .. } = settings;
+    let breaker = settings.breaker.unwrap_or_default();
+    let one = |name: &str| match name {
+        "attempts_counted" => word_of(&COUNTED, settings.attempts_counted),
+        "attempts_max" => settings.attempts_max.to_string(),
+        "auto_delete" => settings.auto_delete.to_string(),
+        "backoff_base_ms" => backoff.base_ms.to_string(),
+        "backoff_factor" => show_milli(backoff.factor_milli.max(1_000)),
+        "backoff_first_exponent" => backoff.first_exponent.to_string(),
+        "backoff_jitter" => show_milli(backoff.jitter_milli.into()),
+        "backoff_max_ms" => backoff.max_ms.to_string(),
+        "breaker_failure_rate" => show_milli(breaker.failure_milli.into()),
+        "breaker_half_open_probes" => breaker.half_open_probes.to_string(),
+        "breaker_min_attempts" => breaker.min_attempts.to_string(),
+        "breaker_open_ms" => breaker.open_ms.to_string(),
+        "breaker_window_ms" => breaker.window_ms.to_string(),
+        "bytes_max" => settings.bytes_max.to_string(),
+        "consumer_timeout_ms" => settings.consumer_timeout_ms().to_string(),
+        "dead_letter" => settings.dead_letter.clone().unwrap_or_default(),
+        "dead_letter_exchange" => settings.dead_letter_exchange.clone().unwrap_or_default(),
+        "dead_letter_routing_key" => settings.dead_letter_routing_key.clone().unwrap_or_default(),
+        "deduplication" => word_of(&DEDUPLICATION, settings.deduplication),
+        "deduplication_header" => settings.deduplication_header.clone().unwrap_or_default(),
+        "deduplication_window_ms" => settings.deduplication_window_ms.to_string(),
+        "delay_ms" => settings.delay_ms.to_string(),
+        "fair_groups" => settings.fair_groups.to_string(),
+        "exclusive" => settings.exclusive.to_string(),
+        "expires_ms" => settings.expires_ms.unwrap_or(UNLIMITED).to_string(),
+        "fifo" => settings.fifo.to_string(),
+        "in_flight_max" => settings.in_flight_max.to_string(),
+        "lease_ms" => settings.lease_ms.to_string(),
+        "length_max" => settings.length_max.to_string(),
+        "overflow" => word_of(&OVERFLOW, settings.overflow),
+        "priority_max" => settings.priority_max.to_string(),
+        "priority_min" => settings.priority_min.to_string(),
+        "priority_order" => word_of(&ORDER, settings.priority_order),
+        "rejected_may_return" => word_of(&BOOL, settings.rejected_may_return),
+        "deduplication_scope" => word_of(&SCOPE, settings.deduplication_scope),
+        "length_counted" => word_of(&LENGTH, settings.length_counted),
+        "limit_scope" => word_of(&LIMIT, settings.limit_scope),
+        "purge_interval_ms" => settings.purge_interval_ms.to_string(),
+        "purge_scope" => word_of(&PURGE, settings.purge_scope),
+        "send_rate_max" => settings.send_rate_max.to_string(),
+        "send_rate_scope" => word_of(&SCOPE, settings.send_rate_scope),
+        "retention_ms" => settings.retention_ms.to_string(),
+        "single_active_consumer" => settings.single_active_consumer.to_string(),
+        "time_to_live_ms" => settings.time_to_live_ms.to_string(),
+        _ => unreachable!("a name that is not listed"),
+    };
+    let named = NAMES.iter().map(|name| ((*name).to_owned(), one(name)));
+    let labels = settings.labels.iter().map(|(key, text)| (format!("{LABEL}{key}"), text.clone()));
+    named.chain(classes::show(settings)).chain(labels).collect()
+}
+
+/// Settings that topics have, and queues as well.
+#[must_use]
+pub fn is_of_topic(name: &str) -> bool {
+    matches!(name, "message_bytes_max" | "durability") && !is_known(name)
+}
+
+/// All settings of a queue by name.
+#[must_use]
+pub fn show_all(settings: &Settings, queue: &QueueSettings) -> BTreeMap<String, String> {
+    let mut all = show(queue);
+    all.extend(topics::show(settings).into_iter().filter(|(name, _)| is_of_topic(name)));
+    all
+}
+
+/// Nothing is no name.
+fn named(value: &str) -> Option<String> {
+    (!value.is_empty()).then(|| value.to_owned())
+}
+
+/// A whole number; where the name says that it counts milliseconds or bytes, also one with a unit.
+pub(crate) fn number<T>(name: &str, value: &str) -> Result<T, Error>
+where
+    T: FromStr + TryFrom<i64>,
+{
+    if let Some(unit) = Unit::of(name) {
+        return quantity(unit, name, value);
+    }
+    value.parse().map_err(|_| wrong(name, value, "a whole number within its bounds"))
+}
+
+/// A number of milliseconds or bytes, or one with a unit.
+pub(crate) fn quantity<T: TryFrom<i64>>(unit: Unit, name: &str, value: &str) -> Result<T, Error> {
+    let parsed = unit.parse(value).and_then(|number| T::try_from(number).ok());
+    parsed.ok_or_else(|| {
+        let expected = format!("a whole number within its bounds ({})", unit.examples());
+        wrong(name, value, &expected)
+    })
+}
+
+/// A number with up to three decimals, in thousandths.
+pub(crate) fn milli(name: &str, value: &str) -> Result<u32, Error> {
+    let expected = "a number with at most three decimals, such as 1.5";
+    let (whole, rest) = value.split_once('.').unwrap_or((value, ""));
+    let digits = rest.len() <= 3 && rest.bytes().all(|byte| byte.is_ascii_digit());
+    let parsed = digits.then(|| format!("{whole}{rest:0<3}").parse::<u32>().ok()).flatten();
+    parsed.filter(|_| !whole.is_empty()).ok_or_else(|| wrong(name, value, expected))
+}
+
+pub(crate) fn show_milli(milli: u32) -> String {
+    let text = format!("{}.{:03}", milli / 1_000, milli % 1_000);
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+fn word<T: Copy>(name: &str, value: &str, words: &[(&str, T)]) -> Result<T, Error> {
+    let found = words.iter().find(|(word, _)| *word == value);
+    found.map(|(_, meaning)| *meaning).ok_or_else(|| {
+        let known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+        wrong(name, value, &known.join(" or "))
+    })
+}
+
+fn word_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
+    let found = words.iter().find(|(_, known)| *known == value);
+    found.map(|(word, _)| (*word).to_owned()).expect("every value has a word")
+}
+
+pub(crate) fn wrong(name: &str, value: &str, expected: &str) -> Error {
+    Error::invalid(&format!("setting {name}"), shown(value), expected)
+}
+
+fn shown(text: &str) -> String {
+    format!("{:?}", text.chars().take(SHOWN_MAX).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_state::catalog::FeatureLevel;
+    use kontiki_state::queue::Retry;
+
+    use super::*;
+
+    #[test]
+    fn what_is_shown_can_be_set() {
+        let settings = QueueSettings {
+            fifo: true,
+            attempts_max: 7,
+            attempts_counted: Counter::Failed,
+            overflow: Overflow::DropHead,
+            deduplication: Deduplication::Content,
+            dead_letter: Some("dead".to_owned()),
+            dead_letter_exchange: Some("letters".to_owned()),
+            dead_letter_routing_key: Some("dead.letters".to_owned()),
+            backoff: Backoff {
+                base_ms: 10,
+                factor_milli: 1_500,
+                first_exponent: 2,
+                max_ms: 1_000,
+                jitter_milli: 250,
+            },
+            retention_ms: 345_600_000,
+            priority_order: PriorityOrder::Weighted,
+            fair_groups: true,
+            labels: [("team".to_owned(), String::new())].into(),
+            deduplication_scope: Scope::Group,
+            send_rate_max: 300,
+            send_rate_scope: Scope::Group,
+            purge_interval_ms: 60_000,
+            purge_scope: PurgeScope::All,
+            length_counted: LengthCounted::Waiting,
+            limit_scope: LimitScope::Ready,
+            rejected_may_return: true,
+            priority_min: 5,
+            deduplication_header: Some("order".to_owned()),
+            backoff_classes: [("poison".to_owned(), Retry::Reject)].into(),
+            single_active_consumer: true,
+            consumer_timeout_ms: Some(5_000),
+            auto_delete: true,
+            exclusive: true,
+            expires_ms: Some(60_000),
+            breaker: Some(Breaker { failure_milli: 250, ..Breaker::default() }),
+            ..QueueSettings::default()
+        };
+        let defaults = QueueSettings::of_new(FeatureLevel::NEWEST);
+        let mut read = defaults.clone();
+        for (name, value) in show(&settings) {
+            set(&mut read, &name, Some(&value), &defaults).unwrap();
+        }
+        assert_eq!(read, settings);
+        for name in NAMES.into_iter().chain(["backoff.class.poison", "label.team"]) {
+            set(&mut read, name, None, &defaults).unwrap();
+        }
+        assert_eq!(show(&read), show(&defaults));
+        let none = (read.breaker, read.consumer_timeout_ms, read.expires_ms);
+        assert_eq!(none, (None, None, None), "what does the same is equal");
+    }
+
+    #[test]
+    fn times_and_sizes_may_have_units() {
+        let defaults = QueueSettings::default();
+        let mut settings = defaults.clone();
+        for (name, value) in [
+            ("lease_ms", "45s"),
+            ("backoff_max_ms", "1.5min"),
+            ("breaker_open_ms", "10s"),
+            ("expires_ms", "2h"),
+            ("bytes_max", "64MiB"),
+        ] {
+            set(&mut settings, name, Some(value), &defaults).unwrap();
+        }
+        let shown = show(&settings);
+        let shown = ["lease_ms", "backoff_max_ms", "breaker_open_ms", "expires_ms", "bytes_max"]
+            .map(|name| shown[name].as_str());
+        assert_eq!(shown, ["45000", "90000", "10000", "7200000", "67108864"]);
+        assert!(set(&mut settings, "length_max", Some("10s"), &defaults).is_err());
+    }
+
+    #[test]
+    fn whoever_chooses_a_pause_after_failures_has_that_and_no_other() {
+        let defaults = QueueSettings::of_new(FeatureLevel::NEWEST);
+        let with = |changes: &[(&str, Option<&str>)]| {
+            let mut settings = defaults.clone();
+            for (name, value) in changes {
+                set(&mut settings, name, *value, &defaults).unwrap();
+            }
+            settings.backoff
+        };
+        let base = ("backoff_base_ms", Some("90000"));
+        let constant = Backoff { base_ms: 90_000, ..Backoff::default() };
+        assert_eq!(with(&[base]), constant);
+        let factor = ("backoff_factor", Some("3"));
+        assert_eq!(with(&[base, factor]), Backoff { factor_milli: 3_000, ..constant });
+        let grows = Backoff { factor_milli: 3_000, ..Backoff::OF_NEW_QUEUES };
+        assert_eq!(with(&[factor]), grows);
+        assert_eq!(with(&[base, factor, ("backoff_factor", None)]).delay_ms(5, 1), 90_000);
+        assert_eq!(with(&[("backoff_base_ms", Some("0"))]), Backoff::default());
+        for changes in [vec![base], vec![factor, ("backoff_factor", None)]] {
+            let reset = [changes, vec![("backoff_base_ms", None)]].concat();
+            assert_eq!(with(&reset), Backoff::OF_NEW_QUEUES, "{reset:?}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_value_is_named_with_what_it_may_be() {
+        let mut settings = QueueSettings::default();
+        let defaults = QueueSettings::default();
+        let mut refused =
+            |name, value| set(&mut settings, name, Some(value), &defaults).unwrap_err().detail;
+        assert!(refused("fifo", "yes").contains("setting fifo is \"yes\", expected false or true"));
+        assert!(refused("backoff_factor", "1.2345").contains("three decimals"));
+        assert!(refused("backoff_factor", ".5").contains("three decimals"));
+        assert!(refused("lease_ms", "soon").contains("setting lease_ms"));
+        assert!(refused("color", "red").contains("attempts_counted, attempts_max"));
+    }
+}
