@@ -6,6 +6,7 @@
 //! * [`budget`]: the file descriptors that listeners share
 //! * [`tls`], [`secret`]: what the other side of a [`connection`] has to prove
 //! * [`line`]: what is known of a connection
+//! * [`http`](mod@crate::http): the HTTP/1.1 server
 //! * [`authorization`]: what a request says of who makes it
 //! * [`answers`]: a stream of requests, answered in order or as they finish
 //! * [`consumer`]: credit and leases of a client that consumes a queue, and their return
@@ -19,6 +20,7 @@ mod closing;
 pub mod connection;
 pub mod connections;
 pub mod consumer;
+pub mod http;
 pub mod line;
 pub mod options;
 pub mod secret;

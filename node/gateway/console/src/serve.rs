@@ -1,14 +1,11 @@
 //! Connections to the pages.
 
-use std::convert::Infallible;
-use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use http::Request;
 use kontiki_gateway::accept::Acceptor;
-use kontiki_gateway::connection::Connection;
+use kontiki_gateway::http::{Handler, Incoming, Peer, ResponseFuture};
 use tokio::sync::watch;
 
 use crate::pages::Pages;
@@ -23,57 +20,19 @@ pub struct Limits {
 }
 
 /// Answers until `stop` is true or its sender is gone.
-pub async fn serve(
-    mut acceptor: Acceptor,
-    pages: Pages,
-    limits: Limits,
-    mut stop: watch::Receiver<bool>,
-) {
-    loop {
-        tokio::select! {
-            arrival = acceptor.accept() => {
-                let (pages, stop) = (pages.clone(), stop.clone());
-                tokio::spawn(async move {
-                    if let Some(connection) = arrival.prove().await {
-                        converse(connection, pages, limits, stop).await;
-                    }
-                });
-            }
-            () = told(&mut stop) => return,
-        }
-    }
-}
-
-/// Resolves when it is time to stop: it was said, or there is nobody left to say it.
-async fn told(stop: &mut watch::Receiver<bool>) {
-    let _ = stop.wait_for(|stop| *stop).await;
-}
-
-async fn converse(
-    connection: Connection,
-    pages: Pages,
-    limits: Limits,
-    mut stop: watch::Receiver<bool>,
-) {
-    let line = connection.line().clone();
-    let service = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
-        let (pages, line) = (pages.clone(), line.clone());
-        async move { Ok::<_, Infallible>(pages.answer(&request, &line).await) }
-    });
-    let mut builder = http1::Builder::new();
-    builder
-        .timer(TokioTimer::new())
-        .header_read_timeout(limits.header_timeout)
-        .max_buf_size(limits.header_bytes_max);
-    let mut conversation = pin!(builder.serve_connection(TokioIo::new(connection), service));
-    let ended = tokio::select! {
-        ended = conversation.as_mut() => ended,
-        () = told(&mut stop) => {
-            conversation.as_mut().graceful_shutdown();
-            conversation.await
-        }
+pub async fn serve(acceptor: Acceptor, pages: Pages, limits: Limits, stop: watch::Receiver<bool>) {
+    let limits = kontiki_gateway::http::Limits {
+        header_bytes_max: limits.header_bytes_max,
+        header_timeout: Some(limits.header_timeout),
+        idle_timeout: None,
+        shutdown_timeout: Duration::from_secs(1),
+        memory: None,
     };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "a connection to the pages ended");
+    kontiki_gateway::http::serve(acceptor, Arc::new(pages), limits, stop).await;
+}
+
+impl Handler for Pages {
+    fn handle<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> ResponseFuture<'a> {
+        Box::pin(async move { self.answer(&request, &peer.line).await.map(Into::into) })
     }
 }

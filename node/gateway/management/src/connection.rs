@@ -1,84 +1,38 @@
 //! HTTP: the login, the body and its limits, and the answer.
 
-use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use kontiki_amqp::topology::is_remote_guest;
 use kontiki_broker::memory::{Purpose, Share};
 use kontiki_gateway::authorization::Authorization;
-use kontiki_gateway::connection::Connection;
+use kontiki_gateway::http::{
+    BodyError, BodyLimits, Handler, Incoming, Peer, ResponseFuture, counted, read_body,
+};
 use kontiki_gateway::line::Line;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
-use tokio::sync::watch;
-use tokio::time::timeout;
 
 use crate::answer::{Answer, Failure, Result};
 use crate::call::{Call, Tag};
 use crate::{Gateway, health, listing, routes};
 
-const HEADER_BYTES_MAX: usize = 32 << 10;
 /// Parsed JSON takes about so many times the memory of its text.
 const PARSED_FACTOR: usize = 12;
 /// Free memory that a request needs to begin: unread answers hold up further ones.
 const ANSWER_BYTES: usize = 16 << 10;
-/// How long a request may go on when the node stops.
-const LAST_REQUEST: Duration = Duration::from_secs(5);
 
-pub(crate) async fn serve(
-    gateway: Arc<Gateway>,
-    connection: Connection,
-    mut stop: watch::Receiver<bool>,
-) {
-    let (gateway, line) = (&*gateway, &connection.line().clone());
-    let service = service_fn(|request| async move {
-        Ok::<_, Infallible>(gateway.response(Box::pin(gateway.answer(request, line)).await))
-    });
-    let mut builder = http1::Builder::new();
-    builder
-        .timer(TokioTimer::new())
-        .header_read_timeout(gateway.read_timeout())
-        .max_buf_size(HEADER_BYTES_MAX);
-    let mut served = pin!(builder.serve_connection(TokioIo::new(connection), service));
-    let ended = tokio::select! {
-        ended = served.as_mut() => ended,
-        () = async { drop(stop.wait_for(|stop| *stop).await) } => {
-            served.as_mut().graceful_shutdown();
-            timeout(LAST_REQUEST, served).await.unwrap_or(Ok(()))
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "a connection to the management API ended");
-    }
-}
-
-/// The text of an answer, counted until the client has taken it.
-struct Held {
-    text: String,
-    _share: Share,
-}
-
-impl AsRef<[u8]> for Held {
-    fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
+impl Handler for Gateway {
+    fn handle<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> ResponseFuture<'a> {
+        self.answer(request, &peer.line).map(move |answer| self.response(answer)).boxed()
     }
 }
 
 impl Gateway {
-    fn read_timeout(&self) -> Duration {
-        Duration::from_millis(self.options.read_timeout_ms)
-    }
-
     async fn answer(&self, request: Request<Incoming>, line: &Line) -> Result {
         let (head, body) = request.into_parts();
         let path = head.uri.path().strip_prefix("/api/").ok_or_else(|| {
@@ -94,9 +48,7 @@ impl Gateway {
         if let ["health", "checks", check @ ..] | ["healthchecks", check @ ..] = &path[..] {
             return health::check(&call, check).map(Answer::Json);
         }
-        let late = |_| Failure::new(StatusCode::REQUEST_TIMEOUT, "the body didn't arrive in time");
-        let (body, _share) =
-            timeout(self.read_timeout(), self.read(body)).await.map_err(late)??;
+        let (body, _share) = self.read(body).await?;
         let _turn = self.turns.acquire().await.expect("nobody closes it");
         let _room = self.broker.memory().room(ANSWER_BYTES, Purpose::Read).await?;
         match head.method.as_str() {
@@ -143,23 +95,30 @@ impl Gateway {
         Ok(call)
     }
 
-    async fn read(&self, mut body: Incoming) -> Result<(Value, Share)> {
+    async fn read(&self, body: Incoming) -> Result<(Value, Share)> {
         let (memory, max) = (self.broker.memory(), self.options.request_bytes_max);
-        let (mut text, mut share) = (Vec::new(), memory.hold(0));
-        while let Some(frame) = body.frame().await {
-            let Ok(data) = frame.map_err(Failure::bad)?.into_data() else { continue };
-            if text.len() + data.len() > max {
-                let reason = format!(
-                    "the body has more than {max} bytes: send it in parts, or raise \
+        let limits = BodyLimits {
+            bytes_max: max,
+            rejects_early: false,
+            timeout: Duration::from_millis(self.options.read_timeout_ms),
+            memory_factor: PARSED_FACTOR,
+            small_bytes: 0,
+        };
+        let (text, share) =
+            read_body(body, &memory, limits).await.map_err(|error| match error {
+                BodyError::TooLarge => {
+                    let reason = format!(
+                        "the body has more than {max} bytes: send it in parts, or raise \
                      management.request_bytes_max"
-                );
-                return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
-            }
-            text.extend_from_slice(&data);
-            if !share.grow(data.len() * PARSED_FACTOR, Purpose::Write) {
-                return Err(memory.refusal(text.len() * PARSED_FACTOR, Purpose::Write).into());
-            }
-        }
+                    );
+                    Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
+                }
+                BodyError::Timeout => {
+                    Failure::new(StatusCode::REQUEST_TIMEOUT, "the body didn't arrive in time")
+                }
+                BodyError::Read(error) => Failure::bad(error),
+                BodyError::Memory(error) => Failure::from(error),
+            })?;
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
         let fields = serde_json::from_slice(if text.is_empty() { b"{}" } else { text });
         let fields =
@@ -167,7 +126,7 @@ impl Gateway {
         Ok((Value::Object(fields), share))
     }
 
-    fn response(&self, answer: Result) -> Response<Full<Bytes>> {
+    fn response(&self, answer: Result) -> Response<Bytes> {
         let (status, text) = match &answer {
             Ok(Answer::Json(value)) => (StatusCode::OK, value.to_string()),
             Ok(Answer::Created | Answer::CreatedAt(_)) => (StatusCode::CREATED, String::new()),
@@ -175,8 +134,7 @@ impl Gateway {
             Err(failure) => (failure.status, failure.json().to_string()),
         };
         let has_body = !text.is_empty();
-        let held = Held { _share: self.broker.memory().hold(text.len()), text };
-        let mut response = Response::new(Full::new(Bytes::from_owner(held)));
+        let mut response = Response::new(counted(text.into_bytes(), &self.broker.memory()));
         *response.status_mut() = status;
         let headers = response.headers_mut();
         let mut set = |name, value| headers.insert(name, HeaderValue::from_static(value));

@@ -41,13 +41,13 @@ mod tests;
 mod users;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use kontiki_amqp::Registry;
 use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::accept::Acceptor;
+use kontiki_gateway::http::Limits;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
 
 pub use self::options::Options;
 pub use self::ports::Port;
@@ -70,26 +70,18 @@ pub async fn serve(
     acceptor: Acceptor,
     registry: Registry,
     ports: Arc<[Port]>,
-    mut stop: watch::Receiver<bool>,
+    stop: watch::Receiver<bool>,
 ) {
     clients::answer_from(&broker, registry);
     let listener = Listener { protocol: Protocol::Amqp, name: listener.map(Arc::from) };
     let turns = Semaphore::new(options.requests_max);
     let gateway = Arc::new(Gateway { broker, listener, options: options.clone(), ports, turns });
-    let accepted = acceptor.into_stream();
-    tokio::pin!(accepted);
-    let (mut connections, stopped) = (JoinSet::new(), stop.clone());
-    loop {
-        tokio::select! {
-            Some(accepted) = accepted.next() => {
-                if let Ok(connection) = accepted {
-                    let gateway = Arc::clone(&gateway);
-                    connections.spawn(connection::serve(gateway, connection, stopped.clone()));
-                }
-            }
-            Some(_) = connections.join_next() => {}
-            _ = stop.wait_for(|stop| *stop) => break,
-        }
-    }
-    while connections.join_next().await.is_some() {}
+    let limits = Limits {
+        header_bytes_max: 32 << 10,
+        header_timeout: Some(Duration::from_millis(options.read_timeout_ms)),
+        idle_timeout: None,
+        shutdown_timeout: Duration::from_secs(5),
+        memory: None,
+    };
+    kontiki_gateway::http::serve(acceptor, gateway, limits, stop).await;
 }

@@ -3,7 +3,6 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | `connection`, `body` | HTTP/1.1, and the memory that requests and responses take |
 //! | `request` | the way from a request to its response |
 //! | `signature` | who has signed a request |
 //! | `wire` | JSON and Query/XML behind one reader and one writer |
@@ -20,9 +19,7 @@
 
 mod action;
 mod batch;
-mod body;
 mod call;
-mod connection;
 mod fault;
 mod gateway;
 mod message;
@@ -38,13 +35,13 @@ mod tests;
 mod wire;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::accept::Acceptor;
+use kontiki_gateway::http::Limits;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use self::gateway::Gateway;
 pub use self::options::{Auth, Options};
@@ -56,29 +53,19 @@ pub fn serve<'a>(
     options: &'a Options,
     listener: Option<&'a str>,
     acceptor: Acceptor,
-    mut stop: watch::Receiver<bool>,
+    stop: watch::Receiver<bool>,
 ) -> BoxFuture<'a, ()> {
     // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
     Box::pin(async move {
         let listener = Listener { protocol: Protocol::Sqs, name: listener.map(Arc::from) };
         let gateway = Arc::new(Gateway::new(broker, listener, options.clone()));
-        let accepted = acceptor.into_stream();
-        tokio::pin!(accepted);
-        let mut connections = JoinSet::new();
-        let stopped = stop.clone();
-        loop {
-            tokio::select! {
-                Some(accepted) = accepted.next() => {
-                    if let Ok(connection) = accepted {
-                        let gateway = Arc::clone(&gateway);
-                        connections.spawn(connection::serve(gateway, connection, stopped.clone()));
-                    }
-                }
-                Some(_) = connections.join_next() => {}
-                // Without a sender there is nobody left to serve for.
-                _ = stop.wait_for(|stop| *stop) => break,
-            }
-        }
-        while connections.join_next().await.is_some() {}
+        let limits = Limits {
+            header_bytes_max: 64 << 10,
+            header_timeout: None,
+            idle_timeout: Some(Duration::from_millis(options.idle_ms)),
+            shutdown_timeout: Duration::from_secs(2),
+            memory: Some(Arc::clone(&gateway.memory)),
+        };
+        kontiki_gateway::http::serve(acceptor, gateway, limits, stop).await;
     })
 }

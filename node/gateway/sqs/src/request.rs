@@ -1,41 +1,35 @@
 //! The way from a request to its response: body, signature, parameters, action.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, Response, header};
-use http_body_util::Full;
-use hyper::body::Incoming;
 use kontiki_broker::{Client, Kind};
-use kontiki_gateway::line::Line;
+use kontiki_gateway::http::{
+    BodyError, BodyLimits, Handler, Incoming, Peer, ResponseFuture, evictable, read_body,
+};
 use md5::{Digest as _, Md5};
-use tokio::sync::Notify;
 
 use crate::action::{Action, Service, Sns, Sqs};
 use crate::call::Call;
 use crate::fault::{Code, Fault, shown};
 use crate::gateway::Gateway;
+use crate::options::Options;
 use crate::signature::Signature;
 use crate::wire::{self, Form, Input, Writer};
-use crate::{body, sns, sqs};
+use crate::{sns, sqs};
 
 const TARGET: &str = "x-amz-target";
 
-/// The connection that a request came on.
-pub(crate) struct Peer {
-    pub line: Line,
-    pub is_encrypted: bool,
-    /// Closes the connection.
-    pub close: Arc<Notify>,
+impl Handler for Gateway {
+    fn handle<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> ResponseFuture<'a> {
+        Box::pin(answer(self, peer, request))
+    }
 }
 
-pub(crate) async fn answer(
-    gateway: &Gateway,
-    peer: &Peer,
-    request: Request<Incoming>,
-) -> Response<Full<Bytes>> {
+async fn answer(gateway: &Gateway, peer: &Peer, request: Request<Incoming>) -> Response<Bytes> {
     let (head, body) = request.into_parts();
     let form = if head.headers.contains_key(TARGET) { Form::Json } else { Form::Query };
     let mut out = Writer::new(form);
@@ -56,7 +50,7 @@ pub(crate) async fn answer(
             out.fail(&fault, &id)
         }
     };
-    let body = Full::new(body::counted(bytes, &gateway.memory, &peer.close));
+    let body = evictable(bytes, &gateway.memory, peer);
     response.body(body).expect("status and headers are our own")
 }
 
@@ -70,7 +64,16 @@ async fn perform(
     if head.method != Method::POST && head.method != Method::GET {
         return Err(Code::MethodNotAllowed.with("SQS and SNS take GET and POST."));
     }
-    let (body, _body_share) = body::read(body, &gateway.memory, &gateway.options).await?;
+    let limits = BodyLimits {
+        bytes_max: gateway.options.request_bytes_max,
+        rejects_early: true,
+        timeout: Duration::from_millis(gateway.options.body_ms),
+        memory_factor: 2,
+        // Receives and deletes must get through to a full node.
+        small_bytes: 4 << 10,
+    };
+    let body = read_body(body, &gateway.memory, limits).await;
+    let (body, _body_share) = body.map_err(|error| body_fault(error, &gateway.options))?;
     let client = authenticate(gateway, peer, head, &body)?;
     check_digest(head, &body)?;
     let (parameters, values) = match out.form() {
@@ -86,6 +89,19 @@ async fn perform(
     match action {
         Action::Sqs(action) => sqs::perform(action, call, out).await,
         Action::Sns(action) => sns::perform(action, call, out).await,
+    }
+}
+
+fn body_fault(error: BodyError, options: &Options) -> Fault {
+    let (max, ms) = (options.request_bytes_max, options.body_ms);
+    match error {
+        BodyError::TooLarge => Code::RequestEntityTooLarge
+            .with(format!("The request is larger than sqs.request_bytes_max, {max} bytes.")),
+        BodyError::Timeout => {
+            Code::RequestTimeout.with(format!("The body took longer than sqs.body_ms, {ms} ms."))
+        }
+        BodyError::Read(error) => Code::Serialization.with(format!("The body is broken: {error}.")),
+        BodyError::Memory(error) => error.into(),
     }
 }
 

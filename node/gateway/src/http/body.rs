@@ -1,0 +1,127 @@
+//! Request and response bodies, counted against the node's memory budget.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use kontiki_broker::memory::{Memory, Purpose, Share, Unread};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::Peer;
+
+/// A response up to this size fits into the socket buffer, so it never waits for the client.
+const BUFFERED_BYTES: usize = 16 << 10;
+
+/// Limits of a request body.
+#[derive(Debug, Clone, Copy)]
+pub struct BodyLimits {
+    /// Maximum size.
+    pub bytes_max: usize,
+    /// Whether a `Content-Length` above `bytes_max` is rejected before the body is read.
+    pub rejects_early: bool,
+    /// Time for the whole body to arrive.
+    pub timeout: Duration,
+    /// Bytes of memory to reserve for each byte of the body, including its decoded form.
+    pub memory_factor: usize,
+    /// A body up to this size is accepted even if the memory budget is exhausted.
+    pub small_bytes: usize,
+}
+
+/// The reason why a request body was not read. Each gateway words it in its own protocol.
+#[derive(Debug)]
+pub enum BodyError {
+    /// The body exceeds [`BodyLimits::bytes_max`].
+    TooLarge,
+    /// The body did not arrive within [`BodyLimits::timeout`].
+    Timeout,
+    /// The chunked encoding is invalid, or the connection failed.
+    Read(hyper::Error),
+    /// The memory budget is exhausted.
+    Memory(kontiki_broker::Error),
+}
+
+/// Reads a whole body, and returns it with its memory reservation. Sends `100 Continue` first if
+/// the client expects it.
+///
+/// # Errors
+/// See [`BodyError`].
+pub async fn read_body(
+    mut body: Incoming,
+    memory: &Arc<Memory>,
+    limits: BodyLimits,
+) -> Result<(Bytes, Share), BodyError> {
+    if limits.rejects_early && body.size_hint().lower() > limits.bytes_max as u64 {
+        return Err(BodyError::TooLarge);
+    }
+    let collect = async move {
+        let (mut all, mut share) = (Vec::new(), memory.hold(0));
+        while let Some(frame) = body.frame().await {
+            let Ok(data) = frame.map_err(BodyError::Read)?.into_data() else { continue };
+            let bytes = all.len() + data.len();
+            if bytes > limits.bytes_max {
+                return Err(BodyError::TooLarge);
+            }
+            // Memory is reserved as bytes arrive, not for the declared length.
+            let purpose = if bytes <= limits.small_bytes { Purpose::Small } else { Purpose::Write };
+            if !share.grow(limits.memory_factor * data.len(), purpose) {
+                let error = memory.refusal(limits.memory_factor * bytes, purpose);
+                return Err(BodyError::Memory(error));
+            }
+            if all.is_empty() && body.is_end_stream() {
+                return Ok((data, share));
+            }
+            all.extend_from_slice(&data);
+        }
+        Ok((Bytes::from(all), share))
+    };
+    tokio::time::timeout(limits.timeout, collect).await.map_err(|_| BodyError::Timeout)?
+}
+
+/// Returns a response body that counts against `memory` until it is written.
+#[must_use]
+pub fn counted(bytes: Vec<u8>, memory: &Arc<Memory>) -> Bytes {
+    Bytes::from_owner(Counted { _reservation: memory.hold(bytes.len()), bytes })
+}
+
+/// Like [`counted`], but closes the connection if the body stays unread while memory is low.
+/// Bodies that fit into the socket buffer are not counted.
+#[must_use]
+pub fn evictable(bytes: Vec<u8>, memory: &Arc<Memory>, peer: &Peer) -> Bytes {
+    if bytes.len() <= BUFFERED_BYTES {
+        return bytes.into();
+    }
+    let (share, close) = (memory.hold(bytes.capacity()), Arc::clone(&peer.close));
+    let pending = Arc::new(PendingResponse { share, since: Instant::now(), close });
+    memory.watch(Arc::downgrade(&pending) as _);
+    Bytes::from_owner(Counted { bytes, _reservation: pending })
+}
+
+struct Counted<R> {
+    bytes: Vec<u8>,
+    _reservation: R,
+}
+
+impl<R> AsRef<[u8]> for Counted<R> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+struct PendingResponse {
+    share: Share,
+    since: Instant,
+    close: Arc<Notify>,
+}
+
+impl Unread for PendingResponse {
+    fn waits(&self) -> Option<(usize, Instant)> {
+        Some((self.share.bytes(), self.since))
+    }
+
+    fn give_up(&self) {
+        self.close.notify_one();
+    }
+}

@@ -1,0 +1,143 @@
+//! The HTTP/1.1 server of all gateways: connections, timeouts, size limits and graceful shutdown.
+//!
+//! A gateway supplies a [`Handler`] and its [`Limits`]; routes and error formats are its own. TLS
+//! and connection limits come from the [`Acceptor`].
+
+mod body;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{self, BoxFuture};
+use futures_util::{FutureExt as _, StreamExt as _};
+use http::{Request, Response};
+use http_body_util::Full;
+pub use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use kontiki_broker::memory::Memory;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+
+pub use self::body::{BodyError, BodyLimits, counted, evictable, read_body};
+use crate::accept::Acceptor;
+use crate::connection::Connection;
+use crate::line::Line;
+
+/// Memory for hyper's buffers and a pending request, in addition to what the acceptor counts.
+const CONNECTION_BYTES: usize = 16 << 10;
+
+/// The result of [`Handler::handle`].
+pub type ResponseFuture<'a> = BoxFuture<'a, Response<Bytes>>;
+
+/// The request handler of a gateway.
+pub trait Handler: Send + Sync {
+    /// Handles one request. The future is dropped if the client disconnects.
+    fn handle<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> ResponseFuture<'a>;
+}
+
+/// The connection on which a request arrived.
+#[derive(Debug, Default)]
+pub struct Peer {
+    /// The client's address, certificate and quota.
+    pub line: Line,
+    /// Whether the connection uses TLS.
+    pub is_encrypted: bool,
+    close: Arc<Notify>,
+}
+
+/// Limits of each connection.
+#[derive(Debug, Clone)]
+pub struct Limits {
+    /// Maximum size of a request line with its headers; at least 8,192.
+    pub header_bytes_max: usize,
+    /// Time to send the headers of a request, including the wait since the previous response.
+    pub header_timeout: Option<Duration>,
+    /// Closes a connection after one to two such periods in which no request starts or ends.
+    /// Cheaper than `header_timeout`, which resets a timer for each request.
+    pub idle_timeout: Option<Duration>,
+    /// Time for an in-flight request to finish at shutdown.
+    pub shutdown_timeout: Duration,
+    /// The budget that the connection's buffers count against.
+    pub memory: Option<Arc<Memory>>,
+}
+
+/// Serves until `stop` is true or its sender is dropped, then closes the port and waits for all
+/// connections to end.
+pub async fn serve(
+    acceptor: Acceptor,
+    handler: Arc<dyn Handler>,
+    limits: Limits,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut accepted = Box::pin(acceptor.into_stream());
+    let (mut connections, stopped) = (JoinSet::new(), stop.clone());
+    loop {
+        tokio::select! {
+            Some(Ok(connection)) = accepted.next() => {
+                let (handler, limits) = (Arc::clone(&handler), limits.clone());
+                connections.spawn(serve_connection(connection, handler, limits, stopped.clone()));
+            }
+            Some(_) = connections.join_next() => {}
+            () = stop.wait_for(|stop| *stop).map(drop) => break,
+        }
+    }
+    drop(accepted);
+    while connections.join_next().await.is_some() {}
+}
+
+async fn serve_connection(
+    connection: Connection,
+    handler: Arc<dyn Handler>,
+    limits: Limits,
+    mut stop: watch::Receiver<bool>,
+) {
+    let _share = limits.memory.as_ref().map(|memory| memory.hold(CONNECTION_BYTES));
+    let (line, is_encrypted) = (connection.line().clone(), connection.is_encrypted());
+    let peer = &Peer { line, is_encrypted, close: Arc::default() };
+    let (handler, active) = (&*handler, &AtomicBool::new(false));
+    let service = service_fn(move |request| async move {
+        active.store(true, Ordering::Relaxed);
+        let response = handler.handle(request, peer).await;
+        active.store(true, Ordering::Relaxed);
+        Ok::<_, Infallible>(response.map(Full::new))
+    });
+    // Without half-close, the end of the input cancels the in-flight request, so the long poll of
+    // a killed consumer leases no message.
+    let served = http1::Builder::new()
+        .half_close(false)
+        .timer(TokioTimer::new())
+        .header_read_timeout(limits.header_timeout)
+        .max_buf_size(limits.header_bytes_max)
+        .serve_connection(TokioIo::new(connection), service);
+    let mut served = pin!(served);
+    let result = tokio::select! {
+        biased;
+        result = served.as_mut() => result,
+        () = idle(active, limits.idle_timeout) => Ok(()),
+        () = peer.close.notified() => Ok(()),
+        () = stop.wait_for(|stop| *stop).map(drop) => {
+            served.as_mut().graceful_shutdown();
+            tokio::time::timeout(limits.shutdown_timeout, served).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = result {
+        tracing::debug!(%error, "HTTP connection failed");
+    }
+}
+
+/// Resolves after a period in which no request set `active`.
+async fn idle(active: &AtomicBool, period: Option<Duration>) {
+    let Some(period) = period else { return future::pending().await };
+    tokio::time::sleep(period).await;
+    while active.swap(false, Ordering::Relaxed) {
+        tokio::time::sleep(period).await;
+    }
+}
