@@ -101,7 +101,7 @@ impl<F> Builder<F> {
             progress: Arc::new(Progress::new(SHARD)),
             lock: Arc::new(Mutex::new(())),
         };
-        let machine = StateMachine::open(context, Box::new(Nothing))?;
+        let machine = StateMachine::open(context, Box::new(NO_COMMANDS))?;
         Ok((LogStore(log), Subject { machine, staging }))
     }
 }
@@ -166,9 +166,15 @@ impl RaftStateMachine<Types> for Subject {
 }
 
 /// The suite has no commands.
-pub(crate) struct Nothing;
+pub(crate) const NO_COMMANDS: Stateless = Stateless(|command| {
+    Err(Error::corrupt("a command", format!("{} bytes in a suite without", command.len())))
+});
 
-impl Machine for Nothing {
+/// A state machine without state: the function maps each command to its reply.
+#[derive(Clone, Copy)]
+pub(crate) struct Stateless(pub(crate) fn(&Bytes) -> Result<Bytes, Error>);
+
+impl Machine for Stateless {
     fn reload(&mut self, _: &dyn View, _: Space) -> Result<(), Error> {
         Ok(())
     }
@@ -181,7 +187,7 @@ impl Machine for Nothing {
         _: &[PayloadRef],
         _: &mut WriteBatch,
     ) -> Result<Bytes, Error> {
-        Err(Error::corrupt("a command", format!("{} bytes in a suite without", command.len())))
+        (self.0)(command)
     }
 
     fn written(&mut self) {}

@@ -3,32 +3,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_storage::id::{NodeId, PartitionId, ReplicaId};
+use kontiki_storage::id::{NodeId, PartitionId};
 use kontiki_storage::key::Space;
-use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
+use kontiki_storage::memory::Disk;
 use kontiki_storage::payload::PayloadRef;
-use kontiki_storage::{Accounting, Family, View, WriteBatch};
-use tonic::transport::{Channel, Endpoint};
+use kontiki_storage::{Family, View, WriteBatch};
 
 use super::*;
 use crate::node::Start;
-use crate::{Dialer, Machine, MachineFactory, Metrics, NoProbe, Options, Stamp};
+use crate::{Machine, MachineFactory, Options, Stamp, testing};
 
 const SHARD: ShardId = ShardId(1);
 
-struct Nowhere;
-
-impl Dialer for Nowhere {
-    fn dial(&self, _: &str) -> Channel {
-        Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
-    }
-}
-
 struct Keeps(Space);
 
-impl MachineFactory for Nowhere {
+impl MachineFactory for Keeps {
     fn create(&self, shard: ShardId) -> Box<dyn Machine> {
-        Box::new(Keeps(Space::first(shard)))
+        Box::new(Self(Space::first(shard)))
     }
 }
 
@@ -55,27 +46,12 @@ impl Machine for Keeps {
 }
 
 async fn leader() -> (RaftNode, Shard) {
-    let disk = Disk::new();
-    let engine = MemoryEngine::open(&disk);
-    let (node, committer) = RaftNode::start(Start {
-        node: NodeId(1),
+    let node = testing::start(Start {
         options: Options { snapshot_part_bytes: 4096, ..Options::default() },
-        accounting: Arc::new(Accounting::open(engine.as_ref()).unwrap()),
-        engine,
-        payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
-        dialer: Arc::new(Nowhere),
-        machines: Arc::new(Nowhere),
-        clock: Arc::new(|| 0),
-        fatal: Arc::new(|error| panic!("{error:?}")),
-        probe: Arc::new(NoProbe),
-        metrics: Metrics::default(),
-    })
-    .unwrap();
-    tokio::spawn(committer.run());
-    let replica = ReplicaId::new(NodeId(1), 1);
-    let shard = node.create_replica(SHARD, replica).await.unwrap();
-    node.initialize(SHARD, &[replica]).await.unwrap();
-    shard.watch().wait_for(|role| role.ready).await.unwrap();
+        machines: Arc::new(Keeps(Space::first(SHARD))),
+        ..testing::parts(NodeId(1), &Disk::new())
+    });
+    let shard = testing::lead(&node, SHARD).await;
     (node, shard)
 }
 

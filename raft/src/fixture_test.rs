@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use futures_util::stream;
 use kontiki_storage::Accounting;
-use kontiki_storage::id::{NodeId, ShardId};
+use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
 use tokio::net::TcpListener;
 use tonic::transport::{Channel, Endpoint, Server};
 
-use crate::conformance::Nothing;
+use crate::conformance::{NO_COMMANDS, Stateless};
 use crate::host::Dialer;
 use crate::machine::{Machine, MachineFactory};
 use crate::node::{RaftNode, Start};
-use crate::{Metrics, NoProbe, Options};
+use crate::{Metrics, NoProbe, Options, Shard};
 
 struct Plain;
 
@@ -24,9 +24,9 @@ impl Dialer for Plain {
     }
 }
 
-impl MachineFactory for Plain {
+impl MachineFactory for Stateless {
     fn create(&self, _: ShardId) -> Box<dyn Machine> {
-        Box::new(Nothing)
+        Box::new(*self)
     }
 }
 
@@ -40,12 +40,36 @@ pub(crate) fn parts(node: NodeId, disk: &Disk) -> Start {
         engine,
         payloads: MemoryPayloads::open(disk, kontiki_storage::memory::Options::default()),
         dialer: Arc::new(Plain),
-        machines: Arc::new(Plain),
+        machines: Arc::new(NO_COMMANDS),
         clock: Arc::new(|| 0),
         fatal: Arc::new(|error| panic!("{error:?}")),
         probe: Arc::new(NoProbe),
         metrics: Metrics::default(),
     }
+}
+
+/// Starts a node and its committer, without opening its replicas.
+pub(crate) fn start(parts: Start) -> RaftNode {
+    let (node, committer) = RaftNode::start(parts).unwrap();
+    tokio::spawn(committer.run());
+    node
+}
+
+/// Starts a node as a member of a cluster. The caller serves its incoming connections.
+pub(crate) fn start_with_peers(parts: Start, peers: &BTreeMap<NodeId, String>) -> RaftNode {
+    let node = start(parts);
+    node.set_cluster("test");
+    node.set_peers(peers);
+    node
+}
+
+/// Creates a shard with its only replica on `node`, and waits until that replica is the leader.
+pub(crate) async fn lead(node: &RaftNode, id: ShardId) -> Shard {
+    let replica = ReplicaId::new(node.node(), 1);
+    let shard = node.create_replica(id, replica).await.unwrap();
+    node.initialize(id, &[replica]).await.unwrap();
+    shard.watch().wait_for(|role| role.ready).await.unwrap();
+    shard
 }
 
 /// Starts a node, without opening its replicas.
@@ -54,10 +78,7 @@ pub(crate) fn serve(
     listener: TcpListener,
     peers: &BTreeMap<NodeId, String>,
 ) -> RaftNode {
-    let (node, committer) = RaftNode::start(parts).unwrap();
-    tokio::spawn(committer.run());
-    node.set_cluster("test");
-    node.set_peers(peers);
+    let node = start_with_peers(parts, peers);
     let incoming = stream::unfold(listener, |listener| async move {
         let accepted = listener.accept().await.map(|(connection, _)| connection);
         Some((accepted, listener))

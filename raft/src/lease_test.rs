@@ -1,19 +1,16 @@
 //! One node whose replica followed another one before it started; time is simulated.
 
-use kontiki_storage::Accounting;
 use kontiki_storage::engine::Engine as _;
 use kontiki_storage::id::{NodeId, ShardId};
-use kontiki_storage::memory::{Disk, Keep, MemoryEngine, MemoryPayloads};
+use kontiki_storage::memory::{Disk, Keep, MemoryEngine};
 use tonic::transport::{Channel, Endpoint};
 
 use super::*;
 use crate::clocks::Clocks;
-use crate::conformance::Nothing;
 use crate::host::Dialer;
-use crate::machine::{Machine, MachineFactory};
 use crate::node::{RaftNode, Start};
 use crate::types::LeaderId;
-use crate::{Metrics, NoProbe, Options, codec};
+use crate::{Metrics, Options, codec, testing};
 
 const SHARD: ShardId = ShardId(1);
 const OWN: ReplicaId = ReplicaId(1 << 32 | 1);
@@ -25,12 +22,6 @@ struct Nobody;
 impl Dialer for Nobody {
     fn dial(&self, _: &str) -> Channel {
         Endpoint::from_static("http://[::1]:1").connect_lazy()
-    }
-}
-
-impl MachineFactory for Nobody {
-    fn create(&self, _: ShardId) -> Box<dyn Machine> {
-        Box::new(Nothing)
     }
 }
 
@@ -52,27 +43,13 @@ fn vote(term: u64, of: ReplicaId, committed: bool) -> Vote {
 /// The process starts, as after a crash of the one before.
 async fn start(disk: &Disk, promise_ms: u64) -> RaftNode {
     disk.faults().crash(Keep::ALL);
-    let engine = MemoryEngine::open(disk);
     let options = Options {
         election_timeout_ms_min: promise_ms,
         election_timeout_ms_max: promise_ms + 40,
         ..Options::default()
     };
-    let (node, committer) = RaftNode::start(Start {
-        node: NodeId(1),
-        options,
-        accounting: Arc::new(Accounting::open(engine.as_ref()).unwrap()),
-        engine,
-        payloads: MemoryPayloads::open(disk, kontiki_storage::memory::Options::default()),
-        dialer: Arc::new(Nobody),
-        machines: Arc::new(Nobody),
-        clock: Arc::new(|| 0),
-        fatal: Arc::new(|error| panic!("{error:?}")),
-        probe: Arc::new(NoProbe),
-        metrics: Metrics::default(),
-    })
-    .unwrap();
-    tokio::spawn(committer.run());
+    let parts = testing::parts(NodeId(1), disk);
+    let node = testing::start(Start { options, dialer: Arc::new(Nobody), ..parts });
     node.open_replicas().await.unwrap();
     node
 }

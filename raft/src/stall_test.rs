@@ -6,51 +6,22 @@ use bytes::Bytes;
 use futures_util::stream;
 use hyper_util::rt::TokioIo;
 use kontiki_storage::id::ShardId;
-use kontiki_storage::key::Space;
 use kontiki_storage::memory::{Device, Disk};
-use kontiki_storage::payload::PayloadRef;
-use kontiki_storage::{Error, View, WriteBatch};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint, Server, Uri};
 
 use super::*;
-use crate::{
-    Dialer, Machine, MachineFactory, ProposeError, RaftNode, ReadError, Stamp, Start, testing,
-};
+use crate::conformance::Stateless;
+use crate::{Dialer, ProposeError, RaftNode, ReadError, Start, testing};
 
 const SHARD: ShardId = ShardId(1);
 /// Long enough for ticks to fill openraft's notification channel twice.
 const HANG: Duration = Duration::from_secs(300);
 const SOON: Duration = Duration::from_secs(10);
 
-struct Echo;
-
-impl Machine for Echo {
-    fn reload(&mut self, _: &dyn View, _: Space) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn apply(
-        &mut self,
-        _: &dyn View,
-        _: Stamp,
-        command: &Bytes,
-        _: &[PayloadRef],
-        _: &mut WriteBatch,
-    ) -> Result<Bytes, Error> {
-        Ok(command.clone())
-    }
-
-    fn written(&mut self) {}
-}
-
-impl MachineFactory for Echo {
-    fn create(&self, _: ShardId) -> Box<dyn Machine> {
-        Box::new(Self)
-    }
-}
+const ECHO: Stateless = Stateless(|command| Ok(command.clone()));
 
 /// The listeners of all nodes, by address.
 struct Pipes(BTreeMap<String, mpsc::Sender<DuplexStream>>);
@@ -102,11 +73,8 @@ async fn cluster(count: u32) -> Vec<TestNode> {
     for (id, mut listener) in peers.keys().copied().zip(listeners) {
         let disk = Disk::new();
         let parts = testing::parts(id, &disk);
-        let parts = Start { dialer: pipes.clone(), machines: Arc::new(Echo), ..parts };
-        let (raft, committer) = RaftNode::start(parts).unwrap();
-        tokio::spawn(committer.run());
-        raft.set_cluster("test");
-        raft.set_peers(&peers);
+        let parts = Start { dialer: pipes.clone(), machines: Arc::new(ECHO), ..parts };
+        let raft = testing::start_with_peers(parts, &peers);
         let incoming = stream::poll_fn(move |context| {
             listener.poll_recv(context).map(|pipe| pipe.map(Ok::<_, std::io::Error>))
         });

@@ -4,59 +4,30 @@ use bytes::Bytes;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::memory::{self, Device, Disk, Keep, MemoryPayloads};
-use kontiki_storage::payload::PayloadRef;
-use kontiki_storage::{Error, Family, View, WriteBatch};
+use kontiki_storage::{Family, WriteBatch};
 
 use super::*;
-use crate::{Machine, MachineFactory, Options, Stamp, testing};
+use crate::conformance::Stateless;
+use crate::{Options, testing};
 
 const QUIET: ShardId = ShardId(1);
 const BUSY: ShardId = ShardId(2);
 
 /// Keeps no payload, as if each record were deleted at once.
-struct Discard;
-
-impl MachineFactory for Discard {
-    fn create(&self, _: ShardId) -> Box<dyn Machine> {
-        Box::new(Self)
-    }
-}
-
-impl Machine for Discard {
-    fn reload(&mut self, _: &dyn View, _: Space) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn apply(
-        &mut self,
-        _: &dyn View,
-        _: Stamp,
-        _: &Bytes,
-        _: &[PayloadRef],
-        _: &mut WriteBatch,
-    ) -> Result<Bytes, Error> {
-        Ok(Bytes::new())
-    }
-
-    fn written(&mut self) {}
-}
+const DISCARD: Stateless = Stateless(|_| Ok(Bytes::new()));
 
 /// A node that leads two shards. Each segment holds one payload.
 async fn start(disk: &Disk, options: Options) -> RaftNode {
     let mut parts = testing::parts(NodeId(1), disk);
     parts.payloads = MemoryPayloads::open(disk, memory::Options { segment_bytes: 8 << 10 });
-    parts.machines = Arc::new(Discard);
+    parts.machines = Arc::new(DISCARD);
     // A crash fails the node that is still running.
     parts.fatal = Arc::new(|_| {});
     parts.options = options;
-    let (node, committer) = RaftNode::start(parts).unwrap();
-    tokio::spawn(committer.run());
+    let node = testing::start(parts);
     node.open_replicas().await.unwrap();
-    let replica = ReplicaId::new(NodeId(1), 1);
     for id in [QUIET, BUSY] {
-        let shard = node.create_replica(id, replica).await.unwrap();
-        node.initialize(id, &[replica]).await.unwrap();
-        shard.watch().wait_for(|role| role.ready).await.unwrap();
+        testing::lead(&node, id).await;
     }
     node
 }

@@ -5,7 +5,7 @@ use kontiki_state::settings::Overrides;
 use super::node::{eventually, node_with, record};
 use crate::groups::coordinator::{Ask, Committer, Heartbeat, Subscription};
 use crate::groups::offsets::Offset;
-use crate::subscriptions::{Create, PatternSyntax, Start, Subscribe};
+use crate::subscriptions::Subscribe;
 use crate::{Options, Routing};
 
 fn one_gauge_each() -> Options {
@@ -40,15 +40,7 @@ async fn an_attached_subscription_comes_before_abandoned_ones() {
     let node = node_with(one_gauge_each()).await;
     node.create("t", 1, Overrides::default()).await;
     for name in ["a", "active", "b"] {
-        let create = Create {
-            name: name.to_owned(),
-            pattern: "t".to_owned(),
-            syntax: PatternSyntax::Amqp,
-            filter: None,
-            start: Start::Earliest,
-            if_not_exists: false,
-        };
-        node.broker.create_subscription(create).await.expect("it is created");
+        node.create_subscription(name, "t").await;
     }
     let subscribe = Subscribe { name: "active".to_owned(), ..Subscribe::default() };
     let _subscribed = node.broker.subscribe(subscribe).await.expect("it opens");

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use kontiki_state::settings::Overrides;
 
 use super::node::{TestNode, eventually, node, record};
-use crate::subscriptions::{Create, PatternSyntax, Start, Subscribe};
+use crate::subscriptions::Subscribe;
 
 impl TestNode {
     /// What a subscription lacks, and how old that is.
@@ -25,15 +25,7 @@ impl TestNode {
 async fn a_subscription_shows_what_it_lacks_and_a_topic_what_comes_and_goes() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
-    let create = Create {
-        name: "billing".to_owned(),
-        pattern: "t".to_owned(),
-        syntax: PatternSyntax::Amqp,
-        filter: None,
-        start: Start::Earliest,
-        if_not_exists: false,
-    };
-    node.broker.create_subscription(create).await.expect("it is created");
+    node.create_subscription("billing", "t").await;
     eventually("it is shown", || node.behind("billing") == Some((0, 0))).await;
     for partition in [0, 1, 1] {
         node.produce("t", partition, vec![record(b"x")]).await.expect("it is written");

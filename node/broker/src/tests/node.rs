@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_records::Compression;
 use kontiki_state::catalog::{CreateTopic, DiskId, FeatureRange, NodeSpec};
 use kontiki_state::settings::Overrides;
 use kontiki_state::{catalog, partition};
-use kontiki_records::Compression;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::memory::Disk;
 use prometheus_client::encoding::text;
@@ -17,6 +17,7 @@ use prometheus_client::registry::Registry;
 
 use crate::fetch::{self, FetchPartition, Fetched};
 use crate::produce::{self, Acks, Data, PartitionRecords, Produced, Record, RecordSet};
+use crate::subscriptions::{self, PatternSyntax};
 use crate::{Broker, Client, Error, Listener, Options, Protocol, Routing, Session, Start, testing};
 
 pub(super) struct TestNode {
@@ -170,6 +171,19 @@ impl TestNode {
         for number in 0..partitions {
             self.made(name, number).await;
         }
+    }
+
+    /// Creates a durable subscription that starts at the earliest record.
+    pub(super) async fn create_subscription(&self, name: &str, pattern: &str) {
+        let create = subscriptions::Create {
+            name: name.to_owned(),
+            pattern: pattern.to_owned(),
+            syntax: PatternSyntax::Amqp,
+            filter: None,
+            start: subscriptions::Start::Earliest,
+            if_not_exists: false,
+        };
+        self.broker.create_subscription(create).await.expect("the subscription is valid");
     }
 
     pub(super) async fn made(&self, topic: &str, number: u32) {

@@ -31,6 +31,13 @@ async fn holding(node: &TestNode, exclusive: bool, auto_delete: bool) -> Client 
     client
 }
 
+/// Sends declarations that delay later rejections on the client's current channel.
+async fn occupy_channel(client: &mut Client) {
+    for name in ["a", "b", "c"] {
+        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
+    }
+}
+
 async fn all_arrive(node: &TestNode) {
     let session = node.session();
     eventually("the queue is deleted", async || session.queue_info("work").is_err()).await;
@@ -55,10 +62,7 @@ async fn a_delete_waits_for_earlier_rejections_on_another_channel() {
     let mut client = holding(&node, false, false).await;
     client.open(2).await;
     client.channel = 1;
-    // These keep the rejections waiting in their channel.
-    for name in ["a", "b", "c"] {
-        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
-    }
+    occupy_channel(&mut client).await;
     say!(client, Basic, basic::Nack, multiple = true);
     client.channel = 2;
     say!(client, Queue, queue::Delete, queue = "work".into());
@@ -74,9 +78,7 @@ async fn each_of_two_concurrent_deletes_waits_for_earlier_rejections() {
     client.open(2).await;
     client.open(3).await;
     client.channel = 1;
-    for name in ["a", "b", "c"] {
-        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
-    }
+    occupy_channel(&mut client).await;
     say!(client, Basic, basic::Nack, multiple = true);
     for (channel, name) in [(2, "other"), (3, "work")] {
         client.channel = channel;
@@ -91,9 +93,7 @@ async fn a_delete_waits_for_the_rejections_of_a_closing_channel() {
     let mut client = holding(&node, false, false).await;
     client.open(2).await;
     client.channel = 1;
-    for name in ["a", "b", "c"] {
-        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
-    }
+    occupy_channel(&mut client).await;
     say!(client, Basic, basic::Nack, multiple = true);
     say!(client, Channel, channel::Close);
     client.channel = 2;
@@ -112,9 +112,7 @@ async fn a_delete_waits_for_a_commit_whose_rejections_came_before_an_earlier_del
     say!(client, Queue, queue::Delete, queue = "other".into());
     hear!(client, Queue, queue::DeleteOk);
     client.channel = 1;
-    for name in ["a", "b", "c"] {
-        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
-    }
+    occupy_channel(&mut client).await;
     say!(client, Tx, tx::Commit);
     client.channel = 2;
     say!(client, Queue, queue::Delete, queue = "work".into());
@@ -131,9 +129,7 @@ async fn an_auto_deletion_waits_for_earlier_rejections_on_another_channel() {
         client.channel = 1;
         say!(client, Basic, basic::Cancel, consumer_tag = "work".into());
         hear!(client, Basic, basic::CancelOk);
-        for name in ["a", "b", "c"] {
-            say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
-        }
+        occupy_channel(&mut client).await;
         say!(client, Basic, basic::Nack, multiple = true);
         client.channel = 2;
         match ending {
