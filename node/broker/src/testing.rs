@@ -3,20 +3,20 @@
 pub mod tokens;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_raft::Dialer;
+use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_storage::id::NodeId;
 pub use kontiki_storage::memory::Disk;
 use kontiki_storage::memory::{MemoryEngine, MemoryPayloads};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{Broker, Client, Listener, Options, Protocol, Start, access, cluster};
+use crate::{Broker, Client, Listener, Options, Protocol, Session, Start, access, cluster};
 
 /// No other node is there.
 struct Nowhere;
@@ -70,12 +70,79 @@ pub fn start(disk: &Disk, begin_ms: i64) -> Start {
 /// # Panics
 /// It doesn't start.
 pub async fn run(start: Start) -> Broker {
-    let (broker, committer) = Broker::start(start).await.expect("it starts");
-    tokio::spawn(committer.run());
-    let running = broker.clone();
-    tokio::spawn(async move { running.run().await.expect("it runs") });
-    eventually("the node is ready", async || broker.is_ready().is_ok()).await;
-    broker
+    TestNode::start(start).await.broker
+}
+
+/// A node under test. Each gateway's tests wrap it and add their protocol.
+pub struct TestNode {
+    /// The node's broker.
+    pub broker: Broker,
+}
+
+impl TestNode {
+    /// Starts a node and waits until it is ready.
+    pub async fn start(start: Start) -> Self {
+        let node = Self::prepare(start).await;
+        node.spawn();
+        node.wait_until_ready().await;
+        node
+    }
+
+    /// Opens a node's storage. The node joins no cluster before [`spawn`](Self::spawn).
+    ///
+    /// # Panics
+    /// The broker fails to start.
+    pub async fn prepare(start: Start) -> Self {
+        let started = Box::pin(Broker::start(start)).await;
+        let (broker, committer) = started.expect("the test's options and disk are valid");
+        tokio::spawn(committer.run());
+        Self { broker }
+    }
+
+    /// Runs the broker in a background task.
+    pub fn spawn(&self) {
+        let broker = self.broker.clone();
+        tokio::spawn(async move { broker.run().await.expect("the node can join its cluster") });
+    }
+
+    /// Waits until the node is ready, for at most a minute.
+    pub async fn wait_until_ready(&self) {
+        eventually("the node is ready", async || self.broker.is_ready().is_ok()).await;
+    }
+
+    /// Returns an anonymous gRPC session, which has all permissions.
+    #[must_use]
+    pub fn session(&self) -> Session {
+        self.broker.session(Listener::own(Protocol::Grpc), Client::anonymous())
+    }
+
+    /// Creates a user, without an audit entry. An empty `password` means no password.
+    ///
+    /// # Panics
+    /// The user exists or is invalid.
+    pub async fn create_user(&self, name: &str, password: &str, roles: &[&str]) {
+        let (name, password) = (name.to_owned(), password.to_owned());
+        let roles = roles.iter().map(|role| (*role).to_owned()).collect();
+        let user = access::NewUser { name, password, roles, quota: None };
+        self.broker.door().create_user(user).await.expect("the user is new and valid");
+    }
+}
+
+/// Returns options that require authentication, with the administrator `root` and the password
+/// `correct horse`. Writes the administrator file to `directory`.
+///
+/// # Panics
+/// The file cannot be written.
+#[must_use]
+pub fn root_access(directory: &Path) -> access::Options {
+    let path = directory.join("administrator");
+    std::fs::write(&path, "root:correct horse\n").expect("the directory is writable");
+    access::Options {
+        enabled: true,
+        administrator_file: Some(path),
+        password_iterations: 4_096,
+        ..Default::default()
+    }
 }
 
 /// An audit file for one node; it is deleted with this value.

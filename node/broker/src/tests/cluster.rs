@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use kontiki_state::catalog::FeatureRange;
 use kontiki_raft::Dialer;
+use kontiki_state::catalog::FeatureRange;
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -15,7 +15,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Endpoint, Server};
 
 use super::node::{BEGIN_MS, TestNode, eventually, spec};
-use crate::{Broker, Options, Start, cluster};
+use crate::{Options, Start, cluster, testing};
 
 /// What others have of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,16 +107,14 @@ async fn begin(
         raft: kontiki_raft::Options::default(),
         access: kontiki_access::Options::default(),
     };
-    let (broker, committer) = Broker::start(start).await.expect("it starts");
-    tokio::spawn(committer.run());
+    let base = testing::TestNode::prepare(start).await;
     let server = Server::builder()
-        .add_service(broker.raft_service())
-        .add_service(broker.peer_service())
+        .add_service(base.broker.raft_service())
+        .add_service(base.broker.peer_service())
         .serve_with_incoming(TcpListenerStream::new(listener));
     tokio::spawn(server);
-    let running = broker.clone();
-    tokio::spawn(async move { running.run().await.expect("it runs") });
-    TestNode::new(broker, disk, time_ms)
+    base.spawn();
+    TestNode::new(base, disk, time_ms)
 }
 
 /// Takes connections for a node, as far as both ends are there.

@@ -18,9 +18,10 @@ use prometheus_client::registry::Registry;
 use crate::fetch::{self, FetchPartition, Fetched};
 use crate::produce::{self, Acks, Data, PartitionRecords, Produced, Record, RecordSet};
 use crate::subscriptions::{self, PatternSyntax};
-use crate::{Broker, Client, Error, Listener, Options, Protocol, Routing, Session, Start, testing};
+use crate::{Broker, Error, Options, Routing, Session, Start, testing};
 
 pub(super) struct TestNode {
+    base: testing::TestNode,
     pub(super) server: Broker,
     pub(super) broker: Session,
     pub(super) disk: Disk,
@@ -36,7 +37,7 @@ pub(super) async fn node() -> TestNode {
 
 pub(super) async fn node_with(options: Options) -> TestNode {
     let node = node_on(Disk::new(), options).await;
-    eventually("the node is ready", || node.server.is_ready().is_ok()).await;
+    node.base.wait_until_ready().await;
     node
 }
 
@@ -54,7 +55,7 @@ pub(super) async fn node_of(features: FeatureRange, disk: Disk, options: Options
 pub(super) async fn node_at(disk: Disk, time_ms: i64) -> TestNode {
     let (features, raft) = (FeatureRange::THIS_RELEASE, kontiki_raft::Options::default());
     let node = node_as(features, disk, Options::default(), raft, time_ms).await;
-    eventually("the node is ready", || node.server.is_ready().is_ok()).await;
+    node.base.wait_until_ready().await;
     node
 }
 
@@ -62,7 +63,7 @@ pub(super) async fn node_at(disk: Disk, time_ms: i64) -> TestNode {
 pub(super) async fn node_linked(raft: kontiki_raft::Options) -> TestNode {
     let (features, disk) = (FeatureRange::THIS_RELEASE, Disk::new());
     let node = node_as(features, disk, Options::default(), raft, BEGIN_MS).await;
-    eventually("the node is ready", || node.server.is_ready().is_ok()).await;
+    node.base.wait_until_ready().await;
     node
 }
 
@@ -74,8 +75,7 @@ async fn node_as(
     begin_ms: i64,
 ) -> TestNode {
     let node = prepared(features, disk, options, raft, begin_ms).await;
-    let running = node.server.clone();
-    tokio::spawn(async move { running.run().await.expect("it runs") });
+    node.base.spawn();
     node
 }
 
@@ -103,9 +103,7 @@ async fn prepared(
     let clock = Arc::new(move || clock.load(Ordering::SeqCst));
     let mut start = Start { clock, options, raft, ..testing::start(&disk, begin_ms) };
     start.spec.features = features;
-    let (broker, committer) = Broker::start(start).await.expect("it starts");
-    tokio::spawn(committer.run());
-    TestNode::new(broker, disk, time_ms)
+    TestNode::new(testing::TestNode::prepare(start).await, disk, time_ms)
 }
 
 pub(super) fn spec(node: u32, address: &str, features: FeatureRange) -> NodeSpec {
@@ -136,9 +134,8 @@ pub(super) fn record(value: &[u8]) -> Record {
 }
 
 impl TestNode {
-    pub(super) fn new(server: Broker, disk: Disk, time_ms: Arc<AtomicI64>) -> Self {
-        let broker = server.session(Listener::own(Protocol::Grpc), Client::anonymous());
-        Self { server, broker, disk, time_ms }
+    pub(super) fn new(base: testing::TestNode, disk: Disk, time_ms: Arc<AtomicI64>) -> Self {
+        Self { server: base.broker.clone(), broker: base.session(), base, disk, time_ms }
     }
 
     /// What `/metrics` shows under a name without labels.

@@ -118,9 +118,8 @@ async fn a_waiting_consumer_ends_with_its_right_to_read() {
     let access =
         access::Options { enabled: true, password_iterations: 4_096, ..Default::default() };
     let node = TestNode::with(Options::default(), access).await;
-    let (session, name, password) = (node.session(), "ann".into(), "a long password!".into());
-    let user = access::NewUser { name, password, roles: Vec::new(), quota: None };
-    session.create_user(user).await.unwrap();
+    node.create_user("ann", "a long password!", &[]).await;
+    let session = node.session();
     let may_read = async |pattern: &str| {
         let key = ParameterKey::new(Component::Permission, "/", "ann");
         let value = serde_json::json!({ "configure": ".*", "write": ".*", "read": pattern });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki_broker::Start;
-use kontiki_broker::access::{NewUser, UserChange};
+use kontiki_broker::access::UserChange;
 use kontiki_broker::queues::Receive;
 use kontiki_broker::testing::{self, Disk, tokens};
 use tempfile::TempDir;
@@ -18,9 +18,7 @@ async fn start() -> (TestNode, TempDir) {
     let start = testing::start(&Disk::new(), tokens::FIRST_EXPIRES_MS - 100_000);
     let start = Start { access: tokens::options(folder.path()), ..start };
     let node = TestNode::run(start, Options::default()).await;
-    let roles = vec!["administrator".to_owned()];
-    let user = NewUser { name: "ann".to_owned(), roles, ..NewUser::default() };
-    node.session().create_user(user).await.unwrap();
+    node.create_user("ann", "", &["administrator"]).await;
     (node, folder)
 }
 

@@ -1,9 +1,10 @@
 //! A node on tokio's clock, so that tests with a paused one wait for nothing.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{FeatureLevel, Listener, Protocol, Session, Start, access};
+use kontiki_broker::{FeatureLevel, Start, access};
 use kontiki_gateway::line::Line;
 
 use super::client::Client;
@@ -11,7 +12,15 @@ use crate::{Gateway, Options, Registry, serve_connection};
 
 const BEGIN_MS: i64 = 1_800_000_000_000;
 
-pub(super) struct TestNode(pub(super) Arc<Gateway>);
+pub(super) struct TestNode(pub(super) Arc<Gateway>, testing::TestNode);
+
+impl Deref for TestNode {
+    type Target = testing::TestNode;
+
+    fn deref(&self) -> &Self::Target {
+        &self.1
+    }
+}
 
 impl TestNode {
     pub(super) async fn start() -> Self {
@@ -35,12 +44,8 @@ impl TestNode {
     }
 
     pub(super) async fn run(start: Start, options: Options) -> Self {
-        Self(Gateway::new(testing::run(start).await, &options, None, Registry::default()))
-    }
-
-    /// Somebody who speaks another protocol.
-    pub(super) fn session(&self) -> Session {
-        self.0.broker.session(Listener::own(Protocol::Grpc), kontiki_broker::Client::anonymous())
+        let base = testing::TestNode::start(start).await;
+        Self(Gateway::new(base.broker.clone(), &options, None, Registry::default()), base)
     }
 
     /// A connection on which nothing has been said.

@@ -1,6 +1,6 @@
 //! Refusals and indirect routes, as the audit log shows them.
 
-use kontiki_broker::access::{Names, NewUser, Right, Rights, Rule, Who};
+use kontiki_broker::access::{Names, Right, Rights, Rule, Who};
 use kontiki_broker::testing::AuditFile;
 use kontiki_broker::{Component, Parameter, ParameterKey};
 use serde_json::json;
@@ -14,8 +14,8 @@ use crate::topology::VirtualHost;
 async fn start() -> (TestNode, AuditFile) {
     let mut file = AuditFile::default();
     let node = TestNode::with(Options::default(), file.options()).await;
-    let (session, name, password) = (node.session(), "ann".into(), "a long password!".into());
-    session.create_user(NewUser { name, password, ..NewUser::default() }).await.unwrap();
+    node.create_user("ann", "a long password!", &[]).await;
+    let session = node.session();
     let key = ParameterKey::new(Component::Permission, "/", "ann");
     let value = json!({ "configure": ".*", "write": ".*", "read": ".*" }).to_string();
     session.set_parameter(Parameter { key, value }).await.unwrap();

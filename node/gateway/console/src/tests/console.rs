@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_broker::access::{
-    Kind, Names, NewUser, Options as AccessOptions, Right, Rights, Rule, Who,
-};
+use kontiki_broker::access::{Kind, Names, Options as AccessOptions, Right, Rights, Rule, Who};
 use kontiki_broker::queues::{Create, Outgoing, Send};
 use kontiki_broker::subscriptions::{self, PatternSyntax, Start};
-use kontiki_broker::topics;
+use kontiki_broker::{testing, topics};
 use serde_json::Value;
 
 use super::node::{TestNode, eventually, node};
@@ -36,7 +34,7 @@ impl TestNode {
     async fn create_queue(&self, queue: &str) {
         let (queue, settings) = (queue.to_owned(), BTreeMap::new());
         let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-        self.session.create_queue(create).await.expect("it is created");
+        self.session().create_queue(create).await.expect("it is created");
     }
 
     async fn create_topic(&self, topic: &str) {
@@ -48,7 +46,7 @@ impl TestNode {
             if_not_exists: false,
             queue: None,
         };
-        self.session.create_topic(create).await.expect("it is created");
+        self.session().create_topic(create).await.expect("it is created");
     }
 
     async fn create_subscription(&self, name: &str, pattern: &str) {
@@ -60,29 +58,21 @@ impl TestNode {
             start: Start::Earliest,
             if_not_exists: false,
         };
-        self.session.create_subscription(create).await.expect("it is created");
+        self.session().create_subscription(create).await.expect("it is created");
     }
 
     async fn send(&self, queue: &str, messages: usize) {
         let messages =
             vec![Outgoing { body: vec![b'x'; 100].into(), ..Outgoing::default() }; messages];
         let send = Send { queue: queue.to_owned(), messages, timeout: Duration::from_secs(30) };
-        self.session.send(send).await.expect("they are sent");
+        self.session().send(send).await.expect("they are sent");
     }
 }
 
 /// Where clients have to say who they are. The folder has the file with the administrator.
 async fn closed() -> (TestNode, tempfile::TempDir) {
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let file = folder.path().join("administrator");
-    std::fs::write(&file, "root:correct horse\n").expect("it can be written");
-    let access = AccessOptions {
-        enabled: true,
-        administrator_file: Some(file),
-        password_iterations: 4_096,
-        ..AccessOptions::default()
-    };
-    (node(access).await, folder)
+    (node(testing::root_access(folder.path())).await, folder)
 }
 
 #[tokio::test]
@@ -157,9 +147,7 @@ async fn the_console_shows_what_its_user_may_see() {
     }
     node.create_topic("orders").await;
     node.create_subscription("billing", "orders").await;
-    let (name, password) = ("ann".to_owned(), "correct horse".to_owned());
-    let user = NewUser { name, password, roles: Vec::new(), quota: None };
-    node.session.create_user(user).await.expect("it is created");
+    node.create_user("ann", "correct horse", &[]).await;
     let rule = Rule {
         who: Who::User("ann".to_owned()),
         allow: true,
@@ -167,7 +155,7 @@ async fn the_console_shows_what_its_user_may_see() {
         kind: Some(Kind::Queue),
         names: Names::Prefix("jobs.".to_owned()),
     };
-    node.session.add_rule(rule).await.expect("it is added");
+    node.session().add_rule(rule).await.expect("it is added");
     let sees = async || {
         let (head, _) = get(node.address, "/api/queues", ANN).await;
         head.starts_with("HTTP/1.1 200 ") && node.names("/api/queues", ANN).await.len() == 2

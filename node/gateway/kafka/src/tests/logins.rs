@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::access;
+use kontiki_broker::testing;
 use tempfile::TempDir;
 
 use super::node::{Client, TestNode};
@@ -18,14 +18,7 @@ use crate::Options;
 /// A node with one administrator, root.
 async fn closed() -> (TestNode, TempDir) {
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let path = folder.path().join("administrator");
-    std::fs::write(&path, "root:correct horse\n").expect("it can be written");
-    let access = access::Options {
-        enabled: true,
-        administrator_file: Some(path),
-        password_iterations: 4_096,
-        ..access::Options::default()
-    };
+    let access = testing::root_access(folder.path());
     (TestNode::start_with(Options::default(), access).await, folder)
 }
 
@@ -128,7 +121,7 @@ async fn both_sides_prove_that_they_know_the_password() {
 async fn a_connection_closes_when_its_latest_credential_is_deleted() {
     let (node, _folder) = closed().await;
     let (session, ann) = (node.session(), || "ann".to_owned());
-    session.create_user(access::NewUser { name: ann(), ..Default::default() }).await.unwrap();
+    node.create_user("ann", "", &[]).await;
     let old = session.create_access_key(ann()).await.unwrap();
     let new = session.create_access_key(ann()).await.unwrap();
     let log_in = async |client: &mut Client, (id, secret): &(String, String)| {
@@ -148,11 +141,9 @@ async fn a_connection_closes_when_its_latest_credential_is_deleted() {
 
 #[tokio::test]
 async fn a_topic_that_metadata_refuses_is_audited() {
-    let mut file = kontiki_broker::testing::AuditFile::default();
+    let mut file = testing::AuditFile::default();
     let node = TestNode::start_with(Options::default(), file.options()).await;
-    let (name, password) = ("eve".to_owned(), "correct horse".to_owned());
-    let eve = access::NewUser { name, password, ..access::NewUser::default() };
-    node.broker.door().create_user(eve).await.expect("she is new");
+    node.create_user("eve", "correct horse", &[]).await;
     let mut client = node.connect().await;
     assert_eq!(handshake(&mut client, "PLAIN").await, 0);
     assert_eq!(step(&mut client, &b"\0eve\0correct horse"[..]).await.error_code, 0);

@@ -1,16 +1,17 @@
 //! The node, and a client that speaks as it is told.
 
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable as _, Encodable as _, HeaderVersion, Request, StrBytes};
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{Broker, Client as Whoever, Listener, Protocol, Session, Start, access};
-use kontiki_state::catalog::KAFKA_LISTENER;
+use kontiki_broker::{Start, access};
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::connections::Connections;
+use kontiki_state::catalog::KAFKA_LISTENER;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -19,7 +20,7 @@ use crate::Options;
 
 /// A node that serves Kafka clients.
 pub(super) struct TestNode {
-    pub(super) broker: Broker,
+    base: testing::TestNode,
     pub(super) address: SocketAddr,
     _stop: watch::Sender<bool>,
 }
@@ -27,6 +28,14 @@ pub(super) struct TestNode {
 fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
     i64::try_from(since.as_millis()).expect("it is before the year 292 million")
+}
+
+impl Deref for TestNode {
+    type Target = testing::TestNode;
+
+    fn deref(&self) -> &Self::Target {
+        &self.base
+    }
 }
 
 impl TestNode {
@@ -42,18 +51,13 @@ impl TestNode {
         let mut start = Start { access, ..testing::start(&Disk::new(), now_ms()) };
         start.spec.listeners.insert(KAFKA_LISTENER.to_owned(), address.to_string());
         start.spec.rack = Some("a".to_owned());
-        let broker = testing::run(start).await;
+        let base = testing::TestNode::start(start).await;
         let (stop, stopped) = watch::channel(false);
-        let serving = broker.clone();
+        let serving = base.broker.clone();
         tokio::spawn(async move {
             crate::serve(serving, &options, None, acceptor, stopped).await;
         });
-        Self { broker, address, _stop: stop }
-    }
-
-    /// Somebody who speaks another protocol.
-    pub(super) fn session(&self) -> Session {
-        self.broker.session(Listener::own(Protocol::Grpc), Whoever::anonymous())
+        Self { base, address, _stop: stop }
     }
 
     pub(super) async fn connect(&self) -> Client {

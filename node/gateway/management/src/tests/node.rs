@@ -1,15 +1,16 @@
 //! A node in memory with its management API, and users.
 
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kontiki_amqp::Registry;
-use kontiki_broker::access::{NewUser, Options as AccessOptions};
+use kontiki_broker::Start;
+use kontiki_broker::access::Options as AccessOptions;
 pub(super) use kontiki_broker::testing::eventually;
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{Broker, Client, Listener, Protocol, Session, Start};
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::connections::Connections;
 use serde_json::Value;
@@ -21,10 +22,16 @@ pub(super) const ROOT: &str = "root:correct horse";
 
 pub(super) struct TestNode {
     pub(super) address: SocketAddr,
-    pub(super) broker: Broker,
-    /// Of somebody who may do everything.
-    pub(super) session: Session,
+    base: testing::TestNode,
     _stop: watch::Sender<bool>,
+}
+
+impl Deref for TestNode {
+    type Target = testing::TestNode;
+
+    fn deref(&self) -> &Self::Target {
+        &self.base
+    }
 }
 
 /// A node that is ready.
@@ -39,37 +46,30 @@ pub(super) async fn node() -> TestNode {
 
 pub(super) async fn node_with(access: AccessOptions) -> TestNode {
     let clock = Arc::new(|| 1_700_000_000_000);
-    let broker = testing::run(Start { access, clock, ..testing::start(&Disk::new(), 0) }).await;
-    let node = serve(broker).await;
+    let start = Start { access, clock, ..testing::start(&Disk::new(), 0) };
+    let node = serve(testing::TestNode::start(start).await).await;
     let (name, password) = ROOT.split_once(':').unwrap();
-    let roles = vec!["administrator".to_owned()];
-    node.session
-        .create_user(NewUser { name: name.into(), password: password.into(), roles, quota: None })
-        .await
-        .unwrap();
+    node.create_user(name, password, &["administrator"]).await;
     node
 }
 
 /// A node that is open to everybody and never runs, so it gets no lease on its catalog.
 pub(super) async fn node_without_lease() -> TestNode {
-    let (broker, committer) = Broker::start(testing::start(&Disk::new(), 0)).await.unwrap();
-    tokio::spawn(committer.run());
-    serve(broker).await
+    serve(testing::TestNode::prepare(testing::start(&Disk::new(), 0)).await).await
 }
 
-async fn serve(broker: Broker) -> TestNode {
-    let session = broker.session(Listener::own(Protocol::Grpc), Client::anonymous());
+async fn serve(base: testing::TestNode) -> TestNode {
     let limits = AcceptOptions::new(128, 60_000);
     let acceptor =
         Acceptor::bind("api", "127.0.0.1:0", limits, Connections::default()).await.unwrap();
-    let (address, served) = (acceptor.address().unwrap(), broker.clone());
+    let (address, served) = (acceptor.address().unwrap(), base.broker.clone());
     let (stop, stopped) = watch::channel(false);
     let options = crate::Options { request_bytes_max: 64 << 10, ..crate::Options::default() };
     tokio::spawn(async move {
         crate::serve(served, &options, None, acceptor, Registry::default(), [].into(), stopped)
             .await;
     });
-    TestNode { address, broker, session, _stop: stop }
+    TestNode { address, base, _stop: stop }
 }
 
 impl TestNode {
@@ -99,6 +99,6 @@ impl TestNode {
     }
 
     pub(super) async fn setting(&self, queue: &str, name: &str) -> String {
-        self.session.describe_queue(queue).await.unwrap().settings[name].clone()
+        self.session().describe_queue(queue).await.unwrap().settings[name].clone()
     }
 }

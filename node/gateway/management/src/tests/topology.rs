@@ -39,7 +39,7 @@ async fn a_native_queue_can_be_declared_and_has_no_policy() {
     let node = node().await;
     let (queue, settings) = ("q".to_owned(), [("length_max".to_owned(), "2".to_owned())].into());
     let create = queues::Create { queue, settings, validate_only: false, if_not_exists: false };
-    node.session.create_queue(create).await.unwrap();
+    node.session().create_queue(create).await.unwrap();
     for (arguments, status) in
         [(json!({}), 204), (json!({ "x-max-length": 2 }), 204), (json!({ "x-max-length": 3 }), 400)]
     {
@@ -51,7 +51,7 @@ async fn a_native_queue_can_be_declared_and_has_no_policy() {
     let messages = vec![Publication { routing_key: "q".to_owned(), ..Publication::default() }; 3];
     let publish =
         Publish { exchange: String::new(), messages, timeout: std::time::Duration::from_secs(60) };
-    let published = node.session.publish(publish).await.unwrap();
+    let published = node.session().publish(publish).await.unwrap();
     assert_eq!(published.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false]);
 }
 
@@ -60,7 +60,7 @@ async fn the_upkeep_deletes_orphans_and_applies_a_policy_that_was_only_stored() 
     let (node, hosts) = (node().await, Hosts::default());
     let mut owners = Vec::new();
     for name in ["kept", "orphan"] {
-        let host = hosts.connect(&node.broker, node.session.clone(), "/").unwrap();
+        let host = hosts.connect(&node.broker, node.session(), "/").unwrap();
         let declare =
             DeclareQueue { name: name.to_owned(), exclusive: true, ..DeclareQueue::default() };
         host.declare_queue(declare).await.unwrap();
@@ -69,10 +69,10 @@ async fn the_upkeep_deletes_orphans_and_applies_a_policy_that_was_only_stored() 
     owners.pop();
     let key = ParameterKey::new(Component::Policy, "/", "all");
     let value = json!({ "pattern": "", "definition": { "max-length": 7 } }).to_string();
-    node.session.set_parameter(Parameter { key, value }).await.unwrap();
+    node.session().set_parameter(Parameter { key, value }).await.unwrap();
     let broker = node.broker.clone();
     tokio::spawn(async move { hosts.run(&broker).await });
-    eventually("it is deleted", async || node.session.queue_info("orphan").is_err()).await;
+    eventually("it is deleted", async || node.session().queue_info("orphan").is_err()).await;
     eventually("it is applied", async || node.setting("kept", "length_max").await == "7").await;
 }
 
@@ -82,8 +82,8 @@ async fn two_who_apply_a_policy_at_once_both_succeed() {
     node.ask(ROOT, "PUT queues/%2F/q", "").await;
     let key = ParameterKey::new(Component::Policy, "/", "all");
     let value = json!({ "pattern": "", "definition": { "max-length": 7 } }).to_string();
-    node.session.set_parameter(Parameter { key, value }).await.unwrap();
-    let host = Hosts::default().connect(&node.broker, node.session.clone(), "/").unwrap();
+    node.session().set_parameter(Parameter { key, value }).await.unwrap();
+    let host = Hosts::default().connect(&node.broker, node.session(), "/").unwrap();
     assert_eq!(tokio::join!(host.apply_policies(), host.apply_policies()), (Ok(()), Ok(())));
     assert_eq!(node.setting("q", "length_max").await, "7");
 }

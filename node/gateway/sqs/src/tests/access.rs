@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use kontiki_broker::Start;
-use kontiki_broker::access::{self, Kind, Names, NewUser, Right, Rights, Rule, Who};
+use kontiki_broker::access::{self, Kind, Names, Right, Rights, Rule, Who};
 use kontiki_broker::queues::Create;
 use kontiki_broker::testing::{self, Disk};
 use kontiki_state::catalog::access::{ADMINISTRATOR, WRITER};
@@ -32,9 +32,8 @@ async fn start() -> TestNode {
 
 impl<'a> User<'a> {
     async fn new(node: &'a TestNode, name: &str, roles: &[&str]) -> Self {
-        let (door, roles) = (node.broker.door(), roles.iter().map(|it| it.to_string()).collect());
-        door.create_user(NewUser { name: name.into(), roles, ..NewUser::default() }).await.unwrap();
-        let (key, secret) = door.create_key(name.into()).await.unwrap();
+        node.create_user(name, "", roles).await;
+        let (key, secret) = node.broker.door().create_key(name.into()).await.unwrap();
         Self { node, key, secret }
     }
 

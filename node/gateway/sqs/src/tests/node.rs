@@ -1,10 +1,11 @@
 //! The node, and a client that sends whatever it is told to.
 
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{Broker, Client, Listener, Protocol, Session, Start, access};
+use kontiki_broker::{Start, access};
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::connections::Connections;
 use serde_json::{Value, json};
@@ -21,7 +22,7 @@ pub(super) fn now_ms() -> i64 {
 
 /// A node that serves SQS clients.
 pub(super) struct TestNode {
-    pub broker: Broker,
+    base: testing::TestNode,
     address: SocketAddr,
     _stop: watch::Sender<bool>,
 }
@@ -31,6 +32,14 @@ pub(super) struct TestNode {
 pub(super) struct Answer {
     pub head: String,
     pub body: String,
+}
+
+impl Deref for TestNode {
+    type Target = testing::TestNode;
+
+    fn deref(&self) -> &Self::Target {
+        &self.base
+    }
 }
 
 impl TestNode {
@@ -50,16 +59,11 @@ impl TestNode {
         let bound = Acceptor::bind("sqs", "127.0.0.1:0", limits, Connections::default()).await;
         let acceptor = bound.expect("there is a free port");
         let address = acceptor.address().expect("it is bound");
-        let broker = testing::run(start).await;
+        let base = testing::TestNode::start(start).await;
         let (stop, stopped) = watch::channel(false);
-        let serving = broker.clone();
+        let serving = base.broker.clone();
         tokio::spawn(async move { crate::serve(serving, &options, None, acceptor, stopped).await });
-        Self { broker, address, _stop: stop }
-    }
-
-    /// A client of another protocol.
-    pub(super) fn session(&self) -> Session {
-        self.broker.session(Listener::own(Protocol::Grpc), Client::anonymous())
+        Self { base, address, _stop: stop }
     }
 
     /// Sends a request and doesn't wait. `head` lacks the headers that all requests have.
