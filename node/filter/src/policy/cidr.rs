@@ -2,40 +2,26 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 /// A network.
 #[derive(Debug)]
-pub(crate) struct Cidr {
-    is_v6: bool,
-    bits: u128,
-    /// Ones where addresses of the network agree; IPv4 uses the low 32 bits.
-    mask: u128,
-}
+pub(crate) struct Cidr(IpNet);
 
 impl Cidr {
     /// Reads `10.0.0.0/8` or `2001:db8::/32`. Bits behind the prefix don't count.
     pub(crate) fn parse(text: &str) -> Option<Self> {
+        // `IpNet::from_str` differs: it accepts `010.0.0.0/8` and rejects `10.0.0.0/008`.
         let (address, length) = text.split_once('/')?;
-        let (is_v6, bits) = bits_of(address)?;
-        if length.is_empty() || !length.bytes().all(|byte| byte.is_ascii_digit()) {
+        if !length.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let width: u32 = if is_v6 { 128 } else { 32 };
-        let host_bits = width.checked_sub(length.parse().ok()?)?;
-        let mask = u128::MAX.checked_shl(host_bits).unwrap_or(0);
-        Some(Self { is_v6, bits, mask })
+        IpNet::new(address.parse().ok()?, length.parse().ok()?).ok().map(Self)
     }
 
     pub(crate) fn contains(&self, address: &str) -> bool {
-        let Some((is_v6, bits)) = bits_of(address) else { return false };
-        is_v6 == self.is_v6 && (bits ^ self.bits) & self.mask == 0
+        address.parse::<IpAddr>().is_ok_and(|address| self.0.contains(&address))
     }
-}
-
-fn bits_of(address: &str) -> Option<(bool, u128)> {
-    Some(match address.parse().ok()? {
-        IpAddr::V4(address) => (false, u128::from(u32::from(address))),
-        IpAddr::V6(address) => (true, u128::from(address)),
-    })
 }
 
 #[cfg(test)]
@@ -57,6 +43,9 @@ mod tests {
             ("::/0", "2001:db9::", true),
             ("10.0.0.0/24", "10.0.0", false),
             ("10.0.0.0/24", "", false),
+            ("10.0.0.0/008", "10.1.2.3", true),
+            ("10.0.0.0/8", "::ffff:10.0.0.1", false),
+            ("::ffff:10.0.0.0/104", "10.0.0.1", false),
         ];
         for (network, address, expected) in table {
             let cidr = Cidr::parse(network).unwrap();
@@ -65,5 +54,6 @@ mod tests {
         for text in ["", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/", "::/129", "a/8", "10.0.0.0/+8"] {
             assert!(Cidr::parse(text).is_none(), "{text}");
         }
+        assert!(Cidr::parse("010.0.0.0/8").is_none());
     }
 }
