@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use kontiki_client::{Client, v1};
-use kontiki_figures::Cost;
 
 use super::connections::{Connections, Credentials};
-use crate::dev;
+use crate::ReadinessProbe;
+use crate::stats::Cost;
 
 /// How long a cluster may take to be ready.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -26,6 +26,7 @@ pub struct Cluster {
     binary: PathBuf,
     config: Option<PathBuf>,
     credentials: Credentials,
+    probe: ReadinessProbe,
     /// Who founds it, as the nodes are told.
     members: String,
     nodes: Vec<Node>,
@@ -49,6 +50,7 @@ impl Cluster {
         count: u32,
         config: Option<&Path>,
         connections: Connections,
+        probe: ReadinessProbe,
     ) -> anyhow::Result<Self> {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let folder = dir.join(format!(".kontiki-bench-{}-{number}", std::process::id()));
@@ -69,7 +71,7 @@ impl Cluster {
         let members = nodes.iter().map(member).collect::<Vec<_>>().join(",");
         let (binary, config) = (binary.to_owned(), config.map(Path::to_owned));
         let credentials = Credentials::make(connections, &folder)?;
-        let mut cluster = Self { folder, binary, config, credentials, members, nodes };
+        let mut cluster = Self { folder, binary, config, credentials, probe, members, nodes };
         cluster.start_again().await?;
         cluster.credentials.admit(&cluster.addresses(), PATIENCE).await?;
         Ok(cluster)
@@ -124,7 +126,7 @@ impl Cluster {
                     bail!("node {} has ended with {status}:\n{text}", node.id);
                 }
                 let tls = self.credentials.tls.as_deref();
-                let Err(why) = dev::ready::ask(node.http, tls).await else { break };
+                let Err(why) = (self.probe)(node.http, tls).await else { break };
                 if begun.elapsed() > PATIENCE {
                     let log = self.folder.join(format!("node-{}.log", node.id));
                     let text = fs::read_to_string(log).unwrap_or_default();
@@ -218,7 +220,11 @@ impl Drop for Cluster {
     }
 }
 
-fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
+/// Ports of loopback that nobody listens on at the moment.
+///
+/// # Errors
+/// There are none.
+pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     // All are held until all are known, so that none is given twice.
     let held: Result<Vec<TcpListener>, _> =
         (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();

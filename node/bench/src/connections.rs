@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use kontiki_client::{Client, Options, Security, v1};
 use kontiki_gateway::tls::Tls;
-
-use crate::dev;
+use kontiki_server::authority;
 
 /// Who founds the cluster. It is on loopback, lives for a minute and holds noise.
 const ADMINISTRATOR: (&str, &str) = ("bench-administrator", "bench-administrator");
@@ -73,7 +72,7 @@ impl Credentials {
         if connections == Connections::Plain {
             return Ok(Self::default());
         }
-        let made = dev::Security::begin(&folder.join("tls"))?;
+        let made = authority::Security::begin(&folder.join("tls"))?;
         let client = Security::tls().authority_file(&made.authority)?;
         let mut credentials =
             Self { settings: made.settings, tls: Some(made.tls), client, administrator: None };

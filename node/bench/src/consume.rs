@@ -4,11 +4,11 @@ use std::time::Instant;
 
 use clap::Args;
 use kontiki_client::{Consumer, ConsumerOptions, Position};
-use kontiki_figures::{Cost, Latencies};
 
 use super::BenchArgs;
 use super::produce::{Load, TOPIC};
 use super::report::Report;
+use crate::stats::{Cost, Latencies};
 
 /// Options of `bench consume`.
 #[derive(Debug, Clone, Default, Args)]

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use kontiki_figures::Latencies;
 
 use super::report::Report;
+use crate::stats::Latencies;
 
 /// Bytes of one append.
 const SIZES: [usize; 4] = [4 << 10, 16 << 10, 256 << 10, 1 << 20];

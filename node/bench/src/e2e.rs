@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut as _, BytesMut};
 use clap::Args;
 use kontiki_client::{ConsumerOptions, NewRecord, Position, ProducerOptions};
-use kontiki_figures::{Cost, Latencies};
 
 use super::BenchArgs;
 use super::produce::{TOPIC, noise};
 use super::report::Report;
+use crate::stats::{Cost, Latencies};
 
 /// Options of `bench e2e`.
 #[derive(Debug, Clone, Args)]

@@ -9,12 +9,12 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
 use kontiki_client::{Client, ConsumerOptions, Delivery, NewRecord, Position, ProducerOptions};
-use kontiki_figures::Latencies;
 
 use super::BenchArgs;
 use super::cluster::Cluster;
 use super::produce::TOPIC;
 use super::report::Report;
+use crate::stats::Latencies;
 
 /// Options of `bench failover`.
 #[derive(Debug, Clone, Args)]

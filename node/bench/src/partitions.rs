@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::{Admin, v1};
-use kontiki_figures::Latencies;
 
 use super::BenchArgs;
 use super::report::Report;
+use crate::stats::Latencies;
 
 /// Topics created at a time.
 const AT_ONCE: usize = 32;

@@ -7,10 +7,10 @@ use std::time::Instant;
 use bytes::Bytes;
 use clap::Args;
 use kontiki_client::{Client, Delivery, NewRecord, Producer, ProducerOptions};
-use kontiki_figures::{Cost, Latencies};
 
 use super::BenchArgs;
 use super::report::Report;
+use crate::stats::{Cost, Latencies};
 
 /// The topic that is written to.
 pub const TOPIC: &str = "bench";
@@ -29,7 +29,7 @@ pub struct ProduceArgs {
     #[arg(long, default_value_t = 1)]
     partitions: u32,
     /// How long a record may wait for others, in milliseconds or such as 5ms.
-    #[arg(long, value_parser = crate::commands::ms::<u64>)]
+    #[arg(long, value_parser = crate::parse_ms)]
     linger_ms: Option<u64>,
 }
 

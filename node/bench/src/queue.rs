@@ -7,13 +7,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use clap::Args;
 use kontiki_client::{Client, Sender, SenderOptions, v1};
-use kontiki_figures::{Cost, Latencies};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::BenchArgs;
 use super::produce::noise;
 use super::report::Report;
+use crate::stats::{Cost, Latencies};
 
 const QUEUE: &str = "bench";
 /// How long a receive waits.

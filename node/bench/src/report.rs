@@ -1,9 +1,9 @@
 //! What a workload found, as one JSON object or as a row of a table.
 
-use kontiki_figures::{Cost, Latencies, Spread, markdown};
 use serde::{Serialize, Serializer};
 
 use super::connections::Connections;
+use crate::stats::{Cost, Latencies, Spread, markdown};
 
 /// The figures of one run. What a workload doesn't measure is absent.
 #[derive(Debug, Clone, Default, Serialize)]

@@ -4,11 +4,11 @@
 use std::time::Instant;
 
 use clap::Args;
-use kontiki_figures::Latencies;
 
 use super::BenchArgs;
 use super::produce::{Load, TOPIC};
 use super::report::Report;
+use crate::stats::Latencies;
 
 /// Options of `bench restart`.
 #[derive(Debug, Clone, Default, Args)]

@@ -10,7 +10,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::commands::{self, ClientCommand, GlobalArgs, Globals, Output};
 use crate::config::{self, Config, ConfigError, Layer};
 use crate::exit::{self, Failure};
-use crate::{bench, dev, server, telemetry};
+use crate::{dev, server};
 
 /// A replicated log and message queue: the server, a cluster for development, and the commands of a
 /// client.
@@ -43,7 +43,7 @@ pub enum Command {
     #[command(flatten)]
     Client(ClientCommand),
     /// Measures this release on this machine
-    Bench(bench::BenchArgs),
+    Bench(kontiki_bench::BenchArgs),
     /// Runs whole clusters on a simulated clock, network and disk, and checks every promise
     ///
     /// The program `kontiki-sim` does so, which `make sim` builds; `kontiki sim --help` shows what
@@ -226,8 +226,13 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         Command::Dev(args) => dev::run(args),
         Command::Client(command) => client(commands::run(command, &globals)),
         Command::Bench(args) => {
-            let (tls, json) = (globals.security.tls, globals.output == Output::Json);
-            client(bench::run(args, tls, json))
+            let environment = kontiki_bench::Environment {
+                tls: globals.security.tls,
+                json: globals.output == Output::Json,
+                print: |text| Ok(commands::print(text)?),
+                probe: |port, tls| Box::pin(dev::ready::ask(port, tls)),
+            };
+            client(kontiki_bench::run(args, environment))
         }
         Command::Sim(args) => commands::simulate(&args),
         Command::Config(command) => configuration(command, globals.output),
@@ -246,7 +251,7 @@ fn client<E>(command: impl Future<Output = Result<(), E>>) -> Result<(), Failure
 where
     Failure: From<E>,
 {
-    telemetry::install_for_commands();
+    kontiki_server::install_for_commands();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     Ok(runtime.context("the threads can't be started")?.block_on(command)?)
 }

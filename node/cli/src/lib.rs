@@ -1,21 +1,18 @@
 //! The Kontiki binary: `kontiki server` is a node, `kontiki dev` a cluster on one machine, the rest
 //! are commands of a client. This crate composes; what it composes is in the other crates.
 
-mod bench;
 mod cli;
 mod commands;
 mod dev;
 mod exit;
-mod net;
-mod profile;
 mod server;
-mod telemetry;
 
 use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser as _;
 use kontiki_config as config;
+use kontiki_server::profile;
 use kontiki_text as text;
 
 /// Does what the command line says.

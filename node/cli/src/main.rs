@@ -4,5 +4,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    kontiki_server::main()
+    kontiki_cli::main()
 }

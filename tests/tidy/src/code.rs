@@ -18,7 +18,15 @@ pub struct Refused {
 
 /// Whoever may look at a real clock: processes, those who measure, the one file of a crate that
 /// hands time to the rest of it, and a deliberate bug that consists in it.
-const CLOCKS: &[&str] = &["node/server", "clients", "tests", "clock.rs", "raft/src/mutant.rs"];
+const CLOCKS: &[&str] = &[
+    "node/bench",
+    "node/cli",
+    "node/server/src",
+    "clients",
+    "tests",
+    "clock.rs",
+    "raft/src/mutant.rs",
+];
 
 /// Refused in all code that is compiled into the product.
 pub const REFUSED: &[Refused] = &[
@@ -28,12 +36,12 @@ pub const REFUSED: &[Refused] = &[
     Refused {
         code: "println!",
         reason: "use tracing",
-        allowed: &["node/server", "examples", "build.rs"],
+        allowed: &["node/bench", "node/cli", "examples", "build.rs"],
     },
     Refused {
         code: "eprintln!",
         reason: "use tracing",
-        allowed: &["node/server", "examples", "build.rs"],
+        allowed: &["node/bench", "node/cli", "examples", "build.rs"],
     },
     Refused {
         code: ".unwrap()",

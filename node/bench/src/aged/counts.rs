@@ -5,7 +5,7 @@ use kontiki_client::v1;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::{Row, Scale, Target};
+use super::{Row, Scale, Target};
 
 const APPLIED: &str = "kontiki_raft_applied_entries";
 

@@ -4,10 +4,10 @@ use anyhow::ensure;
 use bytes::Bytes;
 use kontiki_client::{Admin, v1};
 
-use crate::operations::{
+use super::operations::{
     QUEUE, TOPIC, concurrently, create_queue, delete_queue, produce, receive, send, settle,
 };
-use crate::{Scale, Target};
+use super::{Scale, Target};
 
 /// The longest lease: 7 days.
 const LEASE_MS_MAX: u64 = 604_800_000;

@@ -6,13 +6,13 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use kontiki_client::v1::{self, queue_client::QueueClient};
-use kontiki_figures::Latencies;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tonic::transport::Endpoint;
 
-use crate::operations::{QUEUE, concurrently, create_queue, send, settle};
-use crate::{Row, Scale, TURNS, Target, counts};
+use super::operations::{QUEUE, concurrently, create_queue, send, settle};
+use super::{Row, Scale, TURNS, Target, counts};
+use crate::stats::Latencies;
 
 /// The consumers share this many empty queues.
 const QUEUES: u64 = 100;

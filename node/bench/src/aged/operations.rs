@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::{TryStreamExt as _, stream};
 use kontiki_client::{Admin, v1};
 
-use crate::Target;
+use super::Target;
 
 /// The queue and the topic that both clusters have.
 pub const QUEUE: &str = "work";

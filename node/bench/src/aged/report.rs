@@ -1,8 +1,9 @@
 //! The result of a run: a table, and whether its counts are within their limits.
 
 use anyhow::ensure;
-use kontiki_figures::{Spread, markdown};
 use serde::Serialize;
+
+use crate::stats::{Spread, markdown};
 
 /// One figure of a baseline and of what is compared with it.
 #[derive(Debug, Clone, Serialize)]

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use futures_util::future::try_join_all;
 use kontiki_client::v1;
-use kontiki_figures::Latencies;
 use tokio::time::sleep;
 
 use super::member::{Counts, Member, Protocol};
 use super::{Bench, PATIENCE, Spent, compared, records};
-use crate::bench::produce::TOPIC;
-use crate::bench::report::Report;
+use crate::produce::TOPIC;
+use crate::report::Report;
+use crate::stats::Latencies;
 
 const PARTITIONS_EACH: u32 = 10;
 /// Kafka's clients send a heartbeat so often, unless they are told otherwise.

@@ -5,15 +5,15 @@ use std::time::Duration;
 use anyhow::Context as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::v1;
-use kontiki_figures::Latencies;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::Bench;
-use crate::bench::produce::{Load, TOPIC};
-use crate::bench::report::Report;
+use crate::produce::{Load, TOPIC};
+use crate::report::Report;
+use crate::stats::Latencies;
 
 /// Groups or connections that are made at a time.
 const AT_ONCE: usize = 64;

@@ -14,7 +14,7 @@ use rdkafka::{ClientConfig, ClientContext, Offset};
 use tokio::task::JoinHandle;
 
 use super::Bench;
-use crate::bench::produce::TOPIC;
+use crate::produce::TOPIC;
 
 /// How long a member waits for records before it looks at its flags.
 const POLL: Duration = Duration::from_millis(20);

@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
-use kontiki_figures::Cost;
 use rdkafka::ClientConfig;
 
 use super::BenchArgs;
 use super::cluster::Cluster;
 use super::connections::Connections;
 use super::report::Report;
+use crate::stats::Cost;
 
 /// A step that takes longer has failed.
 const PATIENCE: Duration = Duration::from_secs(120);

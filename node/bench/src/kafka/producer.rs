@@ -4,13 +4,13 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::time::Instant;
 
 use anyhow::Context as _;
-use kontiki_figures::Latencies;
 use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseRecord, DeliveryResult, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext};
 
 use super::PATIENCE;
-use crate::bench::produce::{TOPIC, noise};
+use crate::produce::{TOPIC, noise};
+use crate::stats::Latencies;
 
 /// A producer and what it sends.
 pub(super) struct KafkaLoad {

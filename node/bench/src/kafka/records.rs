@@ -3,16 +3,16 @@
 
 use anyhow::Context as _;
 use kontiki_client::{ConsumerOptions, Position};
-use kontiki_figures::Latencies;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::{Message as _, Offset, TopicPartitionList};
 use tokio::task::block_in_place;
 
 use super::producer::KafkaLoad;
 use super::{Bench, PATIENCE, Spent, compared};
-use crate::bench::consume::read_all;
-use crate::bench::produce::{Load, TOPIC};
-use crate::bench::report::Report;
+use crate::consume::read_all;
+use crate::produce::{Load, TOPIC};
+use crate::report::Report;
+use crate::stats::Latencies;
 
 const ROUNDS: u64 = 5;
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -134,21 +133,10 @@ impl Drop for Children {
     }
 }
 
-/// Ports of loopback that nobody listens on at the moment.
-///
-/// # Errors
-/// There are none.
-pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
-    // All are held until all are known, so that none is given twice.
-    let held: Result<Vec<TcpListener>, _> =
-        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
-    held?.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kontiki_figures::Cost;
+    use crate::stats::Cost;
 
     fn sleeper(children: &mut Children) {
         let shell = Path::new("/bin/sh");

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_figures::{Cost, Latencies, Spread};
 use serde::Serialize;
+
+use crate::stats::{Cost, Latencies, Spread};
 
 /// A figure that is taken of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

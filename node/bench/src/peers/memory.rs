@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kontiki_figures::Cost;
 use tokio::task::JoinHandle;
+
+use crate::stats::Cost;
 
 /// How often [`PeakMemory`] looks.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

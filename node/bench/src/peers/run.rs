@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
-use crate::args::{Ground, PeersArgs, Who};
-use crate::figures::Figures;
-use crate::system::{Amqp, Nats, Ours, RabbitMq, System};
-use crate::table::{Found, Row, rows};
-use crate::workload::Task;
+use crate::peers::args::{Ground, PeersArgs, Who};
+use crate::peers::figures::Figures;
+use crate::peers::system::{Amqp, Nats, Ours, RabbitMq, System};
+use crate::peers::table::{Found, Row, rows, table};
+use crate::peers::workload::Task;
+use crate::{BenchArgs, Environment, progress};
 
 /// How long one workload of one repetition may take.
 const TASK_MAX: Duration = Duration::from_secs(900);
@@ -22,13 +23,32 @@ enum Side {
     Nats { server: PathBuf, sync_always: bool },
 }
 
+/// Prints the comparison: a table, or a JSON object for each of its rows.
+pub async fn run(
+    args: &BenchArgs,
+    own: &PeersArgs,
+    environment: Environment,
+) -> anyhow::Result<()> {
+    let ground = Ground {
+        kontiki: args.binary()?,
+        config: args.config.clone(),
+        dir: args.dir.clone(),
+        nodes: args.nodes,
+        record_bytes: args.record_bytes,
+        short: args.short,
+        repetitions: args.repetitions(),
+    };
+    let rows = compare(&ground, own, &progress).await?;
+    environment.print_rows(&rows, table)
+}
+
 /// Runs everything that is asked for, and returns the table's rows, ours first. What it does at the
 /// moment is told to `tell`; so is a peer that isn't installed, with what to install, and a run
 /// that fails: it goes on with the others. It may be interrupted: all processes end with it.
 ///
 /// # Errors
 /// It is interrupted, or ours has no run that succeeded.
-pub async fn run(
+async fn compare(
     ground: &Ground,
     args: &PeersArgs,
     tell: &dyn Fn(&str),

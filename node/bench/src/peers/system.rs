@@ -14,7 +14,7 @@ pub use self::amqp::Amqp;
 pub use self::nats::Nats;
 pub use self::ours::Ours;
 pub use self::rabbitmq::RabbitMq;
-use crate::children::Children;
+use crate::peers::children::Children;
 
 /// How long a cluster may take to be ready.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_figures::{Spread, markdown};
 use serde::Serialize;
 
-use crate::figures::{Figure, Figures, ratios, spreads};
+use crate::peers::figures::{Figure, Figures, ratios, spreads};
+use crate::stats::{Spread, markdown};
 
 /// One workload on one system.
 #[derive(Debug, Clone, Serialize)]

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::{BufMut as _, Bytes, BytesMut};
-use kontiki_figures::Cost;
 use tokio::time::Instant;
 
-use crate::args::{Ground, PeersArgs, Work};
-use crate::figures::{Figure, Figures, of_costs};
-use crate::memory::PeakMemory;
-use crate::system::{Kind, System};
+use crate::peers::args::{Ground, PeersArgs, Work};
+use crate::peers::figures::{Figure, Figures, of_costs};
+use crate::peers::memory::PeakMemory;
+use crate::peers::system::{Kind, System};
+use crate::stats::Cost;
 
 /// A measurement: a workload with what tells its runs apart.
 #[derive(Debug, Clone, Copy)]

@@ -9,9 +9,9 @@ use tokio::time::sleep;
 
 use super::client::Sqs;
 use super::{QUEUE, addresses};
-use crate::bench::BenchArgs;
-use crate::bench::cluster::Cluster;
-use crate::bench::report::Report;
+use crate::BenchArgs;
+use crate::cluster::Cluster;
+use crate::report::Report;
 
 /// The longest poll of SQS.
 const WAIT: Duration = Duration::from_secs(20);

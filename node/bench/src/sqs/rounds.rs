@@ -4,15 +4,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use kontiki_client::{Client, v1};
-use kontiki_figures::Latencies;
 use serde_json::{Value, json};
 
 use super::client::Sqs;
 use super::{QUEUE, addresses};
-use crate::bench::BenchArgs;
-use crate::bench::cluster::Cluster;
-use crate::bench::produce::noise;
-use crate::bench::report::Report;
+use crate::BenchArgs;
+use crate::cluster::Cluster;
+use crate::produce::noise;
+use crate::report::Report;
+use crate::stats::Latencies;
 
 /// The protocols take so many turns, so that a machine that is slower for a while slows all.
 const TURNS: u64 = 10;

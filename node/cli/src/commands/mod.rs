@@ -30,7 +30,7 @@ mod topic;
 use clap::Subcommand;
 
 pub use error::CommandError;
-pub use globals::{GlobalArgs, Globals, Output, bytes, ms};
+pub use globals::{GlobalArgs, Globals, Output, bytes};
 pub use output::print;
 pub use sim::{SimArgs, run as simulate};
 

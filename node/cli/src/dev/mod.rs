@@ -1,7 +1,6 @@
 //! `kontiki dev`: a cluster of several nodes on this machine. Each is a process of its own, so that
 //! it can be killed; nothing is started again by itself, so that one can see what happens.
 
-pub(crate) mod authority;
 mod node;
 mod ports;
 pub mod ready;
@@ -9,14 +8,13 @@ pub mod ready;
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitStatus;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_gateway::tls::Tls;
+use kontiki_server::authority::Security;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
@@ -76,39 +74,6 @@ pub fn run(args: Args) -> Result<(), Failure> {
     // One thread, which is this one: children are told when the *thread* that made them ends.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("no runtime")?.block_on(cluster(nodes, security, &gateways(&ports, &config)))
-}
-
-/// What makes a cluster on this machine speak TLS.
-pub struct Security {
-    /// For clients.
-    pub authority: PathBuf,
-    /// Arguments of each node.
-    pub settings: Vec<String>,
-    /// For whoever talks to the nodes' pages.
-    pub tls: Arc<Tls>,
-}
-
-impl Security {
-    /// Makes the certificates in a folder.
-    ///
-    /// # Errors
-    /// A file can't be read or written.
-    pub fn begin(folder: &Path) -> anyhow::Result<Self> {
-        let options = authority::issue(folder)?;
-        let files = [
-            ("certificate_file", &options.certificate_file),
-            ("key_file", &options.key_file),
-            ("authority_file", &options.authority_file),
-        ];
-        let setting = |(name, path): (&str, &Option<PathBuf>)| {
-            let path = path.as_ref()?;
-            Some(format!("--set=tls.{name}={}", path.display()))
-        };
-        let settings = files.into_iter().filter_map(setting).collect();
-        let tls = Tls::load(&options).map_err(|why| anyhow!("{why}"))?;
-        let tls = tls.context("there is a certificate")?;
-        Ok(Self { authority: authority::certificate(folder), settings, tls })
-    }
 }
 
 fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {

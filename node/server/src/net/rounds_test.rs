@@ -12,8 +12,8 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 
 use super::{DialOptions, Peers};
+use crate::authority;
 use crate::config::Config;
-use crate::dev::authority;
 use crate::net::Guards;
 
 /// What a node has before the first round, and in each of the three.

@@ -15,33 +15,14 @@ mod standby;
 use anyhow::Context as _;
 use rustix::process::{Resource, Rlimit, Signal};
 
-use crate::cli::SettingArgs;
-use crate::config::{self, Config, ConfigError, Invalid};
+use crate::config::Config;
 use crate::exit::Failure;
-
-/// What a node is told.
-#[derive(Debug, clap::Args)]
-pub struct Args {
-    /// Settings.
-    #[command(flatten)]
-    pub settings: SettingArgs,
-    /// Start also where everybody who reaches this node may do everything, or reads passwords along
-    #[arg(long, env = "KONTIKI_INSECURE")]
-    pub insecure: bool,
-    /// End when this process ends: it has started the node.
-    #[arg(long, hide = true, value_name = "PID")]
-    pub parent_pid: Option<i32>,
-}
 
 /// Runs a node until it is asked to stop.
 ///
 /// # Errors
 /// Why it couldn't start, or had to end, with the exit status for that.
-pub fn run(args: Args) -> Result<(), Failure> {
-    if let Some(parent) = args.parent_pid {
-        end_with(parent)?;
-    }
-    let mut config = load(&args)?;
+pub fn run(mut config: Config) -> Result<(), Failure> {
     limit::fit(&mut config);
     raise_open_files();
     let shares = descriptors::Shares::of(&config, descriptors::limit());
@@ -63,21 +44,11 @@ pub fn run(args: Args) -> Result<(), Failure> {
     ended
 }
 
-fn load(args: &Args) -> Result<Config, ConfigError> {
-    let layers = args.settings.layers()?;
-    let config = config::load(&layers)?;
-    config.node.validate_server().map_err(|(key, why)| {
-        let invalid = Invalid { key: format!("node.{key}"), text: format!("node.{key} {why}") };
-        config::blame(&layers, invalid)
-    })?;
-    if !args.insecure {
-        config.check_exposure().map_err(|invalid| config::blame(&layers, invalid))?;
-    }
-    Ok(config)
-}
-
 /// Asks the system for SIGTERM when the parent is gone; it may be gone already.
-fn end_with(parent: i32) -> Result<(), Failure> {
+///
+/// # Errors
+/// The parent has already exited, or the system call fails.
+pub fn end_with(parent: i32) -> Result<(), Failure> {
     rustix::process::set_parent_process_death_signal(Some(Signal::TERM))
         .context("the system doesn't tell when the parent process ends")?;
     let now = rustix::process::getppid().map(rustix::process::Pid::as_raw_pid);

@@ -85,7 +85,7 @@ fn with_audit(filter: EnvFilter) -> EnvFilter {
 pub fn install_for_commands() {
     // The benchmarks' AMQP client logs errors whenever a measured cluster ends.
     let asked = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn,lapin=off".to_owned());
-    let filter = filter(&asked).unwrap_or_else(|error| {
+    let filter = command_filter(&asked).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "kontiki: KONTIKI_LOG: {error}; it is warn now");
         EnvFilter::new("warn")
     });
@@ -95,6 +95,13 @@ pub fn install_for_commands() {
         .with_filter(filter);
     // Only tests install two.
     let _ = tracing_subscriber::registry().with(lines).try_init();
+}
+
+/// Parses the filter of a command. A command runs no node, so `kontiki_server` selects the modules
+/// of the command line and of the benchmarks.
+fn command_filter(text: &str) -> Result<EnvFilter, FilterError> {
+    let text = text.replace("kontiki_server::bench", "kontiki_bench");
+    filter(&text.replace("kontiki_server", "kontiki_cli"))
 }
 
 /// A panic is a line of the log like others, and counted.
@@ -114,6 +121,16 @@ mod tests {
     use tracing::Level;
 
     use super::*;
+
+    #[test]
+    fn the_server_target_selects_the_events_of_commands() {
+        for text in ["kontiki=info", "kontiki_cli=info", "kontiki_server::commands=info"] {
+            let subscriber = tracing_subscriber::registry().with(command_filter(text).unwrap());
+            tracing::subscriber::with_default(subscriber, || {
+                assert!(tracing::enabled!(target: "kontiki_cli::commands", Level::INFO), "{text}");
+            });
+        }
+    }
 
     #[test]
     fn no_filter_hides_the_audit_log() {

@@ -14,7 +14,7 @@ use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{BasicProperties, Channel, Connection, ConnectionProperties};
 
 use super::{Kind, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker, gather, stamp};
-use crate::children::Children;
+use crate::peers::children::Children;
 
 /// Records that a reader is sent before it has asked for more, at most.
 const READ_AHEAD: u16 = 2_000;

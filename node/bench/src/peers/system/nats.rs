@@ -15,9 +15,10 @@ use tokio::time::Instant;
 
 use super::{Kind, PATIENCE, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker};
 use super::{gather, stamp};
-use crate::args::Ground;
-use crate::children::{Children, free_ports};
-use crate::config::{self, Ports};
+use crate::cluster::free_ports;
+use crate::peers::args::Ground;
+use crate::peers::children::Children;
+use crate::peers::config::{self, Ports};
 
 /// The consumer of a queue that its workers share.
 const WORKERS: &str = "workers";

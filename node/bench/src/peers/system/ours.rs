@@ -15,8 +15,9 @@ use super::stamp;
 use tokio::time::Instant;
 
 use super::{Kind, PATIENCE, Producer, Purpose, RECEIVE_WAIT, Reader, Sender, System, Worker};
-use crate::args::Ground;
-use crate::children::{Children, free_ports};
+use crate::cluster::free_ports;
+use crate::peers::args::Ground;
+use crate::peers::children::Children;
 
 /// A cluster of ours.
 pub struct Ours {

@@ -11,9 +11,10 @@ use tokio::time::Instant;
 
 use super::PATIENCE;
 use super::amqp::Nodes;
-use crate::args::{Ground, in_path};
-use crate::children::{Children, free_ports};
-use crate::config::{self, Ports};
+use crate::cluster::free_ports;
+use crate::peers::args::{Ground, in_path};
+use crate::peers::children::Children;
+use crate::peers::config::{self, Ports};
 
 /// The node that queues are declared at, and that so leads them.
 const LEADER: usize = 0;

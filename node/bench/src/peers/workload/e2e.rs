@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use kontiki_figures::Latencies;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{Bodies, Meter};
-use crate::args::Ground;
-use crate::figures::{Figures, of_latencies};
-use crate::system::{Producer, Purpose, Reader as _, System};
+use crate::peers::args::Ground;
+use crate::peers::figures::{Figures, of_latencies};
+use crate::peers::system::{Producer, Purpose, Reader as _, System};
+use crate::stats::Latencies;
 
 /// Records without an acknowledgement, at most: some seconds of them.
 const UNCONFIRMED_MAX: usize = 20_000;

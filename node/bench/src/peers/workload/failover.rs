@@ -8,9 +8,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Bodies;
-use crate::args::Ground;
-use crate::figures::{Figure, Figures};
-use crate::system::{Producer, Purpose, System};
+use crate::peers::args::Ground;
+use crate::peers::figures::{Figure, Figures};
+use crate::peers::system::{Producer, Purpose, System};
 
 /// Records sent and not acknowledged, at most.
 pub const IN_FLIGHT: usize = 64;

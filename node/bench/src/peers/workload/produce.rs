@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kontiki_figures::Latencies;
 use tokio::time::Instant;
 
 use super::{Bodies, Meter};
-use crate::args::Ground;
-use crate::figures::{Figures, of_latencies};
-use crate::system::{Producer, Purpose, System};
+use crate::peers::args::Ground;
+use crate::peers::figures::{Figures, of_latencies};
+use crate::peers::system::{Producer, Purpose, System};
+use crate::stats::Latencies;
 
 /// A tenth of the records come before, and aren't counted.
 pub async fn run<S: System>(

@@ -5,15 +5,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use kontiki_figures::Latencies;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::{Bodies, Meter};
-use crate::args::{Ground, PeersArgs};
-use crate::figures::{Figures, of_latencies};
-use crate::system::{Sender, System, Worker};
+use crate::peers::args::{Ground, PeersArgs};
+use crate::peers::figures::{Figures, of_latencies};
+use crate::peers::system::{Sender, System, Worker};
+use crate::stats::Latencies;
 
 struct Load {
     bodies: Bodies,

@@ -4,9 +4,10 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use anyhow::Context as _;
-use kontiki_gateway::tls::TlsOptions;
+use anyhow::{Context as _, anyhow};
+use kontiki_gateway::tls::{Tls, TlsOptions};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
@@ -15,9 +16,41 @@ use rcgen::{
 /// Names of the nodes: all are on this machine.
 const NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
+/// What makes a cluster on this machine speak TLS.
+pub struct Security {
+    /// For clients.
+    pub authority: PathBuf,
+    /// Arguments of each node.
+    pub settings: Vec<String>,
+    /// For whoever talks to the nodes' pages.
+    pub tls: Arc<Tls>,
+}
+
+impl Security {
+    /// Makes the certificates in a folder.
+    ///
+    /// # Errors
+    /// A file can't be read or written.
+    pub fn begin(folder: &Path) -> anyhow::Result<Self> {
+        let options = issue(folder)?;
+        let files = [
+            ("certificate_file", &options.certificate_file),
+            ("key_file", &options.key_file),
+            ("authority_file", &options.authority_file),
+        ];
+        let setting = |(name, path): (&str, &Option<PathBuf>)| {
+            let path = path.as_ref()?;
+            Some(format!("--set=tls.{name}={}", path.display()))
+        };
+        let settings = files.into_iter().filter_map(setting).collect();
+        let tls = Tls::load(&options).map_err(|why| anyhow!("{why}"))?;
+        let tls = tls.context("there is a certificate")?;
+        Ok(Self { authority: certificate(folder), settings, tls })
+    }
+}
+
 /// Its certificate, for clients.
-#[must_use]
-pub fn certificate(folder: &Path) -> PathBuf {
+fn certificate(folder: &Path) -> PathBuf {
     folder.join("authority.crt")
 }
 
@@ -25,7 +58,7 @@ pub fn certificate(folder: &Path) -> PathBuf {
 ///
 /// # Errors
 /// A file can't be read or written.
-pub fn issue(folder: &Path) -> anyhow::Result<TlsOptions> {
+pub(crate) fn issue(folder: &Path) -> anyhow::Result<TlsOptions> {
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let (authority, authority_key) = (certificate(folder), folder.join("authority.key"));
     if !authority.exists() || !authority_key.exists() {
@@ -75,8 +108,6 @@ fn write(path: &Path, text: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_gateway::tls::Tls;
-
     use super::*;
 
     #[test]

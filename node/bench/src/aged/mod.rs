@@ -14,11 +14,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use kontiki_client::Client;
-use kontiki_figures::Cost;
 
 use self::counts::Counts;
 use self::operations::Operation;
-pub use self::report::{Row, check, table};
+use self::report::{Row, check, table};
+use crate::cluster::Cluster;
+use crate::connections::Connections;
+use crate::produce::noise;
+use crate::stats::Cost;
+use crate::{BenchArgs, Environment, progress};
 
 /// Turns of each measurement; a figure is their median.
 const TURNS: usize = 5;
@@ -38,6 +42,27 @@ pub struct AgedArgs {
     /// Idle consumers, spread over all nodes. Default: 10,000; with --short 4,000.
     #[arg(long)]
     idle_consumers: Option<u64>,
+}
+
+/// Starts both clusters, runs the workload and prints the results.
+pub async fn run(args: &BenchArgs, own: &AgedArgs, environment: Environment) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        args.compare.is_empty()
+            && args.repetitions.is_none()
+            && args.connections == Connections::Plain,
+        "bench aged compares two clusters itself: leave out --compare, --repetitions, --tls and \
+         --users, and name another binary with --binary"
+    );
+    let target = |cluster: &Cluster| {
+        let client = cluster.client()?;
+        let (addresses, http_address) = (cluster.addresses(), cluster.http_address());
+        anyhow::Ok(Target { client, addresses, http_address, pids: cluster.pids() })
+    };
+    let (fresh, aged) = (args.cluster().await?, args.cluster().await?);
+    let body = noise(args.record_bytes).into();
+    let rows = own.run([&target(&fresh)?, &target(&aged)?], args.short, &body, &progress).await?;
+    environment.print_rows(&rows, table)?;
+    check(&rows)
 }
 
 /// A running cluster.
