@@ -160,7 +160,21 @@ impl Security {
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let said = |error| Error::invalid(format!("{} can't be read: {error}", path.display()));
-    std::fs::read(path).map_err(said)
+    std::fs::read(path).map(to_utf8).map_err(said)
+}
+
+/// Converts text with a byte-order mark, as Windows tools write it, to UTF-8 without the mark.
+fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
+    let utf16 = |text: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = text.as_chunks::<2>().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units).into_bytes()
+    };
+    match bytes.as_slice() {
+        [0xef, 0xbb, 0xbf, text @ ..] => text.to_vec(),
+        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
+        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
+        _ => bytes,
+    }
 }
 
 /// A value that isn't shown in logs.
@@ -251,6 +265,13 @@ mod tests {
         assert_eq!(value.as_bytes(), b"Basic YW5uOmNvcnJlY3QgaG9yc2U=");
         let shown = format!("{security:?} {value:?}");
         assert!(!shown.contains("correct") && !shown.contains("YW5u"), "{shown}");
+    }
+
+    #[test]
+    fn files_with_a_byte_order_mark_are_converted_to_utf8() {
+        for file in [&b"ab"[..], b"\xef\xbb\xbfab", b"\xff\xfea\0b\0", b"\xfe\xff\0a\0b"] {
+            assert_eq!(to_utf8(file.to_vec()), b"ab", "{file:?}");
+        }
     }
 
     #[test]

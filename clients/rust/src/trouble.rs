@@ -42,7 +42,9 @@ impl Trouble {
         self.told.send_if_modified(|told| {
             let first = told.is_none();
             if first {
-                tracing::warn!(error = %failure, "no node has answered for a while; trying on");
+                // As a string field, the log escapes its control characters.
+                let error = failure.to_string();
+                tracing::warn!(error, "no node has answered for a while; trying on");
                 *told = Some(failure.clone());
             }
             first

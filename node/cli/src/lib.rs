@@ -22,6 +22,7 @@ pub fn main() -> ExitCode {
     match cli::run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
+            let failure = kontiki_text::escape_multiline(failure.to_string());
             // Where nobody reads it, the exit status still says it.
             let _ = writeln!(std::io::stderr(), "kontiki: {failure}");
             ExitCode::from(failure.status)

@@ -1,7 +1,10 @@
 //! Text as people have it: with the byte-order mark of Notepad, in the UTF-16 of PowerShell or the
 //! code page of an old program, with line ends of Windows. It comes out as the same text in UTF-8,
 //! or with a message that says what to do. Nothing is guessed where two readings are possible.
+//!
+//! For output, [`escape`] makes untrusted text safe to display in a terminal.
 
+mod escape;
 mod lines;
 
 use std::borrow::Cow;
@@ -9,6 +12,7 @@ use std::str::FromStr;
 
 use encoding_rs::{Encoding, UTF_8};
 
+pub use self::escape::{escape, escape_json, escape_multiline};
 pub use self::lines::{Line, LineReader, Problem};
 
 /// What the bytes of an input are.

@@ -172,7 +172,7 @@ impl Member {
             return;
         }
         let group = &self.options.group;
-        tracing::warn!(group, error = %why, "a member has lost its partitions");
+        tracing::warn!(group, error = why.to_string(), "a member has lost its partitions");
         self.has.clear();
         let mut number = 0;
         self.told.send_modify(|told| {

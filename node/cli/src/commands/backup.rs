@@ -87,10 +87,10 @@ async fn choose(target: &Target, named: Option<String>) -> Result<String, Error>
     }
     let Newest { name, incomplete, .. } = kontiki_archive::newest(target).await?;
     for later in incomplete {
-        eprintln!(
-            "kontiki: warning: using {name}, because the later backup {later} has no manifest: it \
-             is still running, was interrupted, or has lost the file"
-        );
+        output::notice(&format!(
+            "warning: using {name}, because the later backup {later} has no manifest: it is still \
+             running, was interrupted, or has lost the file"
+        ));
     }
     Ok(name)
 }
@@ -101,10 +101,10 @@ async fn warn_of_reused_ids(admin: &Admin) {
     if let Ok(cluster) = admin.describe_cluster(v1::DescribeClusterRequest {}).await
         && cluster.feature_level < needed
     {
-        eprintln!(
-            "kontiki: warning: this cluster is below feature level {needed}, so SQS message ids \
-             change and other ids are reused: stop all clients of the old cluster"
-        );
+        output::notice(&format!(
+            "warning: this cluster is below feature level {needed}, so SQS message ids change and \
+             other ids are reused: stop all clients of the old cluster"
+        ));
     }
 }
 

@@ -67,7 +67,8 @@ impl CommandError {
 
 impl fmt::Display for CommandError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.message)
+        // The message may quote names and texts from other clients.
+        out.write_str(&kontiki_text::escape(&self.message))
     }
 }
 
@@ -117,5 +118,10 @@ mod tests {
         assert!(!full.is_closed_pipe() && full.exit == 1);
         let context = CommandError::usage("7 is too many").context("line 3");
         assert_eq!((context.exit, context.to_string()), (2, "line 3: 7 is too many".to_owned()));
+    }
+
+    #[test]
+    fn control_characters_in_a_message_are_escaped() {
+        assert_eq!(CommandError::fault("a\n\x1b[2J").to_string(), r"a\n\x1b[2J");
     }
 }

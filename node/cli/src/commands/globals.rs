@@ -7,8 +7,8 @@ use kontiki_client::{Client, Error, Options};
 use kontiki_state::settings::Unit;
 use tokio::sync::watch;
 
-use super::CommandError;
 use super::security::SecurityArgs;
+use super::{CommandError, output};
 
 /// How to answer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -23,13 +23,13 @@ pub enum Output {
 /// Flags of all commands of a client.
 #[derive(Debug, Clone, Args)]
 pub struct GlobalArgs {
-    /// Nodes to ask first; the others are learnt from them
+    /// Nodes to ask first; the others are learnt from them [default: 127.0.0.1:9640, and the other
+    /// nodes of your `kontiki dev` on that port]
     #[arg(
         long,
         global = true,
         env = "KONTIKI_BOOTSTRAP",
         value_delimiter = ',',
-        default_value = "127.0.0.1:9640",
         value_name = "HOST:PORT,..."
     )]
     pub bootstrap: Vec<String>,
@@ -90,7 +90,7 @@ async fn tell_trouble(mut trouble: watch::Receiver<Option<Error>>, timeout_s: u6
     while trouble.changed().await.is_ok() {
         let failure = trouble.borrow_and_update().clone();
         if let Some(failure) = failure {
-            eprintln!("kontiki: {failure}; trying on, for {timeout_s} s in all (--timeout)");
+            output::notice(&format!("{failure}; trying on, for {timeout_s} s in all (--timeout)"));
         }
     }
 }
@@ -98,7 +98,7 @@ async fn tell_trouble(mut trouble: watch::Receiver<Option<Error>>, timeout_s: u6
 /// What all commands of a client are told.
 #[derive(Debug, Clone)]
 pub struct Globals {
-    /// Nodes to ask first, `host:port`.
+    /// Nodes to ask first, `host:port`; empty for the default.
     pub bootstrap: Vec<String>,
     /// How to answer.
     pub output: Output,

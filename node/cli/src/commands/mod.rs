@@ -9,6 +9,7 @@ mod access;
 mod backup;
 mod cluster;
 mod consume;
+pub mod discovery;
 mod error;
 mod exchange;
 mod globals;
@@ -16,6 +17,7 @@ mod group;
 mod lines;
 mod message;
 mod output;
+mod position;
 mod produce;
 mod publish;
 mod queue;
@@ -90,6 +92,11 @@ pub enum ClientCommand {
 /// # Errors
 /// What was refused or could not be done, with the exit status that goes with it.
 pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), CommandError> {
+    let mut globals = globals.clone();
+    if globals.bootstrap.is_empty() {
+        globals.bootstrap = discovery::addresses(discovery::BASE_PORT).await;
+    }
+    let globals = &globals;
     let done = match command {
         ClientCommand::Topic(command) => Box::pin(topic::run(command, globals)).await,
         ClientCommand::Queue(command) => Box::pin(queue::run(command, globals)).await,

@@ -1,10 +1,14 @@
 //! Answers on the standard output: tables for people, JSON for programs.
+//!
+//! Names, headers and error messages are untrusted, so their control characters are escaped here.
 
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write};
 use std::os::fd::{AsFd as _, BorrowedFd};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use kontiki_text::{escape, escape_json, escape_multiline};
+use serde::Serialize as _;
 use serde_json::{Map, Value};
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
@@ -12,11 +16,30 @@ use tokio::net::unix::pipe::Sender;
 use super::CommandError;
 use crate::commands::raw_json::RawObject;
 
-/// One line.
+/// Prints one line, with control characters (including line feeds) escaped.
 pub(super) fn line(text: &str) -> Result<(), CommandError> {
+    unescaped_line(escape(text).as_bytes())
+}
+
+/// Prints a payload and a line feed: escaped on a terminal, byte for byte otherwise.
+pub(super) fn payload(bytes: &[u8]) -> Result<(), CommandError> {
+    if io::stdout().is_terminal() {
+        return unescaped_line(escape_multiline(bytes).as_bytes());
+    }
+    unescaped_line(bytes)
+}
+
+fn unescaped_line(bytes: &[u8]) -> Result<(), CommandError> {
     let mut out = io::stdout().lock();
-    writeln!(out, "{text}")?;
+    out.write_all(bytes)?;
+    out.write_all(b"\n")?;
     Ok(out.flush()?)
+}
+
+/// Prints one line to standard error, with control characters escaped.
+pub(super) fn notice(text: &str) {
+    // A closed standard error must not fail the command.
+    let _ = writeln!(io::stderr(), "kontiki: {}", escape(text));
 }
 
 /// A text as it is, also for those who are no command of a client. Where nobody reads it any more,
@@ -50,23 +73,43 @@ async fn closed(out: BorrowedFd<'_>) {
 /// A JSON document.
 pub(super) fn json(value: &Value) -> Result<(), CommandError> {
     let text = serde_json::to_string_pretty(value);
-    line(&text.map_err(|error| CommandError::fault(error.to_string()))?)
+    let text = text.map_err(|error| CommandError::fault(error.to_string()))?;
+    unescaped_line(escape_json(&text).as_bytes())
+}
+
+/// Writes a JSON document as one line.
+pub(super) fn json_line(out: &mut impl Write, value: &Value) -> io::Result<()> {
+    value.serialize(&mut serde_json::Serializer::with_formatter(&mut *out, EscapingFormatter))?;
+    out.write_all(b"\n")
+}
+
+/// Compact JSON whose strings are safe to display in a terminal.
+struct EscapingFormatter;
+
+impl serde_json::ser::Formatter for EscapingFormatter {
+    fn write_string_fragment<W>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()>
+    where
+        W: ?Sized + Write,
+    {
+        writer.write_all(escape_json(fragment).as_bytes())
+    }
 }
 
 /// Columns with a head, as wide as what is in them.
 pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> Result<(), CommandError> {
-    line(&aligned(head, rows))
+    unescaped_line(aligned(head, rows).as_bytes())
 }
 
 fn aligned(head: &[&str], rows: &[Vec<String>]) -> String {
     let head: Vec<String> = head.iter().map(|name| (*name).to_owned()).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(escape).collect()).collect();
     let mut widths: Vec<usize> = head.iter().map(String::len).collect();
-    for row in rows {
+    for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(cell.chars().count());
         }
     }
-    let lines = std::iter::once(&head).chain(rows).map(|row| {
+    let lines = std::iter::once(&head).chain(&rows).map(|row| {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     });
@@ -125,6 +168,21 @@ mod tests {
         let rows = [vec!["1".to_owned(), "long value".to_owned()], vec!["22".into(), "x".into()]];
         assert_eq!(aligned(&["id", "what"], &rows), "id  what\n1   long value\n22  x");
         assert_eq!((list(&[]), list(&[1, 2])), ("-".to_owned(), "1,2".to_owned()));
+    }
+
+    #[test]
+    fn a_cell_with_control_characters_stays_one_aligned_cell() {
+        let rows = [vec!["a\n\x1b".to_owned(), "x".to_owned()]];
+        assert_eq!(aligned(&["id", "what"], &rows), "id       what\na\\n\\x1b  x");
+    }
+
+    #[test]
+    fn escaped_json_keeps_its_values() {
+        let value = Value::from("\x1b\x7f\u{9b}\u{202e}\\");
+        let mut out = Vec::new();
+        json_line(&mut out, &value).unwrap();
+        assert_eq!(out.trim_ascii_end(), br#""\u001b\u007f\u009b\u202e\\""#);
+        assert_eq!(serde_json::from_slice::<Value>(&out).unwrap(), value);
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use super::globals::ms;
 use super::lines::{ENCODING, Lines};
 use super::output::{self, line};
+use super::position::timestamp_ms;
 use super::topic::setting;
 use super::{CommandError, Globals};
 use crate::text::{Line, Written};
@@ -47,8 +48,9 @@ pub struct PublishArgs {
     /// Not to be delivered for so long, such as 30s
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
     delay_ms: Option<u64>,
-    /// Not to be delivered before, in milliseconds since 1970; wins over the delay
-    #[arg(long, value_name = "MS")]
+    /// Not to be delivered before this time: milliseconds since 1970, or 2026-01-31T12:00:00Z; wins
+    /// over the delay
+    #[arg(long, value_name = "MS", value_parser = timestamp_ms)]
     deliver_at_ms: Option<i64>,
     /// Not to be delivered after so long, such as 7d
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
@@ -98,7 +100,10 @@ pub(super) async fn run(mut args: PublishArgs, globals: &Globals) -> Result<(), 
             if json {
                 // One document for each line, so that they can be told apart however many calls it
                 // was.
-                results.iter().try_for_each(|result| line(&shown(result).to_string()))?;
+                let mut out = std::io::stdout();
+                results
+                    .iter()
+                    .try_for_each(|result| output::json_line(&mut out, &shown(result)))?;
             }
             end(results, json)?;
         }

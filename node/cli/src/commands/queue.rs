@@ -5,11 +5,13 @@ mod redrive;
 
 use clap::{Args, Subcommand};
 use kontiki_client::{Admin, v1};
+use kontiki_text::escape;
 use serde_json::{Map, Value, json};
 
 use super::globals::ms;
 use super::message::{body, headers, headers_json};
 use super::output::{self, line};
+use super::position::timestamp_ms;
 use super::topic::{say, setting, sorted};
 use super::{CommandError, Globals};
 
@@ -191,8 +193,8 @@ pub struct SendArgs {
     /// Not to be delivered for so long, such as 30s
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
     delay_ms: Option<u64>,
-    /// Not to be delivered before this time, in milliseconds since 1970
-    #[arg(long, value_name = "MS", conflicts_with = "delay_ms")]
+    /// Not to be delivered before this time: milliseconds since 1970, or 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "MS", value_parser = timestamp_ms, conflicts_with = "delay_ms")]
     deliver_at_ms: Option<i64>,
     /// Not to be delivered after so long, such as 7d
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
@@ -414,7 +416,8 @@ async fn describe(admin: &Admin, queue: String, json: bool) -> Result<(), Comman
         }
         return output::json(&document);
     }
-    line(&format!("{} (id {})\n", about.queue, about.queue_id))?;
+    line(&format!("{} (id {})", about.queue, about.queue_id))?;
+    line("")?;
     output::table(&["SETTING", "VALUE"], &sorted(&about.settings))?;
     line("")?;
     let mut rows: Vec<_> =
@@ -514,9 +517,9 @@ fn show(message: &v1::IncomingMessage) -> Result<(), CommandError> {
     line(&format!("  sent_ms {sent_ms}, deliveries {deliveries}, failures {failures}"))?;
     for header in &message.headers {
         let value = header.value.as_deref().unwrap_or_default();
-        line(&format!("  {}: {}", header.name, String::from_utf8_lossy(value)))?;
+        line(&format!("  {}: {}", header.name, escape(value)))?;
     }
-    line(&format!("  {}", String::from_utf8_lossy(&message.body)))
+    line(&format!("  {}", escape(&message.body)))
 }
 
 fn message_json(message: &v1::IncomingMessage) -> Value {

@@ -6,9 +6,8 @@ use serde_json::{Map, Value, json};
 
 use super::globals::ms;
 use super::message::{body, headers, headers_json};
-use super::output::{self, line};
 use super::topic::{say, setting};
-use super::{CommandError, Globals};
+use super::{CommandError, Globals, output};
 
 /// Something to be done and answered.
 #[derive(Debug, Args)]
@@ -74,7 +73,7 @@ pub(super) async fn request(args: RequestArgs, globals: &Globals) -> Result<(), 
         object.insert("correlation_id".to_owned(), Value::from(answer.correlation_id));
         output::json(&Value::from(object))?;
     } else if answer.error.is_none() || !answer.body.is_empty() {
-        line(&String::from_utf8_lossy(&answer.body))?;
+        output::payload(&answer.body)?;
     }
     match answer.error {
         None => Ok(()),

@@ -1,5 +1,6 @@
 //! Flags that say how a cluster is talked to: encryption, and who calls.
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -129,16 +130,18 @@ impl SecurityArgs {
 
 /// The first line of a file; `-` is the standard input.
 pub(super) fn password_in(path: &Path) -> Result<String, CommandError> {
-    let text = if path == Path::new("-") {
-        std::io::read_to_string(std::io::stdin())
+    let bytes = if path == Path::new("-") {
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
     } else {
-        std::fs::read_to_string(path)
+        std::fs::read(path)
     };
     let wrong = |why: &dyn std::fmt::Display| {
         let message = format!("the password in {}: {why}", path.display());
         CommandError::usage(message)
     };
-    let text = text.map_err(|error| wrong(&error))?;
+    let bytes = bytes.map_err(|error| wrong(&error))?;
+    let text = kontiki_text::decode(&bytes).map_err(|error| wrong(&error))?;
     let line = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
     if line.is_empty() { Err(wrong(&"it is empty")) } else { Ok(line.to_owned()) }
 }
@@ -153,6 +156,9 @@ mod tests {
         let path = folder.path().join("password");
         std::fs::write(&path, "\u{feff}correct horse\r\n").unwrap();
         assert_eq!(password_in(&path).expect("it has one"), "correct horse");
+        let utf16 = "\u{feff}correct horse\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        std::fs::write(&path, utf16.collect::<Vec<u8>>()).unwrap();
+        assert_eq!(password_in(&path).expect("UTF-16 is decoded"), "correct horse");
         std::fs::write(&path, "\n").unwrap();
         assert!(password_in(&path).expect_err("it is empty").to_string().contains("password"));
     }

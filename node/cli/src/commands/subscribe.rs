@@ -4,12 +4,13 @@ use std::io::{self, BufWriter, Write as _};
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
-use kontiki_client::{Published, SubscribeOptions, Subscription, v1};
+use kontiki_client::{Position, Published, SubscribeOptions, Subscription, v1};
 use v1::content_filter::Filter;
 use v1::start_at::At;
 
 use super::consume::sink::{Form, write};
 use super::globals::unmarked;
+use super::position::{Start, TIME_FORMS};
 use super::{CommandError, Globals, output};
 
 /// Where to begin.
@@ -20,15 +21,17 @@ impl FromStr for Begin {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let ms = text.strip_prefix('@').and_then(|ms| ms.parse().ok());
-        Ok(Self(match (text, ms) {
-            ("earliest", _) => At::Earliest(true),
-            ("latest", _) => At::Latest(true),
-            (_, Some(ms)) => At::TimestampMs(ms),
-            (_, None) => {
-                return Err("expected earliest, latest, or @MILLISECONDS since 1970".to_owned());
-            }
-        }))
+        match text.parse::<Start>() {
+            Ok(Start::At(Position::Earliest)) => Ok(Self(At::Earliest(true))),
+            Ok(Start::At(Position::Latest)) => Ok(Self(At::Latest(true))),
+            Ok(Start::At(Position::Timestamp(ms))) => Ok(Self(At::TimestampMs(ms))),
+            Ok(Start::At(Position::Offset(_)) | Start::Last(_)) => Err(
+                "a subscription cannot start at an offset or at the last N records: use a time \
+                 such as 15m, or `kontiki consume`"
+                    .to_owned(),
+            ),
+            Err(_) => Err(format!("expected earliest, latest, {TIME_FORMS}")),
+        }
     }
 }
 
@@ -93,7 +96,7 @@ impl FilterArgs {
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Values are written as they are, each with a newline. With --output json each record is a JSON object
-in one line. Ctrl-C ends it.
+in one line. On a terminal, control characters are escaped. Ctrl-C ends it.
 
 With --name the subscription is durable: it is created where it isn't there, and goes on with the
 first record that it hasn't written. `kontiki subscription` lists and deletes durable ones.
@@ -108,8 +111,10 @@ pub struct SubscribeArgs {
     pattern: Option<String>,
     #[command(flatten)]
     which: FilterArgs,
-    /// Where to begin: earliest, latest (the default), or @ and milliseconds since 1970
-    #[arg(long, value_name = "WHERE")]
+    /// Where to begin: earliest, latest (the default), a date or time (2026-01-31,
+    /// 2026-01-31T12:00:00+01:00; UTC by default), a duration ago (15m, 2h, 7d), or @ and
+    /// milliseconds since 1970
+    #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Begin>,
     /// The name of a durable subscription
     #[arg(long, value_name = "NAME")]
@@ -155,7 +160,7 @@ pub(super) async fn run(args: SubscribeArgs, globals: &Globals) -> Result<(), Co
         ..SubscribeOptions::default()
     });
     let mut subscription = subscribed.await?;
-    let form = if globals.is_json() { Form::Json } else { Form::Lines(None) };
+    let form = if globals.is_json() { Form::Json } else { Form::for_stdout(None) };
     let done = follow(&mut subscription, &args, &form).await;
     let closed = subscription.close().await;
     done?;
@@ -180,10 +185,11 @@ async fn follow(
         };
         let published = first(published, left);
         left -= published.records.len() as u64;
+        let topic = kontiki_text::escape(&published.topic);
         for record in &published.records {
             let separator = args.topic_separator.as_ref().filter(|_| *form != Form::Json);
             if let Some(separator) = separator {
-                write!(out, "{}{separator}", published.topic)?;
+                write!(out, "{topic}{separator}")?;
             }
             write(&mut out, form, &published.topic, published.partition, record)?;
         }
@@ -216,7 +222,8 @@ mod tests {
         assert_eq!(parsed("earliest"), Ok(At::Earliest(true)));
         assert_eq!(parsed("latest"), Ok(At::Latest(true)));
         assert_eq!(parsed("@-5"), Ok(At::TimestampMs(-5)));
-        for wrong in ["", "17", "@", "@x"] {
+        assert_eq!(parsed("1970-01-02"), Ok(At::TimestampMs(86_400_000)));
+        for wrong in ["", "17", "last:5", "@", "@x"] {
             assert!(parsed(wrong).is_err(), "{wrong}");
         }
     }

@@ -42,8 +42,10 @@ pub struct CreateArgs {
     pattern: String,
     #[command(flatten)]
     which: FilterArgs,
-    /// Where to begin: earliest, latest (the default), or @ and milliseconds since 1970
-    #[arg(long, value_name = "WHERE")]
+    /// Where to begin: earliest, latest (the default), a date or time (2026-01-31,
+    /// 2026-01-31T12:00:00+01:00; UTC by default), a duration ago (15m, 2h, 7d), or @ and
+    /// milliseconds since 1970
+    #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Begin>,
     /// Succeed where it exists with the same pattern and filter
     #[arg(long)]

@@ -200,7 +200,8 @@ async fn describe(admin: &Admin, topic: String, json: bool) -> Result<(), Comman
         return output::json(&describe_json(&about));
     }
     let kind = if about.is_queue { ", a queue: see `kontiki queue describe`" } else { "" };
-    line(&format!("{} (id {}){kind}\n", about.topic, about.topic_id))?;
+    line(&format!("{} (id {}){kind}", about.topic, about.topic_id))?;
+    line("")?;
     output::table(&["SETTING", "VALUE"], &sorted(&about.settings))?;
     line("")?;
     let rows: Vec<_> = about

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use self::node::{Node, Running};
 use self::ports::{PortArgs, Ports};
 use crate::cli::SettingArgs;
-use crate::commands;
+use crate::commands::{self, discovery};
 use crate::config::{Config, OFF};
 use crate::exit::{Exit, Failure};
 use crate::profile;
@@ -30,7 +30,8 @@ use crate::profile;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// How many nodes.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
+    #[arg(long, default_value_t = 3)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(discovery::NODES_MAX)))]
     pub nodes: u16,
     /// The folder for the data and the logs of all nodes. It is kept, and used again.
     #[arg(long, default_value = "data", value_name = "FOLDER")]
@@ -73,7 +74,12 @@ pub fn run(args: Args) -> Result<(), Failure> {
     }
     // One thread, which is this one: children are told when the *thread* that made them ends.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("no runtime")?.block_on(cluster(nodes, security, &gateways(&ports, &config)))
+    runtime.context("no runtime")?.block_on(async {
+        if let Err(error) = discovery::announce(args.ports.base_port, args.nodes) {
+            complain(&format!("failed to announce the cluster: {error}; set KONTIKI_BOOTSTRAP"));
+        }
+        Box::pin(cluster(nodes, security, &gateways(&ports, &config))).await
+    })
 }
 
 fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
@@ -131,12 +137,12 @@ fn gateways(ports: &Ports, config: &Config) -> String {
 
 /// The cluster goes on where nobody reads what it says, as with `| head`.
 fn say(text: impl AsRef<str>) {
-    let _ = commands::print(text.as_ref());
+    let _ = commands::print(&kontiki_text::escape_multiline(text.as_ref()));
 }
 
 /// The same on the standard error.
 fn complain(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(io::stderr(), "{}", kontiki_text::escape_multiline(text));
 }
 
 async fn cluster(

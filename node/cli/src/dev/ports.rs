@@ -7,13 +7,10 @@ use std::io;
 
 use anyhow::anyhow;
 
+use crate::commands::discovery::{BASE_PORT, BLOCK};
 use crate::config::{Config, GATEWAYS, Gateway, ListenProtocol};
 use crate::exit::{Exit, Failure};
 
-/// The first node's port for clients where nobody says.
-const BASE_PORT: u16 = 9640;
-/// The next node's block is so much further.
-const BLOCK: u16 = 10;
 /// Ports at the start of a block that no node does without.
 const REQUIRED: u16 = 3;
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::{Command, Output, Stdio};
 
+use kontiki_it::scratch::Scratch;
 use kontiki_it::{Cluster, process, wait};
 
 /// Long enough to be produced for a while, short enough for every run.
@@ -113,4 +114,89 @@ async fn lines_and_failures() {
     assert!(said.contains("nothing") && said.contains("does not exist"), "{said}");
     let again = kontiki(&cluster, &["topic", "create", "letters"]).output().expect("it starts");
     assert_eq!(again.status.code(), Some(4), "so has a conflict");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_accepts_counts_dates_and_durations() {
+    let cluster = Cluster::stable("from").await;
+    let run = |arguments: &[&str]| succeeded(&kontiki(&cluster, arguments).output().unwrap());
+    run(&["topic", "create", "letters", "--partitions", "1"]);
+    let path = cluster.folder().join("letters");
+    fs::write(&path, "a\nb\nc\n").unwrap();
+    let input = fs::File::open(&path).unwrap();
+    succeeded(&kontiki(&cluster, &["produce", "letters"]).stdin(input).output().unwrap());
+
+    for (from, expected) in [
+        ("-2", "b\nc\n"),
+        ("last:1", "c\n"),
+        ("last:0", ""),
+        ("last:9", "a\nb\nc\n"),
+        ("1h", "a\nb\nc\n"),
+        ("2020-01-31", "a\nb\nc\n"),
+        ("2200-01-31T12:00:00+01:00", ""),
+    ] {
+        assert_eq!(run(&["consume", "letters", "--until-end", "--from", from]), expected, "{from}");
+    }
+    assert_eq!(run(&["consume", "letters", "--from", "-2", "--max-records", "1"]), "b\n");
+    run(&["group", "reset", "readers", "--topic", "letters", "--from", "-1"]);
+    assert_eq!(run(&["consume", "letters", "--group", "readers", "--max-records", "1"]), "c\n");
+
+    let mut consume = kontiki(&cluster, &["consume", "letters", "--until-end", "-o", "json"]);
+    let output = consume.current_dir(cluster.folder()).output().unwrap();
+    succeeded(&output);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("use --output json"));
+    assert_eq!(fs::read(cluster.folder().join("json")).unwrap(), b"abc");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn control_characters_are_escaped_except_in_piped_records() {
+    const RAW: &str = "a\x1b[2J\u{9b}\u{202e}b";
+    const ESCAPED: &str = r"a\x1b[2J\u{9b}\u{202e}b";
+    let cluster = Cluster::stable("escapes").await;
+    let run = |arguments: &[&str]| succeeded(&kontiki(&cluster, arguments).output().unwrap());
+    run(&["queue", "create", "jobs"]);
+    run(&["queue", "send", "jobs", RAW, "--header", &format!("{RAW}={RAW}")]);
+    let text = run(&["queue", "peek", "jobs"]);
+    assert!(text.contains(&format!("\n  {ESCAPED}: {ESCAPED}\n  {ESCAPED}\n")), "{text:?}");
+    let json = run(&["queue", "peek", "jobs", "--output", "json"]);
+    assert!(json.contains(r#""body": "a\u001b[2J\u009b\u202eb""#), "{json:?}");
+
+    let failed = kontiki(&cluster, &["topic", "describe", RAW]).output().unwrap();
+    let error = String::from_utf8_lossy(&failed.stderr);
+    assert!(!failed.status.success() && error.is_ascii() && !error.contains('\x1b'), "{error:?}");
+
+    run(&["topic", "create", "letters"]);
+    let path = cluster.folder().join("letters");
+    fs::write(&path, RAW).unwrap();
+    let input = fs::File::open(&path).unwrap();
+    succeeded(&kontiki(&cluster, &["produce", "letters"]).stdin(input).output().unwrap());
+    assert_eq!(run(&["consume", "letters", "--until-end"]), format!("{RAW}\n"));
+}
+
+/// Starts `kontiki dev` (`$1`) on the default ports, kills node 1 and runs a command.
+const KILL_FIRST_NODE: &str = r#"
+ip link set lo up || exit
+: >log
+"$1" dev >>log 2>&1 & dev=$!
+trap 'kill $dev; wait; cat log' EXIT
+for _ in $(seq 600); do grep -q '^ready' log && break; sleep 0.1; done
+kill -9 "$(awk '$1 == 1 { print $2; exit }' log)" || exit
+"$1" cluster describe
+"#;
+
+#[test]
+fn commands_without_bootstrap_outlive_the_first_node_of_dev() {
+    // A network namespace keeps the default ports private.
+    let isolated = |script: &str| {
+        let mut command = Command::new("unshare");
+        command.args(["--user", "--map-root-user", "--net", "sh", "-c", script, "sh"]);
+        command.arg(process::binary()).env_remove("KONTIKI_BOOTSTRAP");
+        command
+    };
+    if !isolated("ip link set lo up").output().is_ok_and(|output| output.status.success()) {
+        println!("skipped: network namespaces or `ip` are not available");
+        return;
+    }
+    let directory = Scratch::new("dev-default");
+    succeeded(&isolated(KILL_FIRST_NODE).current_dir(directory.path()).output().unwrap());
 }

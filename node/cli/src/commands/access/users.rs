@@ -180,7 +180,10 @@ pub(in crate::commands) async fn run(
             let request = v1::CreateAccessKeyRequest { user: name.clone() };
             let v1::CreateAccessKeyResponse { id, secret } =
                 admin.create_access_key(request).await?;
-            let text = format!("access key: {id}\nsecret: {secret} (it is not shown again)");
+            if !json {
+                output::line(&format!("access key: {id}"))?;
+            }
+            let text = format!("secret: {secret} (it is not shown again)");
             say(json, &text, || json!({ "user": name, "id": id, "secret": secret }))
         }
         UserCommand::DeleteKey { name, id } => {
@@ -211,7 +214,10 @@ fn tell(
     if !made_up {
         return say(json, text, || json!({ "user": name }));
     }
-    let text = format!("{text}\npassword: {password} (it is not shown again)");
+    if !json {
+        output::line(text)?;
+    }
+    let text = format!("password: {password} (it is not shown again)");
     say(json, &text, || json!({ "user": name, "password": password }))
 }
 

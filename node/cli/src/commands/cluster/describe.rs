@@ -13,9 +13,10 @@ pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
         return output::json(&as_json(&about));
     }
     line(&format!(
-        "cluster {}, feature level {} (says node {}, version {})\n",
+        "cluster {}, feature level {} (says node {}, version {})",
         about.cluster_id, about.feature_level, about.answered_by, about.version
     ))?;
+    line("")?;
     let time_ms = about.health.as_ref().map_or(0, |health| health.time_ms);
     let nodes: Vec<_> = about.nodes.iter().map(|node| node_row(node, time_ms)).collect();
     let heads = ["NODE", "CLIENTS", "PEERS", "STATE", "REACHABLE", "SHARDS", "LEADS", "CLOCK"];

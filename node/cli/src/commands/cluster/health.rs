@@ -91,7 +91,9 @@ pub(super) fn show_problems(seen: &v1::DescribeClusterResponse) -> Result<(), Co
     for problem in &health.problems {
         let age = lasting(health.time_ms - problem.since_ms);
         let severity = severity(problem.severity());
-        line(&format!("\n{severity}: {} (for {age})\n  {}", problem.text, problem.advice))?;
+        line("")?;
+        line(&format!("{severity}: {} (for {age})", problem.text))?;
+        line(&format!("  {}", problem.advice))?;
     }
     Ok(())
 }

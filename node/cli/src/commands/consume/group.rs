@@ -7,6 +7,7 @@ use kontiki_client::{Begin, Client, Fetched, GroupConsumer, GroupEvent, GroupOpt
 
 use super::sink::Sink;
 use super::{ConsumeArgs, offsets, partitions};
+use crate::commands::position::Start;
 use crate::commands::{CommandError, output};
 
 /// Does it.
@@ -33,9 +34,9 @@ pub(super) async fn run(
 
 fn options(args: &ConsumeArgs, group: &str) -> Result<GroupOptions, CommandError> {
     let begin = match args.from() {
-        Position::Earliest => Begin::Earliest,
-        Position::Latest => Begin::Latest,
-        Position::Offset(_) | Position::Timestamp(_) => {
+        Start::At(Position::Earliest) => Begin::Earliest,
+        Start::At(Position::Latest) => Begin::Latest,
+        Start::At(Position::Offset(_) | Position::Timestamp(_)) | Start::Last(_) => {
             return Err(CommandError::usage(
                 "a group begins with earliest or latest where it has committed nothing; `kontiki \
                  group reset` sets it to an offset or a time",

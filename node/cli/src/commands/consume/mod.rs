@@ -4,12 +4,12 @@ mod group;
 pub(super) mod sink;
 
 use std::collections::HashMap;
-use std::path::PathBuf;
-use std::str::FromStr;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kontiki_client::{Client, Consumer, ConsumerOptions, Fetched, OutOfRange, Position, v1};
 
+use super::position::Start;
 use super::{CommandError, Globals, output};
 use sink::Sink;
 use v1::list_offsets_request::{Query, query::At};
@@ -17,37 +17,20 @@ use v1::list_offsets_request::{Query, query::At};
 /// Partitions that are asked about at once: the contract's limit.
 pub(super) const QUERIES_MAX: usize = 1_024;
 
-/// Where to begin.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct From(pub(super) Position);
-
-impl FromStr for From {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || "expected earliest, latest, an OFFSET, or @MILLISECONDS since 1970";
-        Ok(Self(match text {
-            "earliest" => Position::Earliest,
-            "latest" => Position::Latest,
-            _ => match text.strip_prefix('@') {
-                Some(ms) => Position::Timestamp(ms.parse().map_err(|_| wrong())?),
-                None => Position::Offset(text.parse().map_err(|_| wrong())?),
-            },
-        }))
-    }
-}
-
 /// Records to be read.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Values are written as they are, each with a newline; into a file without one. With --output json
-each record is a JSON object in one line. Ctrl-C ends it.
+each record is a JSON object in one line. On a terminal, control characters are escaped. Ctrl-C
+ends it.
 
 With --group, all who read with the same name share the partitions, and the next one goes on where
 the last one has ended. `kontiki group` shows groups, and sets where they go on.
 
 Examples:
   kontiki consume letters --from earliest --until-end
+  kontiki consume letters --from last:5 --until-end
+  kontiki consume letters --from 15m
   kontiki consume letters --partition 0 --from @1700000000000 --max-records 10 --output json
   kontiki consume letters --from earliest --until-end --output-file photo.tar
   kontiki consume letters --group archive
@@ -61,10 +44,12 @@ pub struct ConsumeArgs {
     /// The partitions; all by default
     #[arg(long, value_name = "NUMBER,...", value_delimiter = ',')]
     partition: Vec<u32>,
-    /// Where to begin: earliest, latest, an offset, or @ and milliseconds since 1970. By default
-    /// latest, with --until-end earliest
-    #[arg(long, value_name = "WHERE")]
-    from: Option<From>,
+    /// Where to begin: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
+    /// partition), a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC by default), a
+    /// duration ago (15m, 2h, 7d), or @ and milliseconds since 1970. By default latest, with
+    /// --until-end earliest
+    #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
+    from: Option<Start>,
     /// End after this many records
     #[arg(long, value_name = "NUMBER")]
     max_records: Option<u64>,
@@ -80,14 +65,29 @@ pub struct ConsumeArgs {
 }
 
 impl ConsumeArgs {
-    fn from(&self) -> Position {
+    fn from(&self) -> Start {
         let default = if self.until_end { Position::Earliest } else { Position::Latest };
-        self.from.map_or(default, |from| from.0)
+        self.from.unwrap_or(Start::At(default))
     }
+}
+
+/// Returns a hint if the output file is named like a format: in `kubectl`, `-o` selects the format.
+fn format_hint(path: &Path) -> Option<String> {
+    let name = path.to_str()?;
+    let formats = ["json", "jsonl", "yaml", "wide", "text", "human"];
+    formats.iter().any(|format| name.eq_ignore_ascii_case(format)).then(|| {
+        format!(
+            "warning: writing to a file named {name}, because -o is short for --output-file; use \
+             --output json to print JSON, or -o ./{name} to silence this warning"
+        )
+    })
 }
 
 /// Does it.
 pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), CommandError> {
+    if let Some(hint) = args.output_file.as_deref().and_then(format_hint) {
+        output::notice(&hint);
+    }
     let client = globals.client()?;
     if let Some(group) = &args.group {
         let mut sink = Sink::new(&args, globals.is_json())?;
@@ -104,7 +104,7 @@ pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), Comm
     let mut consumer = consumer(&client, &args)?;
     let mut left = args.max_records.unwrap_or(u64::MAX);
     let mut open = 0_usize;
-    for (partition, from) in starts(&client, &args, &partitions).await? {
+    for (partition, from) in starts(&client, &args, &partitions, &ends).await? {
         let is_over = ends.get(&partition).is_some_and(|end| *end <= from);
         if !is_over {
             consumer.assign(&args.topic, partition, Position::Offset(from)).await?;
@@ -132,10 +132,8 @@ pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), Comm
 
 fn consumer(client: &Client, args: &ConsumeArgs) -> Result<Consumer, CommandError> {
     // What was deleted since the start was looked up isn't asked for by anybody.
-    let on_out_of_range = match args.from() {
-        Position::Earliest => OutOfRange::Earliest,
-        Position::Latest | Position::Offset(_) | Position::Timestamp(_) => OutOfRange::Error,
-    };
+    let is_earliest = args.from() == Start::At(Position::Earliest);
+    let on_out_of_range = if is_earliest { OutOfRange::Earliest } else { OutOfRange::Error };
     Ok(client.consumer(ConsumerOptions { on_out_of_range, ..ConsumerOptions::default() })?)
 }
 
@@ -185,14 +183,15 @@ async fn starts(
     client: &Client,
     args: &ConsumeArgs,
     partitions: &[u32],
+    until: &HashMap<u32, u64>,
 ) -> Result<Vec<(u32, u64)>, CommandError> {
     let at = match args.from() {
-        Position::Offset(offset) => {
+        Start::At(Position::Offset(offset)) => {
             return Ok(partitions.iter().map(|partition| (*partition, offset)).collect());
         }
-        Position::Earliest => At::Earliest(true),
-        Position::Latest => At::Latest(true),
-        Position::Timestamp(ms) => At::TimestampMs(ms),
+        Start::At(Position::Earliest) | Start::Last(_) => At::Earliest(true),
+        Start::At(Position::Latest) => At::Latest(true),
+        Start::At(Position::Timestamp(ms)) => At::TimestampMs(ms),
     };
     let mut found = HashMap::new();
     if matches!(at, At::TimestampMs(_)) {
@@ -201,6 +200,17 @@ async fn starts(
         found = offsets(client, &args.topic, partitions, At::Latest(true)).await?;
     }
     found.extend(offsets(client, &args.topic, partitions, at).await?);
+    if let Start::Last(count) = args.from() {
+        // With --until-end, count back from the offsets at which reading stops.
+        let ends = match args.until_end {
+            true => until.clone(),
+            false => offsets(client, &args.topic, partitions, At::Latest(true)).await?,
+        };
+        for (partition, start) in &mut found {
+            let end = ends.get(partition).copied().unwrap_or(0);
+            *start = end.saturating_sub(count).max(*start);
+        }
+    }
     let mut starts: Vec<(u32, u64)> = found.into_iter().collect();
     starts.sort_unstable();
     Ok(starts)
@@ -239,14 +249,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_beginning_is_a_word_an_offset_or_a_time() {
-        let parsed = |text: &str| text.parse::<From>().map(|from| from.0);
-        assert_eq!(parsed("earliest"), Ok(Position::Earliest));
-        assert_eq!(parsed("latest"), Ok(Position::Latest));
-        assert_eq!(parsed("17"), Ok(Position::Offset(17)));
-        assert_eq!(parsed("@-5"), Ok(Position::Timestamp(-5)));
-        for wrong in ["", "first", "-1", "@", "@x"] {
-            assert!(parsed(wrong).is_err(), "{wrong}");
+    fn only_a_bare_format_name_gets_a_hint() {
+        assert!(format_hint(Path::new("json")).unwrap().contains("--output json"));
+        for name in ["./json", "records.json", "photo.tar"] {
+            assert_eq!(format_hint(Path::new(name)), None, "{name}");
         }
     }
 }

@@ -1,14 +1,15 @@
 //! Where records are written, and how.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal as _, Write};
 
 use kontiki_client::ConsumedRecord;
+use kontiki_text::{escape, escape_multiline};
 use serde_json::{Map, Value};
 
 use super::ConsumeArgs;
 use crate::commands::CommandError;
-use crate::commands::output::put_bytes;
+use crate::commands::output::{json_line, put_bytes};
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -19,8 +20,17 @@ pub(in crate::commands) enum Form {
     Bytes,
     /// Values, each with a newline, with the key in front if there is a separator.
     Lines(Option<String>),
+    /// Like `Lines`, with control characters escaped except for line feeds and tabs in values.
+    Terminal(Option<String>),
     /// One JSON object a line.
     Json,
+}
+
+impl Form {
+    /// Returns the form for lines on standard output: escaped only if it is a terminal.
+    pub(in crate::commands) fn for_stdout(separator: Option<String>) -> Self {
+        if io::stdout().is_terminal() { Self::Terminal(separator) } else { Self::Lines(separator) }
+    }
 }
 
 /// See the module.
@@ -47,7 +57,7 @@ impl Sink {
         let form = match (json, &file) {
             (true, _) => Form::Json,
             (false, Some(_)) => Form::Bytes,
-            (false, None) => Form::Lines(args.key_separator.clone()),
+            (false, None) => Form::for_stdout(args.key_separator.clone()),
         };
         Ok(Self { form, out: BufWriter::with_capacity(BUFFER_BYTES, out), file })
     }
@@ -110,10 +120,13 @@ pub(in crate::commands) fn write(
             out.write_all(value)?;
             out.write_all(b"\n")
         }
-        Form::Json => {
-            serde_json::to_writer(&mut *out, &json(topic, partition, record))?;
-            out.write_all(b"\n")
+        Form::Terminal(separator) => {
+            if let Some(separator) = separator {
+                write!(out, "{}{separator}", escape(record.key.as_deref().unwrap_or_default()))?;
+            }
+            writeln!(out, "{}", escape_multiline(value))
         }
+        Form::Json => json_line(out, &json(topic, partition, record)),
     }
 }
 
@@ -165,5 +178,19 @@ mod tests {
         assert_eq!(object["value_base64"], "/w==");
         assert_eq!((&object["key"], &object["offset"]), (&Value::Null, &Value::from(5)));
         assert_eq!(object["headers"][0]["value"], "x");
+    }
+
+    #[test]
+    fn records_are_escaped_only_for_a_terminal() {
+        let record = ConsumedRecord {
+            offset: 0,
+            timestamp_ms: 0,
+            key: Some("k\n".into()),
+            value: Some("\x1b[2J\nv".into()),
+            headers: Vec::new(),
+        };
+        let tab = || Some("\t".to_owned());
+        assert_eq!(written(&Form::Lines(tab()), &record), "k\n\t\x1b[2J\nv\n");
+        assert_eq!(written(&Form::Terminal(tab()), &record), "k\\n\t\\x1b[2J\nv\n");
     }
 }

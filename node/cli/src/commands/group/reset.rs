@@ -9,7 +9,8 @@ use kontiki_client::{Admin, Client, Error, Position, v1};
 use serde_json::{Value, json};
 
 use super::describe;
-use crate::commands::consume::{From, QUERIES_MAX};
+use crate::commands::consume::QUERIES_MAX;
+use crate::commands::position::Start;
 use crate::commands::{CommandError, output};
 
 /// Offsets in one request: the contract's limit.
@@ -22,7 +23,7 @@ Every member has to end before. Offsets that are not there become the nearest on
 
 Examples:
   kontiki group reset billing --from earliest --dry-run
-  kontiki group reset billing --from @1700000000000 --topic orders --partition 0,1
+  kontiki group reset billing --from 2026-01-31T12:00:00Z --topic orders --partition 0,1
   kontiki group reset billing --by -100
   kontiki group describe billing --output json > before.json
   kontiki group reset billing --from-file before.json")]
@@ -30,9 +31,11 @@ Examples:
 pub struct ResetArgs {
     /// The group
     group: String,
-    /// Where to go on: earliest, latest, an offset, or @ and milliseconds since 1970
-    #[arg(long, value_name = "WHERE", group = "where")]
-    from: Option<From>,
+    /// Where to go on: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
+    /// partition), a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC by default), a
+    /// duration ago (15m, 2h, 7d), or @ and milliseconds since 1970
+    #[arg(long, value_name = "WHERE", allow_hyphen_values = true, group = "where")]
+    from: Option<Start>,
     /// Go on by so many records later, or with a minus earlier
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true, group = "where")]
     by: Option<i64>,
@@ -124,9 +127,9 @@ async fn wanted(
     let asked: BTreeMap<Place, Option<u64>> = match &args.from_file {
         Some(path) => {
             let name = path.display();
-            let text = std::fs::read_to_string(path)
+            let bytes = std::fs::read(path)
                 .map_err(|error| CommandError::usage(format!("{name} can't be read: {error}")))?;
-            read(&text).map_err(|error| CommandError::usage(format!("{name}: {error}")))?
+            read(&bytes).map_err(|error| CommandError::usage(format!("{name}: {error}")))?
         }
         None => places(client, args, former).await?.into_iter().map(|at| (at, None)).collect(),
     };
@@ -135,16 +138,19 @@ async fn wanted(
         find(client, &places, At::Earliest(true)).await?,
         find(client, &places, At::Latest(true)).await?,
     );
-    let found = match args.from.map(|from| from.0) {
-        Some(Position::Earliest) => Some(starts.clone()),
-        Some(Position::Timestamp(ms)) => Some(find(client, &places, At::TimestampMs(ms)).await?),
-        Some(Position::Latest | Position::Offset(_)) | None => None,
+    let found = match args.from {
+        Some(Start::At(Position::Earliest)) => Some(starts.clone()),
+        Some(Start::At(Position::Timestamp(ms))) => {
+            Some(find(client, &places, At::TimestampMs(ms)).await?)
+        }
+        Some(Start::At(Position::Latest | Position::Offset(_)) | Start::Last(_)) | None => None,
     };
     let offset = |(place, said): (Place, Option<u64>)| {
         let start = starts.get(&place).copied().unwrap_or(0);
         let end = ends.get(&place).copied().unwrap_or(start).max(start);
         let offset = match (&args.from, args.by) {
-            (Some(From(Position::Offset(offset))), _) => *offset,
+            (Some(Start::At(Position::Offset(offset))), _) => *offset,
+            (Some(Start::Last(count)), _) => end.saturating_sub(*count),
             (Some(_), _) => {
                 found.as_ref().and_then(|found| found.get(&place)).map_or(end, |at| *at)
             }
@@ -217,9 +223,10 @@ async fn find(
 }
 
 /// Partitions with their offsets: a list, or what `group describe` has among other things.
-fn read(text: &str) -> Result<BTreeMap<Place, Option<u64>>, String> {
+fn read(bytes: &[u8]) -> Result<BTreeMap<Place, Option<u64>>, String> {
+    let text = kontiki_text::decode(bytes)?;
     let document: Value =
-        serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
+        serde_json::from_str(&text).map_err(|error| format!("it is no JSON: {error}"))?;
     let list = document.get("partitions").unwrap_or(&document).as_array();
     let list = list.ok_or("expected a list of partitions")?;
     let place = |one: &Value| {
@@ -248,10 +255,14 @@ mod tests {
         };
         let text = super::super::shown("g", &described).to_string();
         let expected = BTreeMap::from([(("t".to_owned(), 3), Some(7))]);
-        assert_eq!(read(&text), Ok(expected.clone()));
-        assert_eq!(read(r#"[{"topic": "t", "partition": 3, "offset": 7}]"#), Ok(expected));
+        assert_eq!(read(text.as_bytes()), Ok(expected.clone()));
+        let marked = format!("\u{feff}{text}");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(read(marked.as_bytes()), Ok(expected.clone()));
+        assert_eq!(read(&utf16), Ok(expected.clone()));
+        assert_eq!(read(br#"[{"topic": "t", "partition": 3, "offset": 7}]"#), Ok(expected));
         for wrong in ["", "{}", r#"[{"topic": "t", "partition": 3}]"#] {
-            assert!(read(wrong).is_err(), "{wrong}");
+            assert!(read(wrong.as_bytes()).is_err(), "{wrong}");
         }
     }
 }

@@ -81,7 +81,7 @@ impl Sender {
     /// Waits for everything, and says what was written.
     pub(super) async fn finish(mut self, json: bool) -> Result<(), CommandError> {
         self.settle_all().await?;
-        if json { output::json(&self.json()) } else { line(&self.text()) }
+        if json { output::json(&self.json()) } else { self.text().lines().try_for_each(line) }
     }
 
     /// Waits for everything that was sent before something else went wrong, and adds to that how
