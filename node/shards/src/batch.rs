@@ -1,9 +1,9 @@
 //! Record batches: of the node's own making, and what the state machines have to know of any.
 
 use bytes::Bytes;
+use kontiki_records::{Batch, BatchBuilder, Compression, Header, Limits, TimestampType};
 use kontiki_state::partition::{Attributes, BatchHeader, ProducerEpoch, ProducerStamp, Sequence};
 use kontiki_state::settings::{self, Settings};
-use kontiki_records::{Batch, BatchBuilder, Compression, Header, Limits, TimestampType};
 use kontiki_storage::id::ProducerId;
 
 use crate::error::{Code, Error};
@@ -95,7 +95,7 @@ pub fn too_large(error: Error, settings: &Settings) -> Error {
         return error;
     }
     let detail = format!(
-        "{}; the topic's message_bytes_max is {}: send fewer records at a time, or raise it",
+        "{}; message_bytes_max is {}: send fewer records at a time, or raise it",
         error.detail, settings.message_bytes_max
     );
     Error { detail, ..error }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use kontiki_proto::node::Failure;
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{FeatureLevel, FeatureRange, NodeState, PlacementVersion};
 use kontiki_state::partition::{ProducerEpoch, Sequence};
 use kontiki_state::rejection::{BatchFault, Policy, TopicNameFault};
 use kontiki_state::settings::{Compression, SettingName};
-use kontiki_proto::node::Failure;
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, ReplicaId, ShardId, TopicId};
 
 use super::*;
@@ -121,7 +121,12 @@ fn every_refusal_keeps_its_code_and_words_and_has_its_kind() {
         assert_eq!(error.kind, kind, "{rejection:?}");
         assert_eq!(error.code, Code(rejection.code().into()));
         assert!(error.code < Code::INVALID_FIELD, "{rejection:?} has a code of the broker");
-        assert_eq!(error.detail, rejection.to_string());
+        if [103, 224, 226, 228].contains(&error.code.0) {
+            // These apply to queues as well.
+            assert_eq!(error.detail.contains("topic"), error.detail.contains("queue"), "{error}");
+        } else {
+            assert_eq!(error.detail, rejection.to_string());
+        }
         assert_eq!((error.leader, error.retry_after_ms), (None, 0));
         assert!(codes.insert(rejection.code()), "{rejection:?} is in the tables twice");
     }

@@ -71,3 +71,55 @@ async fn a_list_says_how_many_messages_are_where() {
     let (queues, more) = node.broker.list_queues(rest).await.expect("it is listed");
     assert_eq!((queues.len(), queues[0].counts, more), (1, None, false));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_name_in_use_is_reported_with_its_owner() {
+    let node = node().await;
+    node.create_queue("q", &[]).await;
+    node.create("t", 1, Overrides::default()).await;
+    for (name, as_queue, if_not_exists, expected) in [
+        ("q", true, false, "queue q exists: "),
+        ("t", false, false, "topic t exists: "),
+        ("t", true, false, "topic t exists, and a queue cannot"),
+        ("t", true, true, "topic t exists, and a queue cannot"),
+        ("q", false, false, "queue q exists, and a topic cannot"),
+        ("q", false, true, "queue q exists, and a topic cannot"),
+    ] {
+        let (name, settings, validate_only) = (name.to_owned(), BTreeMap::new(), false);
+        let error = if as_queue {
+            let create =
+                crate::queues::Create { queue: name, settings, validate_only, if_not_exists };
+            node.broker.create_queue(create).await.expect_err("the name is in use")
+        } else {
+            let create = kontiki_topics::Create {
+                topic: name,
+                partitions: 1,
+                settings,
+                validate_only,
+                if_not_exists,
+                queue: None,
+            };
+            node.broker.create_topic(create).await.expect_err("the name is in use")
+        };
+        assert_eq!((error.kind, error.code), (Kind::Exists, Code(220)));
+        assert!(error.detail.starts_with(expected), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn errors_about_a_queue_do_not_call_it_a_topic() {
+    let node = node().await;
+    node.create_queue("q", &[]).await;
+    let broker = &node.broker;
+    let set = || BTreeMap::from([("message_bytes_max".to_owned(), "1".to_owned())]);
+    let errors = [
+        broker.alter_queue("q", set(), Vec::new(), false).await.expect_err("the value is too low"),
+        broker.alter_queue("none", set(), Vec::new(), false).await.expect_err("no such queue"),
+        broker.delete_queue("none").await.expect_err("no such queue"),
+        broker.add_partitions("q", 1, false).await.expect_err("a queue has one partition"),
+        broker.add_partitions("q", 2, false).await.expect_err("a queue has one partition"),
+    ];
+    for error in errors {
+        assert!(!error.detail.contains("topic"), "{error}");
+    }
+}

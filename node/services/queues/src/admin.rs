@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_state::catalog::{AlterTopic, Topic};
-use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_shards::wire::{QueueCounts, Request, Response};
 use kontiki_shards::{Code, Error, Kind, Place};
+use kontiki_state::catalog::{AlterTopic, Topic};
+use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use kontiki_topics::queue_settings as settings;
 
@@ -238,7 +238,7 @@ impl Queues {
     pub async fn delete_queue(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let id = self.known_queue(name).await?.topic.topic;
         let deleted = self.topics.delete_of(id, name, self.node.default_deadline()).await;
-        deleted.map_err(|error| of_queue(name, error))
+        deleted.map_err(|error| if error.kind == Kind::NotFound { unknown(name) } else { error })
     }
 
     /// Removes the messages that wait in a queue now, scheduled ones included; those in flight

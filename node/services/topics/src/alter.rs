@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_shards::{Code, Error, Kind, Repeat};
 use kontiki_state::catalog::{AlterTopic, Command, Reply, Topic};
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::Settings;
-use kontiki_shards::{Code, Error, Kind, Repeat};
 use tokio::time::Instant;
 
 use crate::create::unexpected;
-use crate::{Topics, no_queue, of_topic, settings};
+use crate::entity::Entity;
+use crate::{Topics, no_queue, settings};
 
 impl Topics {
     /// Changes settings of a topic; returns all of them, as they are in force then (or would be,
@@ -55,16 +56,17 @@ impl Topics {
         deadline: Instant,
     ) -> Result<Option<Settings>, Error> {
         let (node, queue) = (&self.node, alter.queue.clone().map(QueueSettings::without_labels));
+        let entity = Entity::new(queue.is_some());
         let command = Command::AlterTopic(alter);
         let asked = node.propose_to_catalog(command, Repeat::IfNotDone, deadline).await;
-        let reply = asked.done().map_err(|error| of_topic(name, error))?;
+        let reply = asked.done().map_err(|error| entity.named(name, error))?;
         if reply == Reply::Valid {
             return Ok(None);
         }
         let Reply::TopicAltered { settings_version, settings, partitions } = reply else {
             return Err(unexpected(name));
         };
-        let told = self.tell_partitions(name, partitions, deadline, |at| {
+        let told = self.tell_partitions(entity, name, partitions, deadline, |at| {
             let (partition, settings, queue) = (at.partition, settings.clone(), queue.clone());
             partition::Command::UpdateSettings { partition, settings, settings_version, queue }
         });

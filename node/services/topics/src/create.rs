@@ -1,5 +1,6 @@
 //! Creates a topic, or gives it more partitions: in the catalog, then on the shards.
 
+use kontiki_shards::{Asked, Code, Error, Kind, Repeat};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Command, CreateTopic, PartitionPlacement, Reply, RequestId, Topic, validate_new,
@@ -7,11 +8,11 @@ use kontiki_state::catalog::{
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::Settings;
-use kontiki_shards::{Asked, Code, Error, Kind, Repeat};
 use kontiki_storage::id::TopicId;
 use tokio::time::Instant;
 
-use crate::{Create, Topics, of_topic, settings};
+use crate::entity::Entity;
+use crate::{Create, Topics, settings};
 
 /// The version that the settings of a new topic have.
 const FIRST_SETTINGS: u64 = 1;
@@ -45,7 +46,9 @@ impl Topics {
     /// It exists, a name or setting that can't be, a limit, or the catalog can't be asked.
     pub async fn create_topic(&self, create: Create) -> Result<(u64, u32), Error> {
         let node = &self.node;
-        validate_new(&create.topic, create.queue.as_ref(), node.feature_level())?;
+        let entity = Entity::new(create.queue.is_some());
+        validate_new(&create.topic, create.queue.as_ref(), node.feature_level())
+            .map_err(|rejection| entity.relabel(rejection.into()))?;
         let partitions = create.partitions.max(1);
         let deadline = node.default_deadline();
         let request = RequestId(node.random());
@@ -69,12 +72,16 @@ impl Topics {
             Err(error) if create.if_not_exists && is_topic_exists(&error) => {
                 self.existing(&create.topic, partitions, create.queue.as_ref(), deadline).await?
             }
+            Err(error) if is_topic_exists(&error) => {
+                let owner = node.catalog.look(|it| it.topic_named(&create.topic).map(Entity::of));
+                return Err(entity.name_in_use(&create.topic, owner, error));
+            }
             Err(error) if error.kind == Kind::Unknown => {
                 // It may have been done before the leader was lost.
                 let found = self.created_by(request, &create.topic, deadline).await;
                 found.ok_or(error)?
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(entity.relabel(error)),
         };
         let topic = planned.topic.0;
         if !create.validate_only {
@@ -97,11 +104,12 @@ impl Topics {
         let node = &self.node;
         let deadline = node.default_deadline();
         let look = |topic: &kontiki_state::catalog::Topic| {
-            (topic.topic, topic.partitions.len(), topic.settings_version)
+            (topic.topic, Entity::of(topic), topic.partitions.len(), topic.settings_version)
         };
-        let (id, before, settings_version) = node.known_topic(topic, deadline, look).await?;
+        let (id, entity, before, settings_version) =
+            node.known_topic(topic, deadline, look).await?;
         if total as usize == before {
-            let expected = format!("more than the {before} that topic {topic} has");
+            let expected = format!("more than the {before} that {entity} {topic} has");
             return Err(Error::invalid("partitions", total, &expected));
         }
         let command = Command::AddPartitions { topic: id, total, validate_only };
@@ -112,7 +120,7 @@ impl Topics {
                 // An earlier attempt may have added them, and somebody else more since.
                 return Error::outcome_unknown("the catalog");
             }
-            of_topic(topic, error)
+            entity.named(topic, error)
         })?;
         if reply == Reply::Valid {
             return Ok(total);
@@ -162,11 +170,14 @@ impl Topics {
         }
         let exists = Rejection::TopicExists { name: name.to_owned(), topic: planned.topic };
         let mut error = Error::from(exists);
+        let (entity, owner) = (Entity::new(queue.is_some()), Entity::new(planned.queue.is_some()));
+        if entity != owner {
+            return Err(entity.name_in_use(name, Some(owner), error));
+        }
         if !same {
-            let what =
-                if planned.queue.is_some() { "a queue with other settings" } else { "a log" };
-            error.detail =
-                format!("{name} exists, and is {what}: choose another name, or alter it");
+            error.detail = format!(
+                "queue {name} exists with other settings: choose another name, or alter it"
+            );
             return Err(error);
         }
         error.detail = format!(
@@ -184,7 +195,7 @@ impl Topics {
         deadline: Instant,
     ) -> Result<(), Error> {
         let Planned { topic, partitions, settings, settings_version, queue } = planned;
-        let level = self.node.shard_level();
+        let (entity, level) = (Entity::new(queue.is_some()), self.node.shard_level());
         let command = |at: PartitionPlacement| partition::Command::CreatePartition {
             partition: at.partition,
             topic,
@@ -193,12 +204,12 @@ impl Topics {
             queue: queue.clone().map(QueueSettings::without_labels),
             level,
         };
-        let made = self.tell_partitions(name, partitions, deadline, command);
+        let made = self.tell_partitions(entity, name, partitions, deadline, command);
         let (made, ()) = tokio::join!(made, self.node.catalog_everywhere());
         made.map_err(|error| {
             let detail = format!(
-                "topic {name} is in the catalog, but not all of its partitions are made yet; they \
-                 are made in the background: {}",
+                "{entity} {name} is in the catalog, but not all of its partitions are made yet; \
+                 they are made in the background: {}",
                 error.detail
             );
             // What was asked for is in the catalog: it is not "surely not done".
@@ -213,6 +224,6 @@ fn is_topic_exists(error: &Error) -> bool {
 }
 
 /// The catalog has said something that is no answer to what it was asked.
-pub(crate) fn unexpected(topic: &str) -> Error {
-    Error::internal(format!("topic {topic}: the catalog's answer is that to another question"))
+pub(crate) fn unexpected(name: &str) -> Error {
+    Error::internal(format!("{name}: the catalog's answer is that to another question"))
 }

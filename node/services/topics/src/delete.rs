@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
+use kontiki_shards::{Asked, Code, Error, Repeat};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{Command, PartitionPlacement, Reply, Topic};
-use kontiki_shards::{Asked, Code, Error, Repeat};
 use kontiki_storage::id::TopicId;
 use tokio::time::Instant;
 
 use crate::create::unexpected;
-use crate::{Topics, drain, no_queue, of_topic};
+use crate::entity::Entity;
+use crate::{Topics, drain, no_queue};
 
 impl Topics {
     /// Deletes a topic; when it returns, its name is free.
@@ -38,6 +39,7 @@ impl Topics {
         topic: &str,
         deadline: Instant,
     ) -> Result<(), Error> {
+        let entity = self.node.catalog.look(|it| it.topic(id).map_or(Entity::Topic, Entity::of));
         let command = Command::DeleteTopic { topic: id };
         let Asked { outcome, maybe_before } =
             self.node.propose_to_catalog(command, Repeat::Always, deadline).await;
@@ -47,7 +49,7 @@ impl Topics {
             Ok(_) => return Err(unexpected(topic)),
             // An earlier attempt has deleted it, and nothing of it is left.
             Err(error) if maybe_before && error.code == forgotten => Vec::new(),
-            Err(error) => return Err(of_topic(topic, error)),
+            Err(error) => return Err(entity.named(topic, error)),
         };
         tokio::join!(self.close_partitions(partitions), self.node.catalog_everywhere());
         Ok(())

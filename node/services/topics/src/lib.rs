@@ -8,6 +8,7 @@
 //! * [`settings`], [`queue_settings`], `error_classes`: settings as texts
 //! * [`metadata`]: nodes, topics, partitions and who leads them
 //! * `drain`: deleted queues that still hand over messages
+//! * `entity`: words errors for a topic or for a queue
 //! * `forget`: the last rows that refer to deleted partitions
 //! * `sizes`: what is in partitions
 //! * `reconcile`: partitions become what the catalog says; `retention`: records leave
@@ -20,6 +21,7 @@ mod create;
 mod delete;
 mod describe;
 mod drain;
+mod entity;
 mod error_classes;
 mod forget;
 mod list;
@@ -34,15 +36,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
-use kontiki_state::catalog::{PartitionPlacement, Topic};
-use kontiki_state::queue::QueueSettings;
-use kontiki_state::{Rejection, partition};
 use kontiki_shards::reading::{Answer, Reading};
 use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_state::catalog::{PartitionPlacement, Topic};
+use kontiki_state::partition;
+use kontiki_state::queue::QueueSettings;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
+use crate::entity::Entity;
 pub use crate::list::Visible;
 use crate::metadata::PartitionInfo;
 pub use crate::sizes::Stored;
@@ -160,7 +163,8 @@ impl Topics {
     /// fails.
     async fn tell_partitions(
         &self,
-        topic: &str,
+        entity: Entity,
+        name: &str,
         partitions: Vec<PartitionPlacement>,
         deadline: Instant,
         command: impl Fn(PartitionPlacement) -> partition::Command,
@@ -169,7 +173,7 @@ impl Topics {
             let command = command(at);
             async move {
                 let told = self.node.propose_to_partition(at.shard, command, deadline).await;
-                told.map(drop).map_err(|error| of_topic(topic, error))
+                told.map(drop).map_err(|error| entity.named(name, error))
             }
         });
         let mut told = iter(told).buffer_unordered(self.node.options.topics.partitions_at_once);
@@ -186,36 +190,4 @@ fn no_queue(topic: &Topic, do_this: &str) -> Result<(), Error> {
     let name = &topic.name;
     let detail = format!("{name} is a queue and not a topic: {do_this}, or name a topic");
     Err(Error::new(Kind::Invalid, Code::NOT_A_TOPIC, detail))
-}
-
-/// A failure in words of the caller, who knows topics by name.
-#[must_use]
-pub fn of_topic(name: &str, error: Error) -> Error {
-    let gone = [
-        Rejection::UnknownTopic { topic: kontiki_storage::id::TopicId(0) }.code(),
-        Rejection::PartitionDeleted { partition: kontiki_storage::id::PartitionId(0) }.code(),
-    ];
-    if error.kind == Kind::NotFound && gone.iter().any(|code| error.code == Code((*code).into())) {
-        return Error::unknown_topic(name);
-    }
-    error.about(format_args!("topic {name}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_gone_is_told_by_its_name() {
-        let topic = kontiki_storage::id::TopicId(4);
-        let gone = of_topic("a", Rejection::UnknownTopic { topic }.into());
-        assert_eq!(gone, Error::unknown_topic("a"));
-        let partition = kontiki_storage::id::PartitionId(4);
-        let gone = of_topic("a", Rejection::PartitionDeleted { partition }.into());
-        assert_eq!(gone, Error::unknown_topic("a"));
-        let falls = Rejection::PartitionsFall { topic, partitions: 2, asked: 1 };
-        let error = of_topic("a", falls.into());
-        assert_eq!(error.kind, Kind::Invalid);
-        assert!(error.detail.starts_with("topic a: "), "{error}");
-    }
 }

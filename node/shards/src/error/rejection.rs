@@ -8,7 +8,35 @@ use super::{Code, Error, Kind};
 impl From<Rejection> for Error {
     fn from(rejection: Rejection) -> Self {
         let code = Code(rejection.code().into());
-        Self::new(kind(&rejection), code, rejection.to_string())
+        Self::new(kind(&rejection), code, detail(&rejection))
+    }
+}
+
+/// Returns the text of a rejection. The state machines call every queue a topic, so rejections that
+/// apply to both get a text that fits both.
+fn detail(rejection: &Rejection) -> String {
+    if let Rejection::TopicsLimit { topics, topics_max } = rejection {
+        format!(
+            "the cluster has {topics} topics and queues, and topics_max is {topics_max}: delete \
+             some (a deleted one counts until it is purged) or raise the limit"
+        )
+    } else if let Rejection::PartitionsLimit { asked, partitions, partitions_max } = rejection {
+        format!(
+            "{asked} more partitions, in addition to {partitions}, are more than partitions_max \
+             {partitions_max} (a queue counts as one): delete topics or queues, or raise the limit"
+        )
+    } else if let Rejection::SettingsChanged { current, expected, .. } = rejection {
+        format!(
+            "the settings were changed concurrently (version {current}, expected {expected}): \
+             read them again and retry"
+        )
+    } else if let Rejection::RecordTooLarge { partition, bytes, bytes_max } = rejection {
+        format!(
+            "a batch of {bytes} bytes for partition {partition} is larger than message_bytes_max \
+             {bytes_max}: send smaller batches, or raise message_bytes_max"
+        )
+    } else {
+        rejection.to_string()
     }
 }
 
