@@ -3,7 +3,6 @@
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_groups::admin::Listed;
 use kontiki_groups::coordinator::{
     Answer, Ask, Committer, Described, Description, Heartbeat, Reader, Subscription,
@@ -11,6 +10,7 @@ use kontiki_groups::coordinator::{
 use kontiki_groups::membership::{Join, Membership};
 use kontiki_groups::offsets::{Lag, Offset, Position};
 use kontiki_shards::{Error, Kind as ErrorKind, Routing};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
 
 use crate::counts::Verb;
@@ -170,8 +170,8 @@ impl Session {
         call.all_done(done)
     }
 
-    /// How far a group is behind, wherever it has committed anything after this partition, a page;
-    /// and whether more follow.
+    /// Returns a page of a group's lag in the partitions after `after`, and whether more follow.
+    /// Covers the partitions with a committed offset and those that members subscribe to.
     ///
     /// # Errors
     /// Its leader can't be asked.

@@ -55,9 +55,9 @@ async fn a_group_shares_partitions_and_knows_how_far_it_has_come() {
 
     let (lag, more) = node.broker.group_lag("billing", None).await.expect("it is known");
     assert!(!more);
-    assert_eq!(lag.len(), 1);
-    assert_eq!((lag[0].position.partition, lag[0].records()), (1, Some(2)));
-    assert!(lag[0].oldest_ms.is_some());
+    let records: Vec<_> = lag.iter().map(|lag| (lag.position.partition, lag.records())).collect();
+    assert_eq!(records, [(0, Some(0)), (1, Some(2)), (2, Some(0)), (3, Some(0))]);
+    assert!(lag[1].oldest_ms.is_some());
 
     let wanted = vec![("orders".to_owned(), 0), ("orders".to_owned(), 1)];
     let positions = node.broker.committed_offsets("billing", Some(wanted), HERE).await;
@@ -85,6 +85,23 @@ async fn a_group_shares_partitions_and_knows_how_far_it_has_come() {
     let gone = node.broker.describe_group("billing", HERE).await;
     assert_eq!(gone.map_err(|error| error.code), Err(Code::UNKNOWN_GROUP));
     assert!(node.broker.list_groups("", 0).await.expect("there is none").groups.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_never_committed_lags_by_all_records() {
+    let node = node().await;
+    node.create("orders", 2, Overrides::default()).await;
+    node.produce("orders", 1, vec![record(b"a"), record(b"b")]).await.expect("the topic exists");
+    let ann = beat(&node, joins()).await.expect("the group accepts members");
+    let (lag, _) = node.broker.group_lag("billing", None).await.expect("the group exists");
+    assert!(lag.iter().all(|lag| lag.position.committed.is_none()));
+    assert_eq!(lag.iter().map(|lag| lag.records()).collect::<Vec<_>>(), [Some(0), Some(2)]);
+    let gauge = "broker_group_behind_records{group=\"billing\"}";
+    eventually("the gauge has the lag", || node.shown(gauge) == Some(2)).await;
+
+    let leaves = Heartbeat { member: ann.member, epoch: Heartbeat::LEAVES, ..joins() };
+    beat(&node, leaves).await.expect("a member may leave");
+    eventually("unknown lag has no gauge", || node.shown(gauge).is_none()).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -211,7 +211,9 @@ impl Coordinator {
         Ok(())
     }
 
-    fn describe(&self) -> Description {
+    /// Returns the group's state and members.
+    #[must_use]
+    pub fn describe(&self) -> Description {
         let epoch = self.epoch;
         match &self.members {
             Members::Nobody => Description {

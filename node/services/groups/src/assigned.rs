@@ -1,11 +1,12 @@
 //! Which partitions a member has, by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_coordinator::Described;
+use kontiki_coordinator::{Described, Description};
 use kontiki_storage::id::TopicId;
 
 use crate::Groups;
+use crate::offsets::Position;
 
 impl Groups {
     /// The partitions of a member. Where one of the members shares them out, they are what it has
@@ -28,6 +29,52 @@ impl Groups {
             named.collect()
         })
     }
+
+    /// Adds a position without an offset for each partition that the group's members subscribe to
+    /// and that is not among `positions`.
+    pub(crate) fn add_uncommitted(&self, group: &Description, positions: &mut Vec<Position>) {
+        // Other protocol types, such as that of Kafka Connect, have metadata in other formats.
+        if group.protocol_type != "consumer" {
+            return;
+        }
+        let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
+        for member in &group.members {
+            names.extend(member.subscription.topics.iter().map(String::as_str));
+            names.extend(subscribed(&member.metadata).unwrap_or_default());
+            // The topics that match a pattern.
+            ids.extend(member.target.0.iter().map(|at| at.topic));
+        }
+        let counts: BTreeMap<String, usize> = self.node.catalog.look(|catalog| {
+            let named = names.iter().filter_map(|name| catalog.topic_named(name));
+            let topics = named.chain(ids.iter().filter_map(|id| catalog.topic(*id)));
+            let topics = topics.filter(|topic| topic.is_active() && topic.queue.is_none());
+            topics.map(|topic| (topic.name.clone(), topic.partitions.len())).collect()
+        });
+        let known: BTreeSet<(&str, u32)> =
+            positions.iter().map(|one| (one.topic.as_str(), one.partition)).collect();
+        let mut uncommitted = Vec::new();
+        for (topic, count) in &counts {
+            for partition in (0..u32::MAX).take(*count) {
+                if !known.contains(&(topic.as_str(), partition)) {
+                    uncommitted.push(Position { topic: topic.clone(), partition, committed: None });
+                }
+            }
+        }
+        positions.extend(uncommitted);
+    }
+}
+
+/// Returns the topics in a `ConsumerProtocolSubscription` of Kafka's protocol, of any version.
+fn subscribed(mut bytes: &[u8]) -> Option<Vec<&str>> {
+    take::<2>(&mut bytes)?;
+    (0..u32::from_be_bytes(take(&mut bytes)?)).map(|_| take_string(&mut bytes)).collect()
+}
+
+fn take_string<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
+    let length = usize::from(u16::from_be_bytes(take(bytes)?));
+    let (text, rest) = bytes.split_at_checked(length)?;
+    *bytes = rest;
+    std::str::from_utf8(text).ok()
 }
 
 /// `ConsumerProtocolAssignment` of Kafka's protocol, of any version: a version, topics with their
@@ -36,10 +83,7 @@ fn assigned(mut bytes: &[u8]) -> Option<Vec<(String, u32)>> {
     take::<2>(&mut bytes)?;
     let mut partitions = Vec::new();
     for _ in 0..u32::from_be_bytes(take(&mut bytes)?) {
-        let length = usize::from(u16::from_be_bytes(take(&mut bytes)?));
-        let (topic, rest) = bytes.split_at_checked(length)?;
-        bytes = rest;
-        let topic = std::str::from_utf8(topic).ok()?;
+        let topic = take_string(&mut bytes)?;
         for _ in 0..u32::from_be_bytes(take(&mut bytes)?) {
             partitions.push((topic.to_owned(), u32::from_be_bytes(take(&mut bytes)?)));
         }
@@ -57,6 +101,15 @@ fn take<const COUNT: usize>(bytes: &mut &[u8]) -> Option<[u8; COUNT]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_topics_of_a_classic_subscription_are_decoded() {
+        let bytes = b"\0\x03\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff";
+        assert_eq!(subscribed(bytes), Some(vec!["a", "bc"]));
+        for invalid in [&b""[..], b"\0\x01\xff\xff\xff\xff", b"\0\x01\0\0\0\x01\xff\xffx"] {
+            assert_eq!(subscribed(invalid), None);
+        }
+    }
 
     #[test]
     fn what_kafkas_consumers_say_is_understood_and_other_things_are_not() {

@@ -10,11 +10,12 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use kontiki_state::group::read;
+use kontiki_coordinator::{Coordinator, Limits};
 use kontiki_log::offsets::{At, Query};
 use kontiki_raft::Shard;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Routing, leads};
+use kontiki_state::group::read;
 use kontiki_storage::id::ShardId;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
@@ -117,24 +118,32 @@ async fn of_shard(
     let mut positions: Vec<(String, Position)> = Vec::new();
     let id = shard.id();
     let names: Vec<&String> = names.iter().filter(|key| key.0 == id).map(|key| &key.1).collect();
-    for name in names {
-        let (head, committed) = {
+    for (number, name) in (1_usize..).zip(names) {
+        if number.is_multiple_of(PAGE) {
+            tokio::task::yield_now().await;
+        }
+        let (head, members, committed) = {
             let (view, space) = shard.view();
-            let Some((head, _)) = read::group(view.as_ref(), space, name)? else { continue };
-            (head, read::all_committed(view.as_ref(), space, name)?)
+            let Some((head, members)) = read::group(view.as_ref(), space, name)? else { continue };
+            (head, members, read::all_committed(view.as_ref(), space, name)?)
         };
         let (has_members, used_ms) = (head.members > 0, used_ms(&head, &committed));
         let was_joined = head.epoch > 0;
         let behind = Behind { has_members, was_joined, used_ms, ..Behind::default() };
+        let mut named = groups.named(committed);
+        match Coordinator::load(Limits::default(), head.epoch, &members, 0) {
+            Ok(stored) => groups.add_uncommitted(&stored.describe(), &mut named),
+            Err(error) => tracing::debug!(group = name, %error, "failed to decode group members"),
+        }
+        // Without any partition, the lag is unknown and not zero.
+        if named.is_empty() {
+            continue;
+        }
         found.insert((id, name.clone()), behind);
-        let named = groups.named(committed).into_iter();
-        positions.extend(named.map(|position| (name.clone(), position)));
+        positions.extend(named.into_iter().map(|position| (name.clone(), position)));
         while positions.len() >= bounds::PARTITIONS_MAX {
             let some = positions.drain(..bounds::PARTITIONS_MAX).collect();
             ask(groups, id, some, found).await?;
-        }
-        if found.len().is_multiple_of(PAGE) {
-            tokio::task::yield_now().await;
         }
     }
     if positions.is_empty() {

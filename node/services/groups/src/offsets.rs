@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use kontiki_coordinator::{Committer, TopicPartition};
-use kontiki_state::group::{Commit, Committed, OFFSETS_MAX};
 use kontiki_log::offsets::{At, Query};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, Routing};
+use kontiki_state::group::{Commit, Committed, OFFSETS_MAX};
 use kontiki_storage::id::TopicId;
 
 use crate::Groups;
@@ -195,7 +195,8 @@ impl Groups {
         }
     }
 
-    /// How far a group is behind in partitions after this one, a page; and whether more follow.
+    /// Returns a page of a group's lag in the partitions after `after`, and whether more follow.
+    /// Covers the partitions with a committed offset and those that members subscribe to.
     ///
     /// # Errors
     /// Its leader can't be asked.
@@ -205,6 +206,12 @@ impl Groups {
         after: Option<(String, u32)>,
     ) -> Result<(Vec<Lag>, bool), Error> {
         let mut positions = self.committed(group, None, Routing::Forward).await?;
+        match self.describe(group, Routing::Forward).await {
+            Ok(described) => self.add_uncommitted(&described, &mut positions),
+            Err(error) if error.code == Code::UNKNOWN_GROUP => {}
+            Err(error) => return Err(error),
+        }
+        positions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         if let Some((topic, partition)) = after {
             let after = (topic.as_str(), partition);
             positions.retain(|one| (one.topic.as_str(), one.partition) > after);

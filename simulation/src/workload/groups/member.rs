@@ -399,7 +399,8 @@ impl Member {
             let offset = |one: v1::GroupLag| {
                 (Part { topic: one.topic, partition: one.partition }, one.offset)
             };
-            let offsets = described.offsets.into_iter().map(offset).collect();
+            let committed = described.offsets.into_iter().filter(|one| one.committed_ms != 0);
+            let offsets = committed.map(offset).collect();
             Ok(Answer::Group(GroupAnswer::Offsets(offsets)))
         };
         context.op(self.call(GroupCall::Describe), work).await;

@@ -54,7 +54,8 @@ async fn coordinator(cluster: &Cluster) -> u32 {
 async fn offsets(client: &Client) -> BTreeMap<(String, u32), u64> {
     let request = v1::DescribeGroupRequest { group: GROUP.to_owned(), after: None };
     let described = client.admin().describe_group(request).await.unwrap();
-    described.offsets.into_iter().map(|one| ((one.topic, one.partition), one.offset)).collect()
+    let committed = described.offsets.into_iter().filter(|one| one.committed_ms != 0);
+    committed.map(|one| ((one.topic, one.partition), one.offset)).collect()
 }
 
 /// `kontiki consume --group`, whose records go to a file.

@@ -155,6 +155,11 @@ fn figure(value: Option<u64>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
+/// Returns the committed offset, or `None` if the group has not committed in the partition.
+fn committed(lag: &v1::GroupLag) -> Option<u64> {
+    (lag.committed_ms != 0).then_some(lag.offset)
+}
+
 /// For how many seconds the oldest record waits that isn't read.
 fn seconds(lag: &v1::GroupLag) -> Option<u64> {
     if lag.records? == 0 {
@@ -165,7 +170,7 @@ fn seconds(lag: &v1::GroupLag) -> Option<u64> {
     Some(u64::try_from(waits_ms / 1_000).unwrap_or(0))
 }
 
-/// How far a group is behind in all; `None`: not every leader has said it.
+/// The total lag of a group. `None`: a leader did not respond, or the group has no partitions.
 struct Behind {
     records: Option<u64>,
     seconds: Option<u64>,
@@ -173,6 +178,9 @@ struct Behind {
 
 impl Behind {
     fn of(lags: &[v1::GroupLag]) -> Self {
+        if lags.is_empty() {
+            return Self { records: None, seconds: None };
+        }
         let records = lags.iter().map(|lag| lag.records).sum();
         let seconds = lags.iter().map(seconds).try_fold(0, |most, one| Some(one?.max(most)));
         Self { records, seconds }
@@ -194,7 +202,7 @@ fn shown(group: &str, described: &v1::DescribeGroupResponse) -> Value {
         json!({
             "topic": lag.topic,
             "partition": lag.partition,
-            "offset": lag.offset,
+            "offset": committed(lag),
             "metadata": lag.metadata,
             "committed_ms": lag.committed_ms,
             "end_offset": lag.end_offset,
@@ -234,7 +242,7 @@ fn table(group: &str, described: &v1::DescribeGroupResponse) -> Result<(), Comma
             vec![
                 lag.topic.clone(),
                 lag.partition.to_string(),
-                lag.offset.to_string(),
+                figure(committed(lag)),
                 figure(lag.end_offset),
                 figure(lag.records),
                 figure(seconds(lag)),
@@ -273,6 +281,20 @@ mod tests {
 
     fn lag(records: Option<u64>, oldest_ms: Option<i64>) -> v1::GroupLag {
         v1::GroupLag { records, oldest_ms, ..Default::default() }
+    }
+
+    #[test]
+    fn a_group_without_partitions_has_unknown_lag() {
+        let behind = Behind::of(&[]);
+        assert_eq!((behind.records, behind.seconds), (None, None));
+    }
+
+    #[test]
+    fn an_uncommitted_partition_has_lag_but_no_offset() {
+        let offsets = vec![lag(Some(500), Some(0))];
+        let shown = shown("g", &v1::DescribeGroupResponse { offsets, ..Default::default() });
+        assert_eq!(shown["lag"], 500);
+        assert!(shown["partitions"][0]["offset"].is_null());
     }
 
     #[test]

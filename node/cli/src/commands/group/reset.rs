@@ -8,7 +8,7 @@ use kontiki_client::v1::list_offsets_request::{Query, query::At};
 use kontiki_client::{Admin, Client, Error, Position, v1};
 use serde_json::{Value, json};
 
-use super::describe;
+use super::{committed, describe};
 use crate::commands::consume::QUERIES_MAX;
 use crate::commands::position::Start;
 use crate::commands::{CommandError, output};
@@ -64,8 +64,8 @@ pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<
         Err(error) if error.exit == 3 => Vec::new(),
         Err(error) => return Err(error),
     };
-    let former: BTreeMap<Place, u64> =
-        former.into_iter().map(|lag| ((lag.topic, lag.partition), lag.offset)).collect();
+    let offset = |lag: &v1::GroupLag| Some(((lag.topic.clone(), lag.partition), committed(lag)?));
+    let former: BTreeMap<Place, u64> = former.iter().filter_map(offset).collect();
     let wanted = wanted(client, &args, &former).await?;
     if wanted.is_empty() {
         return Err(CommandError::missing(format!(
@@ -235,7 +235,9 @@ fn read(bytes: &[u8]) -> Result<BTreeMap<Place, Option<u64>>, String> {
         Some(((topic, partition), Some(one.get("offset")?.as_u64()?)))
     };
     let wrong = |one: &Value| format!("expected topic, partition and offset in {one}");
-    list.iter().map(|one| place(one).ok_or_else(|| wrong(one))).collect()
+    // `group describe` writes null for a partition without a committed offset.
+    let list = list.iter().filter(|one| !one.get("offset").is_some_and(Value::is_null));
+    list.map(|one| place(one).ok_or_else(|| wrong(one))).collect()
 }
 
 #[cfg(test)]
@@ -245,12 +247,16 @@ mod tests {
     #[test]
     fn offsets_are_read_as_they_are_shown() {
         let described = v1::DescribeGroupResponse {
-            offsets: vec![v1::GroupLag {
-                topic: "t".to_owned(),
-                partition: 3,
-                offset: 7,
-                ..Default::default()
-            }],
+            offsets: vec![
+                v1::GroupLag {
+                    topic: "t".to_owned(),
+                    partition: 3,
+                    offset: 7,
+                    committed_ms: 1,
+                    ..Default::default()
+                },
+                v1::GroupLag { topic: "uncommitted".to_owned(), ..Default::default() },
+            ],
             ..Default::default()
         };
         let text = super::super::shown("g", &described).to_string();

@@ -127,11 +127,14 @@ fn shown_state(state: State) -> v1::GroupState {
 fn shown(lag: Lag) -> v1::GroupLag {
     let records = lag.records();
     let Lag { position, range, oldest_ms } = lag;
+    // Without a committed offset, lag counts from the log start offset, and `committed_ms` is 0.
+    let start = range.as_ref().map_or(0, |(start, _)| *start);
+    let offset = position.committed.as_ref().map_or(start, |committed| committed.offset);
     let committed = position.committed.unwrap_or_default();
     v1::GroupLag {
         topic: position.topic,
         partition: position.partition,
-        offset: committed.offset,
+        offset,
         metadata: committed.metadata,
         committed_ms: committed.committed_ms,
         end_offset: range.ok().map(|(_, end)| end),
