@@ -215,6 +215,39 @@ impl Error {
         self
     }
 
+    /// Whether the same request may succeed later or on another node.
+    ///
+    /// This does not mean that a retry is safe: after [`Kind::Unknown`] the request may have been
+    /// applied, so only an idempotent request may be sent again. Callers set their own deadline and
+    /// should wait for [`retry_after`](Self::retry_after).
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        match self.kind {
+            Kind::NotLeader | Kind::Throttled | Kind::Unavailable | Kind::Unknown => true,
+            Kind::Invalid
+            | Kind::NotFound
+            | Kind::Exists
+            | Kind::Denied
+            | Kind::Fenced
+            | Kind::Conflict
+            | Kind::Internal => false,
+        }
+    }
+
+    /// Whether the request was not applied for lack of a working leader. Routing retries only this
+    /// subset of the retryable errors: limits and a full disk must reach the client as
+    /// backpressure.
+    pub(crate) fn is_failover(&self) -> bool {
+        let codes = [
+            Code::NO_LEADER,
+            Code::NO_QUORUM,
+            Code::UNREACHABLE,
+            Code::SHARD_FAILED,
+            Code::STOPPING,
+        ];
+        self.kind == Kind::NotLeader || self.kind == Kind::Unavailable && codes.contains(&self.code)
+    }
+
     /// When to try again.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {

@@ -183,3 +183,22 @@ fn what_is_said_names_the_thing_and_what_to_do() {
     assert_eq!(Error::stopping().retry_after(), None);
     assert!(Error::not_leader("shard 2", Some(NodeId(5))).detail.contains("ask node 5"));
 }
+
+#[test]
+fn only_transient_kinds_are_retryable() {
+    let is_retryable = |kind: &Kind| Error::new(*kind, Code::INTERNAL, "").is_retryable();
+    let retryable: Vec<Kind> = Kind::ALL.into_iter().filter(is_retryable).collect();
+    assert_eq!(retryable, [Kind::NotLeader, Kind::Throttled, Kind::Unavailable, Kind::Unknown]);
+}
+
+#[test]
+fn failover_excludes_unknown_outcomes_and_backpressure() {
+    for error in [Error::not_leader("shard 2", None), Error::unreachable(N, ""), Error::stopping()]
+    {
+        assert!(error.is_failover() && error.is_retryable(), "{error}");
+    }
+    let disk_full = Error::new(Kind::Unavailable, Code::DISK_FULL, "");
+    for error in [Error::outcome_unknown("shard 2"), Error::throttled("x", 1, 1), disk_full] {
+        assert!(!error.is_failover() && error.is_retryable(), "{error}");
+    }
+}

@@ -54,11 +54,12 @@ where
             Ok(answer) => return Asked { outcome: Ok(answer), maybe_before: maybe.is_some() },
             Err(failure) => failure,
         };
-        let again = repeat == Repeat::Always || failure.kind != Kind::Unknown;
-        let passing = again && is_passing(&failure);
+        // After an unknown outcome, only an idempotent command may be sent again.
+        let retry =
+            failure.is_failover() || failure.kind == Kind::Unknown && repeat == Repeat::Always;
         // It was waited for already, and nodes don't come back in a moment.
         let hopeless = failure.code == Code::NO_QUORUM;
-        if passing && !hopeless && Instant::now() + pause < deadline {
+        if retry && !hopeless && Instant::now() + pause < deadline {
             if failure.kind == Kind::Unknown {
                 maybe = Some(failure);
             }
@@ -67,35 +68,8 @@ where
         }
         // "Not done" is true of the last attempt alone. A refusal that was committed is an answer.
         let maybe_before = maybe.is_some();
-        let is_answer = !matches!(
-            failure.kind,
-            Kind::Unknown | Kind::NotLeader | Kind::Unavailable | Kind::Throttled
-        );
-        let failure = if is_answer { failure } else { maybe.unwrap_or(failure) };
+        let failure = if failure.is_retryable() { maybe.unwrap_or(failure) } else { failure };
         return Asked { outcome: Err(failure), maybe_before };
-    }
-}
-
-/// Whether asking again may help before long.
-fn is_passing(failure: &Error) -> bool {
-    match failure.kind {
-        Kind::Unknown | Kind::NotLeader => true,
-        Kind::Unavailable => matches!(
-            failure.code,
-            Code::NO_LEADER
-                | Code::NO_QUORUM
-                | Code::UNREACHABLE
-                | Code::SHARD_FAILED
-                | Code::STOPPING
-        ),
-        Kind::Invalid
-        | Kind::NotFound
-        | Kind::Exists
-        | Kind::Denied
-        | Kind::Fenced
-        | Kind::Conflict
-        | Kind::Throttled
-        | Kind::Internal => false,
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_coordinator::{Answer, Ask, Beaten, Heartbeat, Partitions, TopicPartition};
+use kontiki_shards::{Code, Error, Routing};
 use kontiki_state::group::Committed;
-use kontiki_shards::{Code, Error, Kind, Routing};
 use kontiki_storage::id::TopicId;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -21,10 +21,10 @@ pub(crate) struct Heard {
     pub(crate) committed: BTreeMap<TopicPartition, Option<Committed>>,
 }
 
-/// Whether the coordinator may answer in a moment.
-pub(crate) fn passes(error: &Error) -> bool {
-    matches!(error.kind, Kind::NotLeader | Kind::Unavailable | Kind::Unknown)
-        || error.code == Code::THROTTLED
+/// Whether to retry a request to the coordinator. A full group is reported at once, because it
+/// stays full until a member leaves.
+pub(crate) fn should_retry(error: &Error) -> bool {
+    error.is_retryable() && error.code != Code::GROUP_FULL
 }
 
 impl Groups {
@@ -79,7 +79,7 @@ impl Groups {
         let pause = Duration::from_millis(self.node.options.route.retry_ms);
         loop {
             match ask().await {
-                Err(error) if passes(&error) && Instant::now() < until => {
+                Err(error) if should_retry(&error) && Instant::now() < until => {
                     if self.node.is_stopping() {
                         return Err(error);
                     }
@@ -113,12 +113,17 @@ impl Groups {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_shards::Kind;
+
     use super::*;
 
     #[test]
     fn only_what_passes_is_asked_again() {
         let full = Error::new(Kind::Throttled, Code::GROUP_FULL, "");
-        assert!(!passes(&full));
-        assert!(passes(&Error::throttled("x", 1, 1)) && passes(&Error::not_leader("x", None)));
+        assert!(!should_retry(&full));
+        assert!(
+            should_retry(&Error::throttled("x", 1, 1))
+                && should_retry(&Error::not_leader("x", None))
+        );
     }
 }

@@ -16,7 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::Instant;
 
 use crate::Groups;
-use crate::hear::{Heard, passes};
+use crate::hear::{Heard, should_retry};
 use crate::offsets::Position;
 
 /// A client whose connection broke may come back for so long before others get what it has.
@@ -379,7 +379,7 @@ impl Membership {
         let leaves = Heartbeat { member: join.member, epoch, line, ..Heartbeat::default() };
         match groups.beat(&join.group, leaves, Instant::now() + LINGER).await {
             // It has left before, or goes on elsewhere.
-            Err(error) if !passes(&error) => Ok(()),
+            Err(error) if !should_retry(&error) => Ok(()),
             done => done.map(drop),
         }
     }

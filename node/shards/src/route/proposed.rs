@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::lane::Lane;
 use super::{Request, Router};
-use crate::error::{Error, Kind};
+use crate::error::{Code, Error};
 
 /// A proposal: resolves to the reply's bytes, which are empty where only acceptance was asked for.
 /// Dropped before, the command may be applied all the same.
@@ -86,23 +86,8 @@ impl Carrier {
 
 /// The leader has surely not taken it, and another may.
 pub(super) fn is_refusal(error: &Error) -> bool {
-    match error.kind {
-        Kind::NotLeader => true,
-        Kind::Unavailable => {
-            use crate::error::Code;
-            let codes = [Code::UNREACHABLE, Code::SHARD_FAILED, Code::STOPPING, Code::NO_QUORUM];
-            codes.contains(&error.code)
-        }
-        Kind::Invalid
-        | Kind::NotFound
-        | Kind::Exists
-        | Kind::Denied
-        | Kind::Fenced
-        | Kind::Conflict
-        | Kind::Throttled
-        | Kind::Unknown
-        | Kind::Internal => false,
-    }
+    // `NO_LEADER` means that the wait for a leader has already timed out.
+    error.is_failover() && error.code != Code::NO_LEADER
 }
 
 impl Proposed {

@@ -28,18 +28,6 @@ impl Failed {
     fn nobody(shard: ShardId) -> Self {
         Self { asked: None, why: Error::not_leader(&format!("shard {shard}"), None) }
     }
-
-    /// Whether somebody else may know better, or the same node in a moment.
-    fn passes(&self) -> bool {
-        matches!(
-            self.why.code,
-            Code::NOT_LEADER
-                | Code::UNREACHABLE
-                | Code::NO_LEADER
-                | Code::NO_QUORUM
-                | Code::SHARD_FAILED
-        )
-    }
 }
 
 impl Router {
@@ -83,7 +71,9 @@ impl Router {
                     Retries::Unsafe => self.unknown(shard),
                 }),
             };
-            if !failed.passes() || options.routing == Routing::LeaderOnly {
+            // A stopping node returns the error, so that its client moves to another node.
+            let retry = failed.why.is_failover() && failed.why.code != Code::STOPPING;
+            if !retry || options.routing == Routing::LeaderOnly {
                 return Err(failed.why);
             }
             let Failed { asked, why } = failed;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_broker::queues::{Action, MESSAGES_MAX, Settle};
-use kontiki_broker::{Code, Error, Kind};
+use kontiki_broker::{Code, Kind};
 use tokio::time::{Instant, sleep};
 
 use crate::link::Link;
@@ -25,21 +25,6 @@ pub(super) fn requeue(failed: bool) -> Action {
     Action::Release { delay_ms: Some(0), failed }
 }
 
-/// Whether the same call may succeed later.
-pub(super) fn may_pass(error: &Error) -> bool {
-    match error.kind {
-        Kind::Throttled | Kind::Unavailable | Kind::NotLeader | Kind::Fenced | Kind::Unknown => {
-            true
-        }
-        Kind::Invalid
-        | Kind::NotFound
-        | Kind::Exists
-        | Kind::Conflict
-        | Kind::Denied
-        | Kind::Internal => false,
-    }
-}
-
 /// Settles, and repeats that if need be. False: it was given up.
 pub(super) async fn settle(link: &Link, queue: &str, settlements: &[Settle]) -> bool {
     let until = Instant::now() + Duration::from_millis(link.options.lease_ms.into());
@@ -51,7 +36,7 @@ pub(super) async fn settle(link: &Link, queue: &str, settlements: &[Settle]) -> 
             false => host.session().settle(queue, settlements.to_vec()).await,
         };
         let Err(error) = settled else { return true };
-        if !may_pass(&error) || error.code == Code::STOPPING || Instant::now() >= until {
+        if !error.is_retryable() || error.code == Code::STOPPING || Instant::now() >= until {
             tracing::debug!(%error, "messages come back after their lease");
             return error.kind == Kind::NotFound;
         }

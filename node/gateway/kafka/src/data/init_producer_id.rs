@@ -2,14 +2,10 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProducerId};
-use kontiki_broker::Kind;
 use kontiki_broker::access::Kind as Thing;
 
 use crate::api::{Api, Call};
 use crate::error::code;
-
-/// Nothing was done, or nothing that matters.
-const RETRIED: [Kind; 4] = [Kind::NotLeader, Kind::Unavailable, Kind::Unknown, Kind::Throttled];
 
 pub(crate) struct InitProducerId;
 
@@ -34,9 +30,7 @@ impl Api for InitProducerId {
                 .with_producer_id(ProducerId(id.cast_signed()))
                 .with_producer_epoch(i16::try_from(epoch).unwrap_or(i16::MAX)),
             // Whoever has no id yet asks again.
-            Err(error) if RETRIED.contains(&error.kind) => {
-                refused(ResponseError::CoordinatorNotAvailable)
-            }
+            Err(error) if error.is_retryable() => refused(ResponseError::CoordinatorNotAvailable),
             Err(error) => refused(code(&error, Thing::Cluster)),
         }
     }

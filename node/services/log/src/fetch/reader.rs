@@ -305,7 +305,7 @@ impl ReaderOutput {
     /// Tries again later, or gives up a partition and says so.
     fn failed(&mut self, number: u64, error: Error) -> Option<(FetchedPartition, u32)> {
         let mut state = self.shared.state();
-        if passes(&error) {
+        if error.is_retryable() {
             let open = state.open.get(&number)?.clone();
             tracing::debug!(%error, topic = open.topic, "a reader asks again");
             let pause = error.retry_after().unwrap_or_else(|| self.pause());
@@ -329,20 +329,6 @@ impl ReaderOutput {
 /// The future, which stays where it is if this one is dropped.
 async fn wait_for(reading: &mut Option<BoxFuture<'static, Read>>) -> Read {
     reading.as_mut().expect("asked for only where there is one").await
-}
-
-/// Whether it may be different in a moment.
-fn passes(error: &Error) -> bool {
-    match error.kind {
-        Kind::NotLeader | Kind::Throttled | Kind::Unavailable | Kind::Unknown => true,
-        Kind::Invalid
-        | Kind::NotFound
-        | Kind::Exists
-        | Kind::Denied
-        | Kind::Fenced
-        | Kind::Conflict
-        | Kind::Internal => false,
-    }
 }
 
 async fn read(log: Arc<Log>, number: u64, open: Open, bytes: u32) -> Read {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_shards::batch;
+use kontiki_shards::{Error, Kind, Place};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{
     Attributes, Command, Dropped, Enqueue, Gapped, Origin, ParkedFor, Reply, Shared,
 };
-use kontiki_shards::batch;
-use kontiki_shards::{Error, Kind, Place};
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
@@ -85,20 +85,8 @@ pub(super) async fn deliver(
 
 /// Whether what a queue refuses is to wait for it. It may have it all the same: then it knows.
 fn is_to_wait(error: &Error, waited_ms: i64) -> bool {
-    match error.kind {
-        // It is full.
-        Kind::Throttled if error.code.is_of_a_state_machine() => true,
-        Kind::Throttled | Kind::NotLeader | Kind::Unavailable | Kind::Unknown => {
-            waited_ms > PATIENCE_MS
-        }
-        Kind::Invalid
-        | Kind::NotFound
-        | Kind::Exists
-        | Kind::Denied
-        | Kind::Fenced
-        | Kind::Conflict
-        | Kind::Internal => false,
-    }
+    let is_full = error.kind == Kind::Throttled && error.code.is_of_a_state_machine();
+    is_full || error.is_retryable() && waited_ms > PATIENCE_MS
 }
 
 /// Brings messages to some of their targets. Returns those that have not got them.

@@ -10,7 +10,7 @@ use kontiki_gateway::consumer::staggered_wait_ms;
 use tokio::time::{sleep, timeout};
 
 use super::Outlet;
-use crate::channel::settling::{PAUSE, may_pass};
+use crate::channel::settling::PAUSE;
 use crate::channel::unacked::Origin;
 use crate::message::outbound::Stored;
 
@@ -101,14 +101,14 @@ impl Attached {
                         continue;
                     }
                     Ok(_) => continue,
-                    Err(error) if may_pass(&error) => outlet.unless_ended(sleep(PAUSE)).await?,
+                    Err(error) if error.is_retryable() => outlet.unless_ended(sleep(PAUSE)).await?,
                     Err(error) => return Some(error),
                 }
             }
             // The leader forgets a silent consumer, and a new leader knows of none.
             let attach = Box::pin(session.attach(&queue, &self.consumer, self.exclusive));
             if let Err(error) = outlet.unless_ended(attach).await?
-                && !may_pass(&error)
+                && !error.is_retryable()
             {
                 return Some(error);
             }

@@ -13,7 +13,7 @@ use kontiki_records::{Batch, Limits, Record, RecordIter};
 
 use super::Outlet;
 use crate::channel::failed;
-use crate::channel::settling::{PAUSE, may_pass};
+use crate::channel::settling::PAUSE;
 use crate::message::header_text;
 use crate::message::outbound::Stored;
 use crate::topology::Refusal;
@@ -83,7 +83,7 @@ impl Reader {
             self.records = self.batches.pop_front().map(records).transpose()?;
             if self.records.is_none() {
                 match self.fetch(outlet.link.host().session()).await {
-                    Err(error) if may_pass(&error) => tokio::time::sleep(PAUSE).await,
+                    Err(error) if error.is_retryable() => tokio::time::sleep(PAUSE).await,
                     fetched => fetched?,
                 }
             }
