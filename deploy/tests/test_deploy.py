@@ -50,10 +50,8 @@ def test_the_package_has_what_a_machine_needs(
     run("dpkg-deb", "-R", deb, tmp_path)
     assert "kontiki " in run(tmp_path / "usr/bin/kontiki", "version")
     settings = tmp_path / "etc/kontiki/kontiki.toml"
-    assert (
-        run(tmp_path / "usr/bin/kontiki", "config", "check", "--config", settings)
-        == "valid\n"
-    )
+    check = ["config", "check", "--skip-files", "--config", str(settings)]
+    assert run(tmp_path / "usr/bin/kontiki", *check) == "valid\n"
     for path in [
         "usr/lib/systemd/system/kontiki.service",
         "usr/share/bash-completion/completions/kontiki",
@@ -101,6 +99,5 @@ def test_the_compose_file_is_valid() -> None:
         variables = {
             key: str(value) for key, value in services[name]["environment"].items()
         }
-        assert (
-            run(os.environ["KONTIKI_BIN"], "config", "check", **variables) == "valid\n"
-        )
+        check = ["config", "check", "--skip-files"]
+        assert run(os.environ["KONTIKI_BIN"], *check, **variables) == "valid\n"

@@ -59,7 +59,7 @@ def test_a_node_takes_its_settings(path: Path, tmp_path: Path) -> None:
             name = variables["POD_NAME"]
             variables[each["name"]] = each["value"].replace("$(POD_NAME)", name)
     variables["KONTIKI_CONFIG"] = str(tmp_path / "kontiki.toml")
-    command = [os.environ["KONTIKI_BIN"], "config", "check"]
+    command = [os.environ["KONTIKI_BIN"], "config", "check", "--skip-files"]
     checked = subprocess.run(command, env=variables, capture_output=True, text=True)
     assert (checked.returncode, checked.stdout, checked.stderr) == (0, "valid\n", "")
 

@@ -1,7 +1,6 @@
 //! The command line.
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
@@ -73,14 +72,21 @@ pub enum ConfigCommand {
         #[command(flatten)]
         settings: SettingArgs,
     },
-    /// Checks the settings, and says "valid" where they can work
+    /// Check that a node can start with these settings, and print "valid"
     ///
-    /// What a server needs on top of them, such as the number of its node, is said on the standard
-    /// error.
+    /// Reads the certificates, keys and access files, and checks that the current user can write
+    /// the data directory and the audit file. Fails with the exit status that the server would
+    /// have. A missing node id is only a warning, because nodes may share a configuration file.
     Check {
         /// Where settings come from.
         #[command(flatten)]
         settings: SettingArgs,
+        /// Check for a server that is started with --insecure
+        #[arg(long, env = "KONTIKI_INSECURE")]
+        insecure: bool,
+        /// Do not check the files and directories that the settings name
+        #[arg(long)]
+        skip_files: bool,
     },
 }
 
@@ -269,15 +275,8 @@ fn configuration(command: ConfigCommand, output: Output) -> Result<(), Failure> 
             };
             Ok(commands::print(&text)?)
         }
-        ConfigCommand::Check { settings } => {
-            let config = settings.load()?;
-            // A file that all nodes have in common leaves these to flags or variables of each node.
-            if let Err((key, why)) = config.node.validate_server() {
-                let _ = writeln!(
-                    std::io::stderr(),
-                    "kontiki: a server would not start with only these settings: node.{key} {why}"
-                );
-            }
+        ConfigCommand::Check { settings, insecure, skip_files } => {
+            server::check(&settings, insecure, skip_files)?;
             Ok(commands::print("valid\n")?)
         }
     }
@@ -330,7 +329,7 @@ mod tests {
             "raft.heartbeat_ms = 77",
             "--set=telemetry.log_filter=info,kontiki_raft=debug",
         ]);
-        let Command::Config(ConfigCommand::Check { settings }) = cli.command else {
+        let Command::Config(ConfigCommand::Check { settings, .. }) = cli.command else {
             panic!("{cli:?}");
         };
         let config = settings.load().expect("they can work");

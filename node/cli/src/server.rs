@@ -1,7 +1,10 @@
-//! The flags of `kontiki server`. The node itself is in the crate `kontiki-server`.
+//! The flags of `kontiki server`, and `kontiki config check`, which makes the same checks. The node
+//! itself is in the crate `kontiki-server`.
+
+use std::io::Write as _;
 
 use crate::cli::SettingArgs;
-use crate::config::{self, Config, ConfigError, Invalid};
+use crate::config::{self, Config, ConfigError, Invalid, Layer};
 use crate::exit::Failure;
 
 /// What a node is told.
@@ -26,18 +29,68 @@ pub fn run(args: Args) -> Result<(), Failure> {
     if let Some(parent) = args.parent_pid {
         kontiki_server::end_with(parent)?;
     }
-    kontiki_server::run(load(&args)?)
+    kontiki_server::run(load(&args.settings.layers()?, args.insecure)?)
 }
 
-fn load(args: &Args) -> Result<Config, ConfigError> {
-    let layers = args.settings.layers()?;
+/// Checks that a node can start with these settings.
+///
+/// # Errors
+/// The error with which a node would fail to start.
+pub fn check(settings: &SettingArgs, insecure: bool, skip_files: bool) -> Result<(), Failure> {
+    let layers = settings.layers()?;
     let config = config::load(&layers)?;
+    match config.node.validate_server() {
+        // A file shared by all nodes leaves the id and advertised addresses to each node's flags.
+        Err((key, why)) if config.node.id == 0 => {
+            let _ = writeln!(
+                std::io::stderr(),
+                "kontiki: a server would not start with only these settings: node.{key} {why}"
+            );
+            check_exposure(&layers, &config, insecure)?;
+        }
+        Ok(()) | Err(_) => check_settings(&layers, &config, insecure)?,
+    }
+    kontiki_server::check(&config, skip_files)
+}
+
+fn load(layers: &[Layer], insecure: bool) -> Result<Config, ConfigError> {
+    let config = config::load(layers)?;
+    check_settings(layers, &config, insecure)?;
+    Ok(config)
+}
+
+fn check_settings(layers: &[Layer], config: &Config, insecure: bool) -> Result<(), ConfigError> {
     config.node.validate_server().map_err(|(key, why)| {
         let invalid = Invalid { key: format!("node.{key}"), text: format!("node.{key} {why}") };
-        config::blame(&layers, invalid)
+        config::blame(layers, invalid)
     })?;
-    if !args.insecure {
-        config.check_exposure().map_err(|invalid| config::blame(&layers, invalid))?;
+    check_exposure(layers, config, insecure)
+}
+
+fn check_exposure(layers: &[Layer], config: &Config, insecure: bool) -> Result<(), ConfigError> {
+    if insecure {
+        return Ok(());
     }
-    Ok(config)
+    config.check_exposure().map_err(|invalid| config::blame(layers, invalid))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(set: &[&str]) -> SettingArgs {
+        let set = set.iter().map(|setting| (*setting).to_owned()).collect();
+        SettingArgs { set, ..SettingArgs::default() }
+    }
+
+    #[test]
+    fn the_check_rejects_settings_that_a_server_rejects() {
+        check(&settings(&[]), false, true).expect("a shared file has no node id");
+        let wildcard = ["node.id=1", "node.peer_listen=0.0.0.0:9641", "node.peer_advertise=a:9641"];
+        let failure = check(&settings(&wildcard[..2]), true, true).unwrap_err();
+        assert!(failure.to_string().contains("node.peer_advertise"), "{failure}");
+        let failure = check(&settings(&wildcard), false, true).unwrap_err();
+        assert!(failure.to_string().contains("--insecure"), "{failure}");
+        check(&settings(&wildcard), true, true).expect("--insecure permits an open listener");
+    }
 }

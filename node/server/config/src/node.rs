@@ -110,7 +110,7 @@ impl NodeOptions {
         Ok(())
     }
 
-    /// Checks what a server needs on top: `config check` does without.
+    /// Checks the settings that differ for each node: its id and its advertised addresses.
     ///
     /// # Errors
     /// The setting that is missing.

@@ -9,12 +9,14 @@ mod folder;
 mod limit;
 mod listeners;
 mod parts;
+mod preflight;
 mod running;
 mod standby;
 
 use anyhow::Context as _;
 use rustix::process::{Resource, Rlimit, Signal};
 
+pub use self::preflight::check;
 use crate::config::Config;
 use crate::exit::Failure;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::anyhow;
 use kontiki_amqp::Registry;
 use kontiki_broker::Broker;
-use kontiki_management::Port;
 use kontiki_console::Pages;
+use kontiki_management::Port;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -16,9 +16,9 @@ use super::bind::{ForClients, Listeners};
 use super::folder::Folder;
 use super::listeners;
 use super::parts::{self, Storage};
+use super::preflight;
 use crate::config::{Config, ListenProtocol};
 use crate::exit::{Exit, Failure};
-use crate::net::Guards;
 use crate::telemetry::{Metrics, Telemetry};
 
 /// Connections have this long to end by themselves when the node has stopped: those of fetch
@@ -78,8 +78,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     parts::announce(&config, &config.node.data_dir);
     let metrics = Metrics::default();
     let state = State::default();
-    let guards =
-        Guards::load(&config).map_err(|why| Failure::new(Exit::Usage, anyhow!("{why}")))?;
+    let guards = preflight::run(&config)?;
     metrics.register(|registry| guards.register(registry));
     let listeners = Listeners::bind(&config, &metrics, &guards).await?;
     let kafka = listeners.kafka.as_deref();

@@ -66,6 +66,16 @@ impl Files {
     }
 }
 
+impl Options {
+    /// Reads and parses the administrator and JWKS files.
+    ///
+    /// # Errors
+    /// A file is unreadable or invalid.
+    pub fn check_files(&self) -> Result<(), String> {
+        Files::default().read(self).map(drop)
+    }
+}
+
 fn unreadable(path: &std::path::Path, error: &io::Error) -> String {
     format!("{} can't be read: {error}", path.display())
 }

@@ -194,7 +194,7 @@ fn every_command_and_flag_is_still_there() {
 fn every_setting_is_still_taken() {
     for release in RELEASES {
         let config = folder(release).join("config.toml");
-        let check = ["config", "check", "--set", "node.id=1", "--config"];
+        let check = ["config", "check", "--skip-files", "--set", "node.id=1", "--config"];
         let output = Command::new(process::binary()).args(check).arg(&config).output();
         let output = output.expect("it starts");
         let error = String::from_utf8_lossy(&output.stderr);

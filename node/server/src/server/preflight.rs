@@ -1,0 +1,201 @@
+//! The checks that a node makes at start-up and that `kontiki config check` shares. They change
+//! nothing and use no network, so they can run beside a running node.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use anyhow::anyhow;
+use rustix::fs::{Access, AtFlags, CWD};
+use rustix::io::Errno;
+use tonic::transport::Endpoint;
+
+use super::folder::FolderError;
+use crate::config::{Config, GATEWAYS};
+use crate::exit::{Exit, Failure};
+use crate::net::Guards;
+
+/// Makes the checks of a starting node without starting one. With `skip_files`, it does not access
+/// the files and directories that the settings name.
+///
+/// # Errors
+/// The first failed check, with the exit status that a node would have.
+pub fn check(config: &Config, skip_files: bool) -> Result<(), Failure> {
+    if skip_files { check_addresses(config) } else { run(config).map(drop) }
+}
+
+/// Makes all checks, and returns the certificates and the peer secret that it has read.
+pub(super) fn run(config: &Config) -> Result<Guards, Failure> {
+    check_addresses(config)?;
+    let data_dir = &config.node.data_dir;
+    check_data_dir(data_dir)
+        .map_err(|source| FolderError::Io { path: data_dir.clone(), source })?;
+    let usage = |why: String| Failure::new(Exit::Usage, anyhow!(why));
+    let guards = Guards::load(config).map_err(usage)?;
+    config.access.check_files().map_err(usage)?;
+    if let Some(path) = &config.access.audit_file {
+        check_audit_file(path, data_dir).map_err(|error| {
+            usage(format!("access.audit_file = {} can't be written: {error}", path.display()))
+        })?;
+    }
+    Ok(guards)
+}
+
+fn check_addresses(config: &Config) -> Result<(), Failure> {
+    if let Some(endpoint) = &config.telemetry.otlp_endpoint
+        && let Err(error) = Endpoint::from_shared(endpoint.clone())
+    {
+        let why = anyhow!("telemetry.otlp_endpoint = {endpoint:?}: {error}");
+        return Err(Failure::new(Exit::Usage, why));
+    }
+    let node = &config.node;
+    let mut listeners = vec![
+        ("node.http_listen".to_owned(), node.http_listen.as_str()),
+        ("node.peer_listen".to_owned(), node.peer_listen.as_str()),
+        ("node.client_listen".to_owned(), node.client_listen.as_str()),
+    ];
+    for (name, listener) in &config.listen {
+        listeners.push((format!("listen.{name}.address"), listener.address.as_str()));
+    }
+    // A gateway on its default port is left out: a node starts without it if the port is in use.
+    for gateway in &GATEWAYS {
+        listeners.extend(gateway.chosen(node).map(|it| (format!("node.{}", gateway.key), it)));
+    }
+    for (index, (key, address)) in listeners.iter().enumerate() {
+        if let Some((other, _)) = listeners[..index].iter().find(|it| overlap(it.1, address)) {
+            let why = anyhow!("{key} = {address} can't be listened on: {other} has the same port");
+            return Err(Failure::new(Exit::Address, why));
+        }
+    }
+    Ok(())
+}
+
+/// Whether two listeners certainly conflict. Host names are not resolved; port 0 is any free port.
+fn overlap(one: &str, other: &str) -> bool {
+    let (Ok(a), Ok(b)) = (one.parse::<SocketAddr>(), other.parse::<SocketAddr>()) else {
+        return one == other && !one.ends_with(":0");
+    };
+    let is_wildcard =
+        a.is_ipv4() == b.is_ipv4() && (a.ip().is_unspecified() || b.ip().is_unspecified());
+    a.port() != 0 && a.port() == b.port() && (a.ip() == b.ip() || is_wildcard)
+}
+
+/// Checks that the directory is writable or can be created.
+fn check_data_dir(path: &Path) -> io::Result<()> {
+    // Joined, so that the ancestors of a relative path end with the working directory.
+    for dir in Path::new(".").join(path).ancestors() {
+        match dir.metadata() {
+            Ok(found) if found.is_dir() => return check_writable(dir),
+            Ok(_) => return Err(Errno::NOTDIR.into()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the file is writable or can be created. It is not opened: it may be a pipe.
+fn check_audit_file(path: &Path, data_dir: &Path) -> io::Result<()> {
+    match path.metadata() {
+        Ok(found) if found.is_dir() => Err(Errno::ISDIR.into()),
+        Ok(_) => check_writable(path),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        // Opening a dangling link creates its target.
+        Err(_) if path.is_symlink() => Ok(()),
+        Err(error) => {
+            let path = std::path::absolute(path)?;
+            match path.parent() {
+                Some(dir) if dir.exists() => check_writable(dir),
+                // A node creates its data directory before it opens the audit file.
+                Some(dir) if std::env::current_dir()?.join(data_dir).starts_with(dir) => Ok(()),
+                Some(_) | None => Err(error),
+            }
+        }
+    }
+}
+
+fn check_writable(path: &Path) -> io::Result<()> {
+    match rustix::fs::accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
+        Err(errno @ (Errno::ACCESS | Errno::ROFS)) => Err(errno.into()),
+        // Other errors may only mean that a sandbox blocks this system call.
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+
+    fn config(dir: &Path) -> Config {
+        let mut config = Config::default();
+        config.node.data_dir = dir.join("new/data");
+        config
+    }
+
+    #[test]
+    fn the_check_creates_nothing() {
+        let scratch = tempfile::tempdir().unwrap();
+        let mut config = config(scratch.path());
+        for audit in [scratch.path().join("audit.log"), config.node.data_dir.join("audit.log")] {
+            config.access.audit_file = Some(audit);
+            check(&config, false).unwrap();
+        }
+        assert_eq!(std::fs::read_dir(scratch.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn missing_and_invalid_files_are_named() {
+        let settings: [fn(&mut Config, PathBuf); 4] = [
+            |config, path| config.access.administrator_file = Some(path),
+            |config, path| config.access.jwks_file = Some(path),
+            |config, path| config.access.peer_secret_file = Some(path),
+            |config, path| {
+                config.tls.certificate_file = Some(path.clone());
+                config.tls.key_file = Some(path);
+            },
+        ];
+        let scratch = tempfile::tempdir().unwrap();
+        std::fs::write(scratch.path().join("garbage"), "x").unwrap();
+        for set in settings {
+            for name in ["absent", "garbage"] {
+                let mut config = config(scratch.path());
+                set(&mut config, scratch.path().join(name));
+                let failure = check(&config, false).expect_err(name);
+                assert_eq!(failure.status, Exit::Usage.code(), "{failure}");
+                assert!(failure.to_string().contains(name), "{failure}");
+                check(&config, true).unwrap();
+            }
+        }
+    }
+
+    #[test]
+    fn paths_that_cannot_be_written_are_rejected() {
+        let scratch = tempfile::tempdir().unwrap();
+        let file = scratch.path().join("file");
+        std::fs::write(&file, "").unwrap();
+        let mut config = config(scratch.path());
+        for audit in [scratch.path().to_owned(), scratch.path().join("a/b"), file.join("a")] {
+            config.access.audit_file = Some(audit);
+            let failure = check(&config, false).unwrap_err();
+            assert!(failure.to_string().contains("access.audit_file"), "{failure}");
+        }
+        for data_dir in [file.join("data"), file] {
+            config.node.data_dir = data_dir;
+            assert_eq!(check(&config, false).unwrap_err().status, Exit::Data.code());
+        }
+    }
+
+    #[test]
+    fn unusable_addresses_are_rejected() {
+        let mut config = Config::default();
+        config.node.amqp_listen = Some("0.0.0.0:9640".to_owned());
+        assert_eq!(check(&config, true).unwrap_err().status, Exit::Address.code());
+        config.node.amqp_listen = Some("127.0.0.2:9640".to_owned());
+        check(&config, true).unwrap();
+        assert!(!overlap("127.0.0.1:0", "127.0.0.1:0") && overlap("localhost:1", "localhost:1"));
+        config.telemetry.otlp_endpoint = Some("http://a b".to_owned());
+        assert_eq!(check(&config, true).unwrap_err().status, Exit::Usage.code());
+    }
+}
