@@ -9,7 +9,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use super::traces;
+use super::{text, traces};
 use crate::config::log_filter::{FilterError, filter};
 use crate::config::{LogFormat, TelemetryOptions};
 
@@ -53,10 +53,10 @@ impl Telemetry {
             LogFormat::Json => false,
             LogFormat::Pretty => true,
         };
-        let format = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
         let lines = if pretty {
-            format.with_ansi(std::io::stderr().is_terminal()).boxed()
+            text::layer(std::io::stderr, std::io::stderr().is_terminal()).boxed()
         } else {
+            let format = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
             format.json().flatten_event(true).boxed()
         };
         let traces = traces::provider(options, node)?;
@@ -89,10 +89,7 @@ pub fn install_for_commands() {
         let _ = writeln!(std::io::stderr(), "kontiki: KONTIKI_LOG: {error}; it is warn now");
         EnvFilter::new("warn")
     });
-    let lines = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_filter(filter);
+    let lines = text::layer(std::io::stderr, std::io::stderr().is_terminal()).with_filter(filter);
     // Only tests install two.
     let _ = tracing_subscriber::registry().with(lines).try_init();
 }

@@ -5,6 +5,7 @@ mod metrics;
 mod process;
 mod shards;
 mod storage;
+mod text;
 mod traces;
 
 pub use self::log::{Telemetry, install_for_commands, panics};
