@@ -47,29 +47,41 @@
 //! ```
 
 pub mod access;
+mod catalog;
 pub mod floor;
 pub mod group;
+mod local;
+mod log;
 pub mod parameter;
+mod partition;
 pub mod queue;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+pub use self::catalog::{
+    binding, bindings, cluster, counters, exchange, exchanges, node, nodes, placement, placements,
+    subscription, subscriptions, topic, topics,
+};
+pub use self::local::{
+    identity, payload_ref, payload_ref_of, payload_refs, promise, replica, replica_shard, replicas,
+    segment_live, segment_live_of, segments_live,
+};
+pub use self::log::{
+    entry_index, raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote,
+};
+pub use self::partition::{
+    all_positions, all_producers, batch, batch_offset, batches, is_of_a_producer, partition,
+    partition_of, partitions, position, position_of, positions, producer, producer_of, producers,
+};
 use crate::engine::KeyRange;
 use crate::error::Error;
-use crate::id::{
-    LogIndex, NodeId, Offset, PartitionId, ProducerId, SegmentId, ShardId, SubscriptionId, TopicId,
-};
+use crate::id::ShardId;
 
 /// Of this layout; kept in the node's identity.
 pub const VERSION: u8 = 1;
 
 /// The generation of a shard's first state.
 pub const FIRST_GENERATION: u32 = 1;
-
-const VOTE: u8 = 1;
-const PURGED: u8 = 2;
-const ENTRY: u8 = 3;
-const REVERTED: u8 = 4;
 
 const GENERATION: u8 = 0;
 const APPLIED: u8 = 1;
@@ -123,66 +135,12 @@ impl Space {
     }
 }
 
-fn log_key(shard: ShardId, kind: u8) -> BytesMut {
-    let mut key = BytesMut::with_capacity(13);
-    key.put_u32(shard.0);
-    key.put_u8(kind);
-    key
-}
-
 fn state_key(space: Space, kind: u8, more: usize) -> BytesMut {
     let mut key = BytesMut::with_capacity(SPACE_BYTES + 1 + more);
     key.put_u32(space.shard.0);
     key.put_u32(space.generation);
     key.put_u8(kind);
     key
-}
-
-const OWN: Space = Space { shard: ShardId::NODE, generation: 0 };
-
-/// Raft's vote of a shard.
-#[must_use]
-pub fn raft_vote(shard: ShardId) -> Bytes {
-    log_key(shard, VOTE).freeze()
-}
-
-/// The last purged log id of a shard.
-#[must_use]
-pub fn raft_purged(shard: ShardId) -> Bytes {
-    log_key(shard, PURGED).freeze()
-}
-
-/// Marks a shard's replica as having lost acknowledged entries: its id, a `u64`.
-#[must_use]
-pub fn raft_reverted(shard: ShardId) -> Bytes {
-    log_key(shard, REVERTED).freeze()
-}
-
-/// An entry of a shard's log.
-#[must_use]
-pub fn raft_entry(shard: ShardId, index: u64) -> Bytes {
-    let mut key = log_key(shard, ENTRY);
-    key.put_u64(index);
-    key.freeze()
-}
-
-/// Entries from an index up to, not including, another; `u64::MAX` is the end.
-#[must_use]
-pub fn raft_entries(shard: ShardId, from: u64, to: u64) -> KeyRange {
-    KeyRange { start: raft_entry(shard, from), end: raft_entry(shard, to) }
-}
-
-/// Everything that Raft has stored of a shard.
-#[must_use]
-pub fn raft_rows(shard: ShardId) -> KeyRange {
-    KeyRange::prefix(&shard.0.to_be_bytes())
-}
-
-/// Which index an entry's key names.
-#[must_use]
-pub fn entry_index(key: &[u8]) -> Option<LogIndex> {
-    let index = key.get(5..13)?.try_into().ok()?;
-    Some(LogIndex(u64::from_be_bytes(index)))
 }
 
 /// Which generation of a shard is current.
@@ -217,211 +175,6 @@ pub fn decode_generation(value: &[u8]) -> Result<u32, Error> {
 #[must_use]
 pub fn applied(space: Space) -> Bytes {
     state_key(space, APPLIED, 0).freeze()
-}
-
-/// The cluster's row in the catalog.
-#[must_use]
-pub fn cluster(space: Space) -> Bytes {
-    state_key(space, CLUSTER, 0).freeze()
-}
-
-/// What the catalog has given out.
-#[must_use]
-pub fn counters(space: Space) -> Bytes {
-    state_key(space, COUNTERS, 0).freeze()
-}
-
-/// A node in the catalog.
-#[must_use]
-pub fn node(space: Space, node: NodeId) -> Bytes {
-    let mut key = state_key(space, NODE, 4);
-    key.put_u32(node.0);
-    key.freeze()
-}
-
-/// All nodes in the catalog.
-#[must_use]
-pub fn nodes(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, NODE, 0))
-}
-
-/// Where a shard is, in the catalog.
-#[must_use]
-pub fn placement(space: Space, shard: ShardId) -> Bytes {
-    let mut key = state_key(space, PLACEMENT, 4);
-    key.put_u32(shard.0);
-    key.freeze()
-}
-
-/// All placements.
-#[must_use]
-pub fn placements(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, PLACEMENT, 0))
-}
-
-/// A topic in the catalog.
-#[must_use]
-pub fn topic(space: Space, topic: TopicId) -> Bytes {
-    let mut key = state_key(space, TOPIC, 8);
-    key.put_u64(topic.0);
-    key.freeze()
-}
-
-/// All topics.
-#[must_use]
-pub fn topics(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, TOPIC, 0))
-}
-
-/// An exchange in the catalog.
-#[must_use]
-pub fn exchange(space: Space, name: &str) -> Bytes {
-    let mut key = state_key(space, EXCHANGE, name.len());
-    key.put_slice(name.as_bytes());
-    key.freeze()
-}
-
-/// All exchanges.
-#[must_use]
-pub fn exchanges(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, EXCHANGE, 0))
-}
-
-/// A binding in the catalog, by its number.
-#[must_use]
-pub fn binding(space: Space, binding: u64) -> Bytes {
-    let mut key = state_key(space, BINDING, 8);
-    key.put_u64(binding);
-    key.freeze()
-}
-
-/// All bindings.
-#[must_use]
-pub fn bindings(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, BINDING, 0))
-}
-
-/// A durable subscription in the catalog.
-#[must_use]
-pub fn subscription(space: Space, subscription: SubscriptionId) -> Bytes {
-    let mut key = state_key(space, SUBSCRIPTION, 8);
-    key.put_u64(subscription.0);
-    key.freeze()
-}
-
-/// All durable subscriptions.
-#[must_use]
-pub fn subscriptions(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, SUBSCRIPTION, 0))
-}
-
-/// The state of a partition.
-#[must_use]
-pub fn partition(space: Space, partition: PartitionId) -> Bytes {
-    let mut key = state_key(space, PARTITION, 8);
-    key.put_u64(partition.0);
-    key.freeze()
-}
-
-/// All partitions of a shard.
-#[must_use]
-pub fn partitions(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, PARTITION, 0))
-}
-
-/// Which partition a [`partition`] key names.
-#[must_use]
-pub fn partition_of(key: &[u8]) -> Option<PartitionId> {
-    let number = key.get(9..17)?.try_into().ok()?;
-    Some(PartitionId(u64::from_be_bytes(number)))
-}
-
-/// A record batch, by its first offset.
-#[must_use]
-pub fn batch(space: Space, partition: PartitionId, base_offset: Offset) -> Bytes {
-    let mut key = state_key(space, BATCH, 16);
-    key.put_u64(partition.0);
-    key.put_u64(base_offset.0);
-    key.freeze()
-}
-
-/// Batches of a partition with first offsets from one up to, not including, another.
-#[must_use]
-pub fn batches(space: Space, id: PartitionId, from: Offset, to: Offset) -> KeyRange {
-    KeyRange { start: batch(space, id, from), end: batch(space, id, to) }
-}
-
-/// Which first offset a [`batch`] key names.
-#[must_use]
-pub fn batch_offset(key: &[u8]) -> Option<Offset> {
-    let number = key.get(17..25)?.try_into().ok()?;
-    Some(Offset(u64::from_be_bytes(number)))
-}
-
-/// What is known of a producer in a partition.
-#[must_use]
-pub fn producer(space: Space, partition: PartitionId, producer: ProducerId) -> Bytes {
-    let mut key = state_key(space, PRODUCER, 16);
-    key.put_u64(partition.0);
-    key.put_u64(producer.0);
-    key.freeze()
-}
-
-/// All producers of a partition.
-#[must_use]
-pub fn producers(space: Space, partition: PartitionId) -> KeyRange {
-    let mut key = state_key(space, PRODUCER, 8);
-    key.put_u64(partition.0);
-    KeyRange::prefix(&key)
-}
-
-/// All producers of a shard.
-#[must_use]
-pub fn all_producers(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, PRODUCER, 0))
-}
-
-/// Which partition and producer a [`producer`] key names.
-#[must_use]
-pub fn producer_of(key: &[u8]) -> Option<(PartitionId, ProducerId)> {
-    let producer = key.get(17..25)?.try_into().ok()?;
-    Some((partition_of(key)?, ProducerId(u64::from_be_bytes(producer))))
-}
-
-/// Whether a row is what a partition remembers of a producer.
-#[must_use]
-pub fn is_of_a_producer(key: &[u8]) -> bool {
-    key.get(SPACE_BYTES) == Some(&PRODUCER)
-}
-
-/// How far a durable subscription has come in a partition.
-#[must_use]
-pub fn position(space: Space, partition: PartitionId, subscription: SubscriptionId) -> Bytes {
-    let mut key = state_key(space, POSITION, 16);
-    key.put_u64(partition.0);
-    key.put_u64(subscription.0);
-    key.freeze()
-}
-
-/// The positions of all subscriptions in a partition.
-#[must_use]
-pub fn positions(space: Space, partition: PartitionId) -> KeyRange {
-    let mut key = state_key(space, POSITION, 8);
-    key.put_u64(partition.0);
-    KeyRange::prefix(&key)
-}
-
-/// All positions of a shard.
-#[must_use]
-pub fn all_positions(space: Space) -> KeyRange {
-    KeyRange::prefix(&state_key(space, POSITION, 0))
-}
-
-/// Which partition and subscription a [`position`] key names.
-#[must_use]
-pub fn position_of(key: &[u8]) -> Option<(PartitionId, SubscriptionId)> {
-    let subscription = key.get(17..25)?.try_into().ok()?;
-    Some((partition_of(key)?, SubscriptionId(u64::from_be_bytes(subscription))))
 }
 
 /// The feature level at which a data shard applies its commands.
@@ -515,86 +268,4 @@ pub fn space_of(key: &[u8]) -> Option<Space> {
     let shard = u32::from_be_bytes(key.get(..4)?.try_into().ok()?);
     let generation = u32::from_be_bytes(key.get(4..8)?.try_into().ok()?);
     Some(Space { shard: ShardId(shard), generation })
-}
-
-/// Who this node is.
-#[must_use]
-pub fn identity() -> Bytes {
-    state_key(OWN, IDENTITY, 0).freeze()
-}
-
-/// For how long a replica of this node elects nobody else after it has answered a leader:
-/// milliseconds, a `u64`.
-#[must_use]
-pub fn promise() -> Bytes {
-    state_key(OWN, PROMISE, 0).freeze()
-}
-
-/// Which replica of a shard is on this node.
-#[must_use]
-pub fn replica(shard: ShardId) -> Bytes {
-    let mut key = state_key(OWN, REPLICA, 4);
-    key.put_u32(shard.0);
-    key.freeze()
-}
-
-/// All replicas on this node.
-#[must_use]
-pub fn replicas() -> KeyRange {
-    KeyRange::prefix(&state_key(OWN, REPLICA, 0))
-}
-
-/// Which shard a [`replica`] key names.
-#[must_use]
-pub fn replica_shard(key: &[u8]) -> Option<ShardId> {
-    let shard = key.get(9..13)?.try_into().ok()?;
-    Some(ShardId(u32::from_be_bytes(shard)))
-}
-
-/// Which row refers to the payload at a place.
-#[must_use]
-pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
-    let mut key = state_key(OWN, PAYLOAD_REF, 12);
-    key.put_u64(segment.0);
-    key.put_u32(offset);
-    key.freeze()
-}
-
-/// All references to payloads of a segment.
-#[must_use]
-pub fn payload_refs(segment: SegmentId) -> KeyRange {
-    let mut key = state_key(OWN, PAYLOAD_REF, 8);
-    key.put_u64(segment.0);
-    KeyRange::prefix(&key)
-}
-
-/// Which segment and offset a [`payload_ref`] key names.
-#[must_use]
-pub fn payload_ref_of(key: &[u8]) -> Option<(SegmentId, u32)> {
-    let segment = u64::from_be_bytes(key.get(9..17)?.try_into().ok()?);
-    let offset = u32::from_be_bytes(key.get(17..21)?.try_into().ok()?);
-    Some((SegmentId(segment), offset))
-}
-
-/// Live bytes of a state in a segment.
-#[must_use]
-pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
-    let mut key = state_key(OWN, LIVE, 16);
-    key.put_u64(segment.0);
-    key.put_u32(space.shard.0);
-    key.put_u32(space.generation);
-    key.freeze()
-}
-
-/// All live sums.
-#[must_use]
-pub fn segments_live() -> KeyRange {
-    KeyRange::prefix(&state_key(OWN, LIVE, 0))
-}
-
-/// Which segment and state a [`segment_live`] key names.
-#[must_use]
-pub fn segment_live_of(key: &[u8]) -> Option<(SegmentId, Space)> {
-    let segment = u64::from_be_bytes(key.get(9..17)?.try_into().ok()?);
-    Some((SegmentId(segment), space_of(key.get(17..25)?)?))
 }

@@ -5,11 +5,11 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_state::Effect;
-use kontiki_state::catalog::{FeatureLevel, Routes, RoutingChange};
-use kontiki_state::queue::{Brings, Queues};
-use kontiki_state::shard::ShardMachine;
 use kontiki_raft::{Machine, MachineFactory, Shard, Stamp};
+use kontiki_state::Effect;
+use kontiki_state::catalog::{self, FeatureLevel, Routes, RoutingChange};
+use kontiki_state::queue::{Brings, Queues};
+use kontiki_state::shard::{Effects, ShardMachine};
 use kontiki_storage::id::{PartitionId, ShardId};
 use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
@@ -46,7 +46,7 @@ pub(crate) struct Machines {
 
 impl MachineFactory for Machines {
     fn create(&self, shard: ShardId) -> Box<dyn Machine> {
-        let (effects, queues) = (Vec::new(), Arc::clone(&self.queues));
+        let (effects, queues) = (Effects::default(), Arc::clone(&self.queues));
         if shard == ShardId::CATALOG {
             let catalog = Arc::clone(&self.catalog);
             Box::new(CatalogReplica { catalog, queues, effects })
@@ -69,7 +69,7 @@ impl MachineFactory for Machines {
 struct CatalogReplica {
     catalog: Arc<CatalogCopy>,
     queues: Arc<dyn QueueEvents>,
-    effects: Vec<Effect>,
+    effects: Effects,
 }
 
 impl CatalogReplica {
@@ -99,15 +99,9 @@ impl Machine for CatalogReplica {
             let reply = machine.apply(view, stamp, command, payloads, batch, effects)?;
             check_level(machine).map(|()| reply)
         });
-        let routing = self.effects.drain(..).filter_map(|effect| match effect {
-            Effect::RoutingChanged(change) => Some(change),
-            Effect::CatalogChanged { .. }
-            | Effect::Appended { .. }
-            | Effect::LogStartMoved { .. }
-            | Effect::PartitionCreated { .. }
-            | Effect::PartitionDeleted { .. }
-            | Effect::QueueChanged { .. }
-            | Effect::Restored => None,
+        let routing = self.effects.catalog.drain(..).filter_map(|effect| match effect {
+            catalog::Effect::RoutingChanged(change) => Some(change),
+            catalog::Effect::CatalogChanged { .. } => None,
         });
         let routing: Vec<RoutingChange> = routing.collect();
         if !routing.is_empty() && !self.catalog.is_behind() {
@@ -130,7 +124,7 @@ struct PartitionsReplica {
     machine: Option<ShardMachine>,
     hub: Arc<Hub>,
     queues: Arc<dyn QueueEvents>,
-    effects: Vec<Effect>,
+    effects: Effects,
     /// Everything is new.
     restored: bool,
     changed: BTreeSet<PartitionId>,
@@ -141,8 +135,8 @@ struct PartitionsReplica {
 impl PartitionsReplica {
     /// Nothing that anybody knows of the shard holds any more.
     fn loaded(&self) {
-        if let Some(partitions) = self.machine.as_ref().and_then(ShardMachine::partitions) {
-            self.queues.queues_loaded(self.shard, partitions.queues());
+        if let Some(queues) = self.machine.as_ref().and_then(ShardMachine::queues) {
+            self.queues.queues_loaded(self.shard, queues);
         }
         self.hub.all_changed();
     }
@@ -166,7 +160,7 @@ impl Machine for PartitionsReplica {
         let machine = self.machine.as_mut().expect("loaded before anything is applied");
         let reply = machine.apply(view, domain(stamp), command, payloads, batch, &mut self.effects);
         check_level(machine)?;
-        for effect in self.effects.drain(..) {
+        for effect in self.effects.data.drain(..) {
             match effect {
                 Effect::Appended { partition, .. }
                 | Effect::LogStartMoved { partition, .. }
@@ -179,7 +173,6 @@ impl Machine for PartitionsReplica {
                     self.changed_queues.insert(queue);
                 }
                 Effect::Restored => self.restored = true,
-                Effect::CatalogChanged { .. } | Effect::RoutingChanged(_) => {}
             }
         }
         reply
@@ -190,8 +183,7 @@ impl Machine for PartitionsReplica {
             self.loaded();
         }
         if !self.changed_queues.is_empty() {
-            let partitions = self.machine.as_ref().and_then(ShardMachine::partitions);
-            let queues = partitions.map(|partitions| partitions.queues());
+            let queues = self.machine.as_ref().and_then(ShardMachine::queues);
             let changed = std::mem::take(&mut self.changed_queues);
             self.queues.queues_changed(self.shard, queues, changed);
         }

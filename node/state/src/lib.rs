@@ -20,14 +20,17 @@
 //! * [`mutant`]: deliberate bugs, for the simulation
 //! * [`hash`]: one number for a whole state, to compare replicas
 
-pub mod group;
-pub mod partition;
-pub mod queue;
 pub mod shard;
 
-pub use kontiki_catalog::{
-    Effect, Rejection, Stamp, catalog, codec, effect, era, filter, hash, mutant, rejection,
-    restore, settings, stamp,
+pub use kontiki_catalog as catalog;
+pub use kontiki_group as group;
+pub use kontiki_partition as partition;
+pub use kontiki_queue as queue;
+pub use kontiki_state_core::effect::Effect;
+pub use kontiki_state_core::rejection::Rejection;
+pub use kontiki_state_core::stamp::Stamp;
+pub use kontiki_state_core::{
+    codec, effect, era, filter, hash, mutant, rejection, restore, settings, stamp,
 };
 
 #[cfg(test)]

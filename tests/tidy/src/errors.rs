@@ -7,11 +7,11 @@ use crate::repository::Repository;
 use crate::source::Source;
 
 /// The state machines' refusals: `Self::Name { .. } => 103,`.
-const REFUSALS: &str = "node/state/catalog/src/rejection/codes.rs";
+const REFUSALS: &str = "node/state/core/src/rejection/codes.rs";
 /// Those of exchanges, which are numbered among them.
-const EXCHANGES: &str = "node/state/catalog/src/rejection/exchanges.rs";
+const EXCHANGES: &str = "node/state/core/src/rejection/exchanges.rs";
 /// Those of users, roles and rules.
-const ACCESS: &str = "node/state/catalog/src/rejection/access.rs";
+const ACCESS: &str = "node/state/core/src/rejection/access.rs";
 /// Those of a node: `pub const NAME: Self = Self(1000);`.
 const BROKER: &str = "node/shards/src/error/code.rs";
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kontiki_state::partition::read as rows;
 use kontiki_proto::node::ActivityPart;
 use kontiki_proto::node::activity_part::{Partition, Queue, Subscription, Traffic};
 use kontiki_raft::Shard;
 use kontiki_shards::wire::QueueCounts;
+use kontiki_state::partition::read as rows;
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
@@ -111,7 +111,7 @@ fn page(
     let last = found.last().map(|(id, _)| *id).filter(|_| found.len() == PAGE);
     let mut partitions = Vec::with_capacity(found.len());
     for (id, state) in found.iter().filter(|(_, state)| state.is_live()) {
-        let queue = match &state.queue {
+        let queue = match state.kind.queue() {
             Some(_) => rooms.queues.count(shard, *id, state)?.map(of_queue),
             None => None,
         };

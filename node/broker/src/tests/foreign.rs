@@ -41,7 +41,7 @@ async fn names_are_any_text_and_labels_stay_in_the_catalog() {
     for name in ["a.b", "a_b", "celery@host: ü/1"] {
         create(&node.broker, name, &[("label.team", name)]).await;
         assert_eq!(node.broker.queue_info(name).unwrap().settings.labels["team"], name);
-        assert!(node.state(name, 0).unwrap().queue.unwrap().labels.is_empty());
+        assert!(node.state(name, 0).unwrap().kind.queue().unwrap().labels.is_empty());
     }
     node.broker.delete_queue("a.b").await.unwrap();
     let left = node.broker.queue_infos("a", "", 10).unwrap();

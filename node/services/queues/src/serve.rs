@@ -5,10 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_state::partition::PartitionState;
-use kontiki_state::partition::read::{self as partitions, Batch};
-use kontiki_state::queue::read::{self as rows, Standing};
-use kontiki_state::queue::{Acquire, Command, Grant, Reply, Totals};
 use kontiki_raft::Shard;
 use kontiki_records::BatchBuilder;
 use kontiki_shards::batch::ANY;
@@ -18,6 +14,10 @@ use kontiki_shards::wire::{
     Consumer, Delivered, Peek, QueueConsumers, QueueCounts, Receive, Response,
 };
 use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_state::partition::PartitionState;
+use kontiki_state::partition::read::{self as partitions, Batch};
+use kontiki_state::queue::read::{self as rows, Standing};
+use kontiki_state::queue::{Acquire, Command, Grant, Reply, Totals};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
@@ -366,7 +366,7 @@ async fn peek(reading: &Reading<'_>, peek: Peek) -> Result<Answer, Error> {
     let queue = PartitionId(peek.queue);
     let states = reading.states(&[peek.queue]).await?;
     let state = states.into_iter().next().ok_or_else(gone)??;
-    if state.queue.is_none() {
+    if !state.kind.is_queue() {
         return Err(kontiki_state::Rejection::NotAQueue(queue).into());
     }
     let look = |view: &dyn View, space: Space| look(view, space, queue, peek);

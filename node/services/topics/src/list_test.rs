@@ -18,7 +18,7 @@ use super::*;
 fn apply(machine: &mut ShardMachine, engine: &MemoryEngine, command: Command) -> catalog::Reply {
     let stamp = Stamp { index: LogIndex(1), term: 1, time_ms: 1 };
     let command = shard::Command::from(command).encode();
-    let (mut batch, mut effects) = (WriteBatch::new(), Vec::new());
+    let (mut batch, mut effects) = (WriteBatch::new(), shard::Effects::default());
     let reply = machine.apply(engine, stamp, &command, &[], &mut batch, &mut effects).unwrap();
     match decode_outcome(&reply).unwrap().unwrap() {
         shard::Reply::Catalog(reply) => reply,

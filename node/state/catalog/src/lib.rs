@@ -1,32 +1,61 @@
-//! The catalog of a cluster as a replicated state machine, and what it has in common with those of
-//! data shards. All of it is pure: there is no clock, no randomness, no thread and no I/O here
-//! beyond reading rows through a [`View`](kontiki_storage::View).
+//! The catalog, shard 0: the cluster, its nodes, where the replicas of each shard are, and the
+//! topics with their partitions, exchanges and bindings.
 //!
-//! * [`catalog`]: nodes, topics, exchanges, subscriptions, and where shards are
-//! * [`settings`], [`queue_settings`]: what can be chosen for a topic and a queue
-//! * [`filter`]: content filters and patterns, as texts
-//! * [`header`]: what is known of a record batch without opening it
-//! * [`rejection`]: committed refusals with stable codes
-//! * [`restore`]: a backup on its way into the shards of a new cluster
-//! * [`era`]: how ids stay unique across restores
-//! * [`codec`]: how all of it becomes bytes
-//! * [`mutant`]: deliberate bugs, for the simulation
-//! * [`hash`]: one number for a whole state, to compare replicas
+//! [`Catalog`] is the state machine; all of it is in memory on every node, bounded by [`Limits`].
+//! [`plan`] says which replicas should move. What is decided here is carried out by the broker.
 
-pub mod catalog;
-pub mod codec;
-pub mod effect;
-pub mod era;
-pub mod filter;
-pub mod hash;
-pub mod header;
-pub mod mutant;
-pub mod queue_settings;
-pub mod rejection;
-pub mod restore;
-pub mod settings;
-pub mod stamp;
+pub mod access;
+mod apply;
+pub mod backup;
+mod changes;
+mod cluster;
+mod command;
+mod effect;
+mod exchange;
+pub mod host;
+mod node;
+mod parameter;
+mod placement;
+pub mod plan;
+mod reply;
+mod restoring;
+mod routes;
+mod rows;
+pub mod sns;
+mod state;
+mod subscription;
+mod topic;
 
-pub use effect::Effect;
-pub use rejection::Rejection;
-pub use stamp::Stamp;
+pub use kontiki_state_core::level::{FeatureLevel, FeatureRange};
+pub use kontiki_state_core::name::{
+    NAME_LENGTH_MAX, check_long_name, check_text, validate_name, validate_new, validate_queue_name,
+};
+pub use kontiki_state_core::rejection::{NodeState, PlacementVersion};
+use kontiki_state_core::{
+    codec, era, filter, level, name, queue_settings, rejection, restore, settings, stamp,
+};
+
+pub use self::cluster::{
+    BINDINGS_MAX, CatalogVersion, Cluster, EXCHANGES_MAX, Limits, REPLICATION_FACTOR_MAX,
+    SHARDS_MAX,
+};
+pub use self::command::{
+    AlterExchange, AlterTopic, AlterUser, Bind, Command, CreateExchange, CreateSubscription,
+    CreateTopic, CreateUser, InitCluster, PRODUCER_IDS_MAX,
+};
+pub use self::effect::Effect;
+pub use self::exchange::{
+    Argument, BUILT_IN_EXCHANGES, Binding, BindingId, Destination, EXCHANGE_NAME_BYTES_MAX,
+    Exchange, ExchangeKind, Labels, Route,
+};
+pub use self::node::{DiskId, ENTRIES_MAX, KAFKA_LISTENER, Node, NodeSpec, TEXT_BYTES_MAX};
+pub use self::parameter::{Component, Parameter, ParameterKey, Parameters};
+pub use self::placement::Placement;
+pub use self::reply::{LostReplica, Reply};
+pub use self::routes::{Routes, RoutingChange};
+pub use self::state::{Catalog, PartitionRef};
+pub use self::subscription::{PATTERN_BYTES_MAX, SUBSCRIPTIONS_MAX, Start, Subscription};
+pub use self::topic::{PartitionPlacement, RequestId, Topic, TopicState, collision_key};
+
+#[cfg(test)]
+mod tests;

@@ -1,13 +1,14 @@
 //! Moves the restored rows of a data shard into a new [era](crate::era).
 
 use bytes::Bytes;
+use kontiki_state_core::merged::Merged;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use crate::era::Era;
 use crate::group::{Head, Kind};
-use crate::partition::{Merged, PartitionState, Position};
+use crate::partition::{PartitionState, Position};
 use crate::queue::QueueState;
 use crate::restore::QueueEnds;
 
@@ -23,7 +24,7 @@ pub(super) fn queue_ends(
     let mut ends = QueueEnds::new();
     each(&Merged::new(view, batch), key::partitions(space), |row_key, value| {
         let state = PartitionState::decode(space.shard, value)?;
-        if state.queue.is_some() && state.log_end_offset.0 > 0 {
+        if state.kind.is_queue() && state.log_end_offset.0 > 0 {
             ends.extend(key::partition_of(row_key).map(|queue| (queue, state.log_end_offset)));
         }
         Ok(())

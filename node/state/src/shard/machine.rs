@@ -1,6 +1,7 @@
 //! The state machine of a shard, of whichever kind it is.
 
 use bytes::Bytes;
+use kontiki_state_core::apply::Context;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
@@ -8,13 +9,23 @@ use kontiki_storage::{Error, View, WriteBatch};
 
 use super::restore::{self, Restoring};
 use super::{Command, Outcome, Reply, encode_outcome, era};
-use crate::catalog::{Catalog, FeatureLevel};
+use crate::catalog::{self, Catalog, FeatureLevel};
 use crate::effect::Effect;
-use crate::partition::{Context, Partitions};
-use crate::queue;
+use crate::group;
+use crate::partition::Partitions;
+use crate::queue::{self, Queues};
 use crate::rejection::Rejection;
 use crate::restore::Restore;
 use crate::stamp::Stamp;
+
+/// The effects of applied commands. A shard fills only the list of its own kind.
+#[derive(Debug, Default)]
+pub struct Effects {
+    /// Effects of the catalog shard.
+    pub catalog: Vec<catalog::Effect>,
+    /// Effects of a data shard.
+    pub data: Vec<Effect>,
+}
 
 /// What the Raft layer drives.
 ///
@@ -25,7 +36,7 @@ pub enum ShardMachine {
     /// Of shard 0.
     Catalog(Catalog),
     /// Of any other shard.
-    Partitions(Partitions),
+    Partitions(Partitions, Queues),
     /// Of any other shard, while it takes the rows of a backup.
     Restoring(Restoring),
 }
@@ -42,7 +53,7 @@ impl ShardMachine {
         } else if let Some(restoring) = Restoring::load(view, space)? {
             Self::Restoring(restoring)
         } else {
-            Self::Partitions(Partitions::load(view, space)?)
+            Self::Partitions(Partitions::load(view, space)?, Queues::load(view, space)?)
         })
     }
 
@@ -62,30 +73,34 @@ impl ShardMachine {
         command: &[u8],
         payloads: &[PayloadRef],
         batch: &mut WriteBatch,
-        effects: &mut Vec<Effect>,
+        effects: &mut Effects,
     ) -> Result<Bytes, Error> {
+        let context = Context { view, stamp, payloads, batch, effects: &mut effects.data };
         let outcome: Outcome = match (Command::decode(command), &mut *self) {
             (Err(fault), _) => Err(fault.into()),
-            (
-                Ok(Command::Restore(Restore::QueueEnds { .. })),
-                Self::Restoring(Restoring { space, .. })
-                | Self::Partitions(Partitions { space, .. }),
-            ) => Ok(Reply::Queue(queue::Reply::Ends(era::queue_ends(view, batch, *space)?))),
+            (Ok(Command::Restore(Restore::QueueEnds { .. })), Self::Restoring(restoring)) => {
+                Ok(queue_ends(&context, restoring.space)?)
+            }
+            (Ok(Command::Restore(Restore::QueueEnds { .. })), Self::Partitions(partitions, _)) => {
+                Ok(queue_ends(&context, partitions.space())?)
+            }
             (Ok(Command::Restore(asked)), _) => {
-                let context = Context { view, stamp, payloads, batch, effects };
-                restore::apply(self, context, &asked)?.map(Reply::Restored)
+                restore::apply(self, context, &mut effects.catalog, &asked)?.map(Reply::Restored)
             }
             (Ok(Command::Catalog(command)), Self::Catalog(catalog)) => {
-                catalog.apply(stamp, &command, batch, effects).map(Reply::Catalog)
+                catalog.apply(stamp, &command, batch, &mut effects.catalog).map(Reply::Catalog)
             }
-            (Ok(Command::Partition(command)), Self::Partitions(partitions)) => partitions
-                .apply(view, stamp, &command, payloads, batch, effects)?
-                .map(Reply::Partition),
-            (Ok(Command::Queue(command)), Self::Partitions(partitions)) => partitions
-                .apply_to_queue(view, stamp, &command, payloads, batch, effects)?
-                .map(Reply::Queue),
-            (Ok(Command::Group(command)), Self::Partitions(partitions)) => {
-                partitions.apply_to_group(view, stamp, &command, batch)?.map(Reply::Group)
+            (Ok(Command::Partition(command)), Self::Partitions(partitions, queues)) => {
+                begin(partitions, queues, context.batch);
+                partitions.apply(queues, context, &command)?.map(Reply::Partition)
+            }
+            (Ok(Command::Queue(command)), Self::Partitions(partitions, queues)) => {
+                begin(partitions, queues, context.batch);
+                queues.apply(partitions, context, &command)?.map(Reply::Queue)
+            }
+            (Ok(Command::Group(command)), Self::Partitions(partitions, queues)) => {
+                begin(partitions, queues, context.batch);
+                group::apply(partitions.space(), context, &command)?.map(Reply::Group)
             }
             (
                 Ok(Command::Partition(_) | Command::Queue(_) | Command::Group(_)),
@@ -95,7 +110,7 @@ impl ShardMachine {
                 Ok(Command::Partition(_) | Command::Queue(_) | Command::Group(_)),
                 Self::Catalog(catalog),
             ) => Err(Rejection::WrongShard { shard: catalog.space().shard }),
-            (Ok(Command::Catalog(_)), Self::Partitions(partitions)) => {
+            (Ok(Command::Catalog(_)), Self::Partitions(partitions, _)) => {
                 Err(Rejection::WrongShard { shard: partitions.space().shard })
             }
             (Ok(Command::Catalog(_)), Self::Restoring(restoring)) => {
@@ -109,7 +124,7 @@ impl ShardMachine {
     pub fn feature_level(&self) -> Option<FeatureLevel> {
         match self {
             Self::Catalog(catalog) => catalog.cluster().map(|cluster| cluster.feature_level),
-            Self::Partitions(partitions) => Some(partitions.level),
+            Self::Partitions(partitions, _) => Some(partitions.level()),
             Self::Restoring(_) => None,
         }
     }
@@ -118,7 +133,7 @@ impl ShardMachine {
     pub fn catalog(&self) -> Option<&Catalog> {
         match self {
             Self::Catalog(catalog) => Some(catalog),
-            Self::Partitions(_) | Self::Restoring(_) => None,
+            Self::Partitions(..) | Self::Restoring(_) => None,
         }
     }
 
@@ -126,7 +141,25 @@ impl ShardMachine {
     pub fn partitions(&self) -> Option<&Partitions> {
         match self {
             Self::Catalog(_) | Self::Restoring(_) => None,
-            Self::Partitions(partitions) => Some(partitions),
+            Self::Partitions(partitions, _) => Some(partitions),
         }
     }
+
+    /// The queues among the [partitions](Self::partitions).
+    pub fn queues(&self) -> Option<&Queues> {
+        match self {
+            Self::Catalog(_) | Self::Restoring(_) => None,
+            Self::Partitions(_, queues) => Some(queues),
+        }
+    }
+}
+
+/// To be called before each command of a data shard: its machines share one batch.
+fn begin(partitions: &mut Partitions, queues: &mut Queues, batch: &WriteBatch) {
+    partitions.begin(batch);
+    queues.begin(batch);
+}
+
+fn queue_ends(context: &Context<'_>, space: Space) -> Result<Reply, Error> {
+    Ok(Reply::Queue(queue::Reply::Ends(era::queue_ends(context.view, context.batch, space)?)))
 }

@@ -11,7 +11,7 @@ mod restore;
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
-pub use self::machine::ShardMachine;
+pub use self::machine::{Effects, ShardMachine};
 pub use self::restore::{Restoring, is_restoring};
 use crate::codec::{self, Undecodable};
 use crate::rejection::Rejection;

@@ -5,6 +5,8 @@
 //! terms, which begin anew here.
 
 use bytes::Bytes;
+use kontiki_state_core::apply::Context;
+use kontiki_state_core::merged::Merged;
 use kontiki_storage::id::Offset;
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::PayloadRef;
@@ -12,9 +14,11 @@ use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::{ShardMachine, era};
+use crate::catalog;
 use crate::effect::Effect;
-use crate::group::Committed;
-use crate::partition::{Context, EpochStart, Merged, PartitionState, Partitions};
+use crate::group::{self, Committed};
+use crate::partition::{EpochStart, PartitionState, Partitions};
+use crate::queue::Queues;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, Restore, Restored, RestoredRow, Step, unreadable};
 
@@ -50,12 +54,15 @@ fn progress(view: &dyn View, space: Space) -> Result<Option<Progress>, Error> {
 pub(super) fn apply(
     machine: &mut ShardMachine,
     context: Context<'_>,
+    catalog_effects: &mut Vec<catalog::Effect>,
     asked: &Restore,
 ) -> Result<Result<Restored, Rejection>, Error> {
     let Context { view, stamp, payloads, batch, effects } = context;
     let (space, known) = match machine {
-        ShardMachine::Catalog(catalog) => return Ok(catalog.restore(asked, batch, effects)),
-        ShardMachine::Partitions(partitions) => {
+        ShardMachine::Catalog(catalog) => {
+            return Ok(catalog.restore(asked, batch, catalog_effects));
+        }
+        ShardMachine::Partitions(partitions, _) => {
             let space = partitions.space();
             (space, progress(&Merged::new(view, batch), space)?)
         }
@@ -67,7 +74,7 @@ pub(super) fn apply(
     };
     match (step, asked) {
         (Step::Begin, _) => {
-            let is_used = |shard: &Partitions| shard.iter().next().is_some() || shard.floor.0 > 0;
+            let is_used = |shard: &Partitions| shard.iter().next().is_some() || shard.floor().0 > 0;
             if machine.partitions().is_some_and(is_used) {
                 let text = format!("shard {} is not empty: found a new cluster", space.shard);
                 return Ok(Err(Rejection::NotRestorable(text)));
@@ -88,7 +95,9 @@ pub(super) fn apply(
             if let Some(new) = progress.era {
                 era::enter(view, batch, space, new, stamp.time_ms)?;
             }
-            *machine = ShardMachine::Partitions(Partitions::load_with(view, batch, space)?);
+            let partitions = Partitions::load_with(view, batch, space)?;
+            let queues = Queues::load(&Merged::new(view, batch), space)?;
+            *machine = ShardMachine::Partitions(partitions, queues);
             effects.push(Effect::Restored);
         }
         (Step::Known | Step::Take, _) => return Ok(Ok(progress.done)),
@@ -160,7 +169,9 @@ fn one(space: Space, row: &RestoredRow, payload: Option<&PayloadRef>) -> Result<
         let committed = Committed::decode(space.shard, &value);
         Committed { leader_epoch: None, ..committed.map_err(|_| unreadable("an offset"))? }.encode()
     } else {
-        Partitions::check_row(space, &full, &value).map_err(|_| unreadable("of a shard"))?;
+        for check in [Partitions::check_row, group::check_row, Queues::check_row] {
+            check(space, &full, &value).map_err(|_| unreadable("of a shard"))?;
+        }
         value
     };
     Ok(Taken { key: full, value, payload: None })

@@ -1,44 +1,35 @@
 //! A shard for tests: the machine, rows in a map, and scripts that a person can read.
 
 mod access;
-mod catalog;
-pub(crate) mod frozen;
-mod of_catalog;
+mod exchanges;
+mod of_group;
+mod of_partition;
+mod of_queue;
 mod partition;
 mod restoring;
-mod rows;
 mod subscriptions;
-mod words;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
+pub(crate) use kontiki_state_fixtures::frozen;
+use kontiki_state_fixtures::{Rows, Scripted, Words, compression, refused, script, step};
 use kontiki_storage::WriteBatch;
-use kontiki_storage::id::{LogIndex, ShardId};
+use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 
-pub(crate) use self::catalog::spec;
-pub(crate) use self::rows::Rows;
-pub(crate) use self::words::Words;
-use crate::effect::Effect;
+use crate::catalog::{DiskId, FeatureRange, NodeSpec};
 use crate::hash::state_hash;
-use crate::shard::{Command, Outcome, ShardMachine, decode_outcome};
+use crate::shard::{Command, Effects, Outcome, ShardMachine, decode_outcome};
 use crate::stamp::Stamp;
-
-/// When the rows of a command reach the engine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// Only when somebody reads: many commands share one batch.
-    Late,
-    /// At once, and the machine is loaded from its rows again.
-    Reload,
-}
 
 pub(crate) struct Shard {
     pub space: Space,
     pub machine: ShardMachine,
     pub rows: Rows,
     pub batch: WriteBatch,
-    pub effects: Vec<Effect>,
+    pub effects: Effects,
     pub stamp: Stamp,
     /// Gives each stored payload its own place.
     pub stored: u32,
@@ -53,7 +44,7 @@ impl Shard {
             machine: ShardMachine::load(&rows, space).unwrap(),
             rows,
             batch: WriteBatch::new(),
-            effects: Vec::new(),
+            effects: Effects::default(),
             stamp: Stamp { index: LogIndex(0), term: 1, time_ms: 1_000 },
             stored: 0,
         }
@@ -84,8 +75,12 @@ impl Shard {
             (ShardMachine::Catalog(loaded), ShardMachine::Catalog(known)) => {
                 assert_eq!(loaded, known, "the rows tell another story than the machine");
             }
-            (ShardMachine::Partitions(loaded), ShardMachine::Partitions(known)) => {
-                assert!(loaded.same(known), "the rows tell another story than the machine");
+            (
+                ShardMachine::Partitions(loaded, loaded_queues),
+                ShardMachine::Partitions(known, known_queues),
+            ) => {
+                let same = loaded.same(known) && loaded_queues.same(known_queues);
+                assert!(same, "the rows tell another story than the machine");
             }
             (ShardMachine::Restoring(loaded), ShardMachine::Restoring(known)) => {
                 assert_eq!(loaded, known, "the rows tell another story than the machine");
@@ -101,54 +96,36 @@ impl Shard {
     }
 }
 
-/// Runs a script on a shard and compares what it says with what happened. Lines that begin with
-/// `>` are commands, those that follow are the answer; `#` begins a comment.
-pub(crate) fn script(shard: u32, name: &str, text: &str) {
-    let late = run(shard, text, Mode::Late);
-    let reload = run(shard, text, Mode::Reload);
-    assert_eq!(late.1, reload.1, "{name}: another state when loaded after each command");
-    assert_eq!(late.0, reload.0, "{name}: other answers when loaded after each command");
-    let wanted: String = text.lines().map(|line| format!("{line}\n")).collect();
-    assert!(late.0 == wanted, "{name}: what happened is\n\n{}\n", late.0);
-}
-
-fn run(shard: u32, text: &str, mode: Mode) -> (String, u64) {
-    let mut shard = Shard::new(shard);
-    let mut transcript = String::new();
-    for line in text.lines() {
-        let Some(command) = line.strip_prefix("> ") else {
-            if line.is_empty() || line.starts_with('#') {
-                transcript += &format!("{line}\n");
-            }
-            continue;
-        };
-        transcript += &format!("{line}\n");
-        for answer in step(&mut shard, &Words::parse(command)) {
-            transcript += &format!("{answer}\n");
-        }
-        if mode == Mode::Reload {
-            shard.reload();
-        }
+impl Scripted for Shard {
+    fn stamp(&mut self) -> &mut Stamp {
+        &mut self.stamp
     }
-    let hash = shard.hash();
-    (transcript, hash)
-}
 
-pub(crate) fn step(shard: &mut Shard, words: &Words<'_>) -> Vec<String> {
-    if words.verb == "at" {
-        shard.stamp.time_ms = words.number("time").unwrap_or(shard.stamp.time_ms);
-        shard.stamp.term = words.number("term").unwrap_or(shard.stamp.term);
-        return Vec::new();
+    fn execute(&mut self, words: &Words<'_>) -> Vec<String> {
+        let mut answers = partition::step(self, words);
+        answers.extend(self.effects.data.drain(..).map(|effect| format!("  effect {effect:?}")));
+        answers
     }
-    let mut answers = if shard.space.shard == ShardId::CATALOG {
-        catalog::step(shard, words)
-    } else {
-        partition::step(shard, words)
-    };
-    answers.extend(shard.effects.drain(..).map(|effect| format!("  effect {effect:?}")));
-    answers
+
+    fn reload(&mut self) {
+        Self::reload(self);
+    }
+
+    fn hash(&mut self) -> u64 {
+        Self::hash(self)
+    }
 }
 
-fn refused(rejection: &crate::Rejection) -> Vec<String> {
-    vec![format!("refused {}: {rejection}", rejection.code())]
+/// A node with plausible addresses.
+pub(crate) fn spec(node: u32, disk: u8, rack: Option<&str>) -> NodeSpec {
+    NodeSpec {
+        node: NodeId(node),
+        disk: DiskId([disk; 16]),
+        peer_address: format!("node-{node}:7401"),
+        client_address: format!("node-{node}:7400"),
+        listeners: BTreeMap::from([("kafka".to_owned(), format!("node-{node}:9092"))]),
+        rack: rack.map(str::to_owned),
+        labels: BTreeMap::new(),
+        features: FeatureRange::THIS_RELEASE,
+    }
 }

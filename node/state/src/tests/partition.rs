@@ -4,8 +4,7 @@ use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, SegmentId, TopicId};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 
-use super::words::{Words, compression};
-use super::{Shard, refused};
+use super::{Shard, Words, compression, refused};
 use crate::partition::read::{self, Batch, Limit, Plan, Search};
 use crate::partition::{
     Append, Appended, Attributes, BatchHeader, Command, PartitionState, ProducerEpoch,

@@ -86,8 +86,14 @@ impl Shard {
 /// What is the same whatever Raft group it is in.
 fn comparable(shard: &Shard) -> Partitions {
     let mut partitions = shard.machine.partitions().unwrap().clone();
-    partitions.rows.values_mut().for_each(|state| state.epochs.clear());
+    let ids: Vec<PartitionId> = partitions.iter().map(|(id, _)| id).collect();
+    ids.into_iter().for_each(|id| partitions.row_mut(id).epochs.clear());
     partitions
+}
+
+fn same(one: &Shard, other: &Shard) -> bool {
+    comparable(one).same(&comparable(other))
+        && one.machine.queues().unwrap().same(other.machine.queues().unwrap())
 }
 
 fn append(shard: &mut Shard, sequence: i32, payload: PayloadRef) -> partition::Appended {
@@ -141,7 +147,7 @@ fn a_log_goes_on_where_it_was_with_its_producers() {
     for loads in [false, true] {
         let mut old = written();
         let mut new = old.restored_into(Shard::new(1), loads);
-        assert!(comparable(&old).same(&comparable(&new)));
+        assert!(same(&old, &new));
         // In the first term of a new group, and with what is not in the engine yet.
         let again = append(&mut new, 14, PayloadRef::Inline("other".into()));
         assert_eq!((again.duplicate, again.base_offset), (true, Offset(14)));

@@ -1,11 +1,11 @@
 //! Records for a fetch: which batches, when there are enough of them, and their bytes.
 
-use kontiki_state::partition::PartitionState;
-use kontiki_state::partition::read::{self, Batch, Limit, Plan};
 use kontiki_shards::reading::Answer;
 use kontiki_shards::reading::{LOOK_AGAIN, Looked, Reading, gone, is_forgotten};
 use kontiki_shards::wire::{Fetch, FetchPart, Fetched, FetchedPart, Response};
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::partition::PartitionState;
+use kontiki_state::partition::read::{self, Batch, Limit, Plan};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
@@ -121,7 +121,7 @@ fn look_at(
     if !state.is_live() {
         return Ok(Part::Gone);
     }
-    if state.queue.is_some() {
+    if state.kind.is_queue() {
         return Ok(Part::Queue);
     }
     let offset = Offset(part.offset);

@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_state::partition::read::{self, Batch, Limit, Plan};
 use kontiki_filter::{Evaluation, Filter, Meta};
 use kontiki_records::{BatchBuilder, Decompressor, Limits, RecordRef};
 use kontiki_shards::Error;
@@ -19,6 +18,7 @@ use kontiki_shards::reading::{Looked, Reading, gone, is_forgotten};
 use kontiki_shards::wire::{
     Attach, Positions, Response, Select, SelectPart, Selected, SelectedPart,
 };
+use kontiki_state::partition::read::{self, Batch, Limit, Plan};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId, SubscriptionId};
 use kontiki_storage::key::Space;
@@ -121,7 +121,7 @@ fn look_at(
     if !state.is_live() {
         return Ok(Some(Look::Refused(gone())));
     }
-    if state.queue.is_some() {
+    if state.kind.is_queue() {
         return Ok(Some(Look::Refused(kontiki_state::Rejection::IsAQueue(id).into())));
     }
     let (start, end) = (state.log_start_offset, state.log_end_offset);

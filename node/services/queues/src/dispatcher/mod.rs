@@ -17,13 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_raft::{Applied, ProposeError, Shard};
+use kontiki_shards::{Code, Error, Kind, Missing, Watch};
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{
     Acquire, Command, Grant, QueueSettings, QueueState, Reply, read as rows,
 };
 use kontiki_state::shard::{self, decode_outcome};
-use kontiki_raft::{Applied, ProposeError, Shard};
-use kontiki_shards::{Code, Error, Kind, Missing, Watch};
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -364,12 +364,12 @@ impl Dispatcher {
         let (view, space) = self.replica.view();
         let partition = partitions::partition(view.as_ref(), space, self.queue)?;
         match partition {
-            Some(state) if state.queue.is_none() => {
+            Some(state) if !state.kind.is_queue() => {
                 Err(kontiki_state::Rejection::NotAQueue(self.queue).into())
             }
             Some(state) if state.is_live() => {
                 let queue = rows::queue(view.as_ref(), space, self.queue)?;
-                let (settings, bytes) = (state.queue, state.bytes);
+                let (settings, bytes) = (state.kind.queue().cloned(), state.bytes);
                 Ok(queue.map(|state| Looked { settings, state, bytes }))
             }
             Some(_) => Err(gone()),

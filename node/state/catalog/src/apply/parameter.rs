@@ -1,0 +1,105 @@
+//! Sets and clears parameters. A virtual host is deleted with everything in it.
+
+use std::sync::Arc;
+
+use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::id::TopicId;
+
+use super::{delete_topic, exchange};
+use crate::parameter::{PARAMETER_BYTES_MAX, PARAMETERS_MAX};
+use crate::rejection::{AccessRefusal, Rejection};
+use crate::stamp::Stamp;
+use crate::{
+    Catalog, Component, FeatureLevel, Parameter, ParameterKey, Reply, Topic, check_text, host,
+};
+
+pub(super) fn set(
+    catalog: &mut Catalog,
+    parameter: &Parameter,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    catalog.founded()?;
+    let Parameter { key, value } = parameter;
+    check_text("name of a virtual host", &key.host)?;
+    check_text("name of a parameter", &key.name)?;
+    if key.host.is_empty() {
+        return Err(Rejection::invalid("name of a virtual host", "empty", "1 to 255 bytes"));
+    }
+    if value.len() > PARAMETER_BYTES_MAX {
+        let expected = format!("at most {PARAMETER_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("the length of the definition", value.len(), &expected));
+    }
+    if key.component != Component::Host && !catalog.parameters.has_host(&key.host) {
+        let what = "virtual host".to_owned();
+        return Err(AccessRefusal::Unknown { what, name: key.host.clone() }.into());
+    }
+    let known = catalog.parameters.get(key);
+    if known.is_none() && catalog.parameters.0.len() >= PARAMETERS_MAX as usize {
+        let what = "virtual hosts, permissions, policies and streams".to_owned();
+        return Err(AccessRefusal::Limit { what, max: PARAMETERS_MAX }.into());
+    }
+    if known.is_none_or(|known| known.value != *value) {
+        catalog.put_parameter(parameter.clone(), batch);
+    }
+    Ok(Reply::Done)
+}
+
+pub(super) fn clear(
+    catalog: &mut Catalog,
+    stamp: Stamp,
+    key: &ParameterKey,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    catalog.founded()?;
+    if key.component == Component::Host {
+        if key.host == host::DEFAULT {
+            let expected = "another one: / has the queues and topics of all other protocols";
+            return Err(Rejection::invalid("the virtual host to delete", &key.host, expected));
+        }
+        if catalog.parameters.get(key).is_some() {
+            delete_contents(catalog, stamp, &key.host, batch);
+        }
+    }
+    catalog.remove_parameter(key, batch);
+    Ok(Reply::Done)
+}
+
+fn delete_contents(catalog: &mut Catalog, stamp: Stamp, name: &str, batch: &mut WriteBatch) {
+    let prefix = host::prefix(name);
+    let topics = catalog.active_topics_after(&prefix);
+    let topics = topics.take_while(|topic| topic.name.starts_with(&prefix));
+    for topic in topics.map(|topic| topic.topic).collect::<Vec<TopicId>>() {
+        delete_topic::delete(catalog, stamp, topic, batch).expect("the topic was just found");
+    }
+    if catalog.cluster().is_some_and(|cluster| cluster.feature_level >= FeatureLevel::DRAINING) {
+        clear_dead_letter_targets(catalog, &prefix, batch);
+    }
+    let exchanges = catalog.routes.exchanges_from(&prefix, true).map(|one| one.name.clone());
+    for name in exchanges.take_while(|name| name.starts_with(&prefix)).collect::<Vec<_>>() {
+        exchange::remove(catalog, &name, batch);
+    }
+    clear_where(catalog, |key| key.host == name, batch);
+}
+
+/// Draining queues of a deleted virtual host must not reach into a new one of the same name.
+fn clear_dead_letter_targets(catalog: &mut Catalog, prefix: &str, batch: &mut WriteBatch) {
+    let cleared = |topic: &Topic| {
+        let mut queue = topic.queue.as_deref()?.clone();
+        let taken = [&mut queue.dead_letter, &mut queue.dead_letter_exchange]
+            .map(|target| target.take_if(|name| name.starts_with(prefix)).is_some());
+        taken.contains(&true).then(|| Topic { queue: Some(Arc::new(queue)), ..topic.clone() })
+    };
+    let topics = catalog.topics().filter(|topic| topic.name.starts_with(prefix));
+    for topic in topics.filter_map(cleared).collect::<Vec<_>>() {
+        catalog.put_topic(topic, batch);
+    }
+}
+
+pub(super) fn clear_where(
+    catalog: &mut Catalog,
+    matches: impl Fn(&ParameterKey) -> bool,
+    batch: &mut WriteBatch,
+) {
+    let keys: Vec<_> = catalog.parameters.0.keys().filter(|key| matches(key)).cloned().collect();
+    keys.iter().for_each(|key| catalog.remove_parameter(key, batch));
+}

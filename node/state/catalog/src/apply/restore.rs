@@ -1,0 +1,167 @@
+//! Takes the catalog of a backup into a cluster in which nothing has been created yet.
+
+use std::sync::Arc;
+
+use kontiki_storage::Family;
+use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::id::{Offset, ShardId};
+use kontiki_storage::key;
+
+use super::restore_access::AccessRows;
+use crate::codec;
+use crate::era::{Era, Lineage};
+use crate::rejection::Rejection;
+use crate::restore::{NewEra, Progress, QueueEnds, Restore, Restored, Step};
+use crate::restoring::{Contents, Restoring, VERSION};
+use crate::state::Counters;
+use crate::{BindingId, Catalog, Cluster, Command, FeatureLevel, Topic};
+
+/// Refuses what would get in the way of a restore.
+pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejection> {
+    let creates = matches!(
+        command,
+        Command::CreateTopic(_)
+            | Command::AlterTopic(_)
+            | Command::AddPartitions { .. }
+            | Command::DeleteTopic { .. }
+            | Command::AllocateProducerIds { .. }
+            | Command::SetLimits { .. }
+            | Command::CreateExchange(_)
+            | Command::DeleteExchange { .. }
+            | Command::Bind(_)
+            | Command::AlterExchange(_)
+            | Command::SetParameter(_)
+            | Command::ClearParameter(_)
+            | Command::Unbind { .. }
+            | Command::CreateSubscription(_)
+            | Command::DeleteSubscription { .. }
+    );
+    if creates && catalog.is_restoring() {
+        return Err(Rejection::Restoring(ShardId::CATALOG));
+    }
+    Ok(())
+}
+
+pub(super) fn apply(
+    catalog: &mut Catalog,
+    asked: &Restore,
+    batch: &mut WriteBatch,
+) -> Result<Restored, Rejection> {
+    catalog.founded()?;
+    let known = catalog.restoring.as_ref().map(|restoring| restoring.progress);
+    let (step, progress) = Progress::step(known, asked)?;
+    match step {
+        Step::Known => return Ok(progress.done),
+        Step::Begin => check_untouched(catalog)?,
+        Step::Take => {}
+        Step::Finish => finish(catalog, asked.new_era(), batch)?,
+    }
+    let space = catalog.space;
+    let restoring = catalog
+        .restoring
+        .get_or_insert_with(|| Box::new(Restoring { progress, parts: Vec::new() }));
+    restoring.progress = progress;
+    if let (Step::Take, Restore::Part { number, rows, .. }) = (step, asked) {
+        let row = codec::encode(VERSION, rows);
+        batch.put(Family::State, key::restored(space, *number), row);
+        restoring.parts.push(rows.clone());
+    }
+    batch.put(Family::State, key::restore(space), progress.encode());
+    Ok(progress.done)
+}
+
+/// Ids begin anew in each cluster: what has been given out here would be taken for something of the
+/// backup, even if it is deleted.
+fn check_untouched(catalog: &Catalog) -> Result<(), Rejection> {
+    let Counters { next_topic, next_partition, next_producer, last_binding, .. } = catalog.counters;
+    let fresh = Counters::default();
+    let is_untouched = next_topic == fresh.next_topic
+        && next_partition == fresh.next_partition
+        && next_producer == fresh.next_producer
+        && last_binding == fresh.last_binding
+        && catalog.routes.exchanges_count() == 0
+        && catalog.subscriptions.is_empty();
+    if is_untouched {
+        return Ok(());
+    }
+    let text = "this cluster has been in use: a backup can be restored only into a new one, in \
+                which nothing has been created or written; found a new cluster";
+    Err(Rejection::NotRestorable(text.to_owned()))
+}
+
+/// Everything is there: from now on it is what clients see.
+fn finish(
+    catalog: &mut Catalog,
+    new_era: Option<&NewEra>,
+    batch: &mut WriteBatch,
+) -> Result<(), Rejection> {
+    let own = catalog.founded()?.clone();
+    let parts = catalog.restoring.as_ref().map(|restoring| &restoring.parts);
+    let rows = parts.into_iter().flatten().flatten();
+    let mut found = Contents::read(catalog.space, rows.clone())?;
+    // Replicas of older releases would leave these rows out.
+    let has_access = own.feature_level >= FeatureLevel::SQS_AMQP;
+    let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
+    let (Some(theirs), Some(counters)) = (found.cluster, found.counters) else {
+        return Err(crate::restore::unreadable("missing: that of the cluster"));
+    };
+    check_fits(&own, &theirs)?;
+    let version = catalog.counters.version.max(counters.version);
+    catalog.counters = Counters { version, ..counters };
+    let lineage = new_era.map(|NewEra { era, ends }| {
+        let era = era.after(theirs.lineage.as_ref().map_or(Era::FIRST, |lineage| lineage.era));
+        skip_ids(&mut catalog.counters, era);
+        found.topics.values_mut().for_each(|topic| begin_era(topic, era, ends));
+        Lineage { origin_id: theirs.origin_id().to_owned(), era }
+    });
+    catalog.put_cluster(Cluster { limits: theirs.limits, lineage, ..own }, batch);
+    found.topics.into_values().for_each(|topic| catalog.put_topic(topic, batch));
+    found.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
+    found.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
+    found.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));
+    access.add_to(catalog, batch);
+    found.parameters.into_values().for_each(|row| catalog.put_parameter(row, batch));
+    if let Some(restoring) = &mut catalog.restoring {
+        restoring.parts.clear();
+    }
+    batch.delete_range(Family::State, key::all_restored(catalog.space));
+    Ok(())
+}
+
+/// Skips every id that the old cluster may have issued after the backup. Subscriptions and rules
+/// are numbered by the version.
+fn skip_ids(counters: &mut Counters, era: Era) {
+    let Counters { version, next_topic, next_partition, next_producer, last_binding } = counters;
+    let binding = &mut last_binding.get_or_insert(BindingId(0)).0;
+    for counter in
+        [&mut version.0, &mut next_topic.0, &mut next_partition.0, &mut next_producer.0, binding]
+    {
+        *counter = era.first_id().max(*counter);
+    }
+}
+
+fn begin_era(topic: &mut Topic, era: Era, ends: &QueueEnds) {
+    if let (Some(_), Some(place)) = (&topic.queue, topic.partitions.first()) {
+        let start = ends.get(&place.partition).copied().unwrap_or(Offset(0));
+        Arc::make_mut(topic.eras.get_or_insert_default()).begin(era, start);
+    }
+}
+
+/// Partitions stay on the shards that they were on, and rows may be of any feature level that has
+/// been reached.
+fn check_fits(own: &Cluster, theirs: &Cluster) -> Result<(), Rejection> {
+    if own.shard_count != theirs.shard_count {
+        return Err(Rejection::NotRestorable(format!(
+            "the backup has {} shards, this cluster {}: found a new one with cluster.shards = {}",
+            theirs.shard_count, own.shard_count, theirs.shard_count
+        )));
+    }
+    if own.feature_level < theirs.feature_level {
+        return Err(Rejection::NotRestorable(format!(
+            "the backup is of feature level {}, this cluster is at {}: run the release that the \
+             backup was made with, or a later one, and raise the feature level",
+            theirs.feature_level, own.feature_level
+        )));
+    }
+    Ok(())
+}

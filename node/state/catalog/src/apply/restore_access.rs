@@ -1,0 +1,82 @@
+//! Adds the users, roles and rules of a backup to those that the new cluster has already.
+
+use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::key::{self, Space};
+
+use crate::Catalog;
+use crate::access::{Role, RuleRow, User};
+use crate::backup::without_secrets;
+use crate::rejection::Rejection;
+use crate::restore::RestoredRow;
+use crate::restoring::decode;
+
+/// The users, roles and rules of a backup.
+#[derive(Debug, Default)]
+pub(super) struct AccessRows {
+    users: Vec<User>,
+    roles: Vec<Role>,
+    rules: Vec<RuleRow>,
+}
+
+impl AccessRows {
+    /// Reads them from among the rows of a backup's catalog.
+    pub(super) fn read<'a>(
+        space: Space,
+        rows: impl Iterator<Item = &'a RestoredRow>,
+    ) -> Result<Self, Rejection> {
+        let (users, roles) = (key::access::users(space), key::access::roles(space));
+        let rules = key::access::rules(space);
+        let mut found = Self::default();
+        for row in rows {
+            let full = key::with_space(space, &row.key);
+            if users.contains(&full) {
+                found.users.push(without_secrets(decode("user", &row.value)?));
+            } else if roles.contains(&full) {
+                found.roles.push(decode("role", &row.value)?);
+            } else if rules.contains(&full) {
+                found.rules.push(decode("rule", &row.value)?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Renumbers the cluster's rules whose number names another rule in the backup. That one is
+    /// renumbered by [`add_to`](Self::add_to), so an ambiguous number deletes neither.
+    fn retire_ambiguous_numbers(&self, catalog: &mut Catalog, batch: &mut WriteBatch) {
+        for row in &self.rules {
+            let own = catalog.access().rules.get(&row.number).filter(|own| own.rule != row.rule);
+            if let Some(own) = own.map(|own| RuleRow::clone(own)) {
+                catalog.remove_rule(own.number, batch);
+                catalog.counters.version.0 += 1;
+                catalog.put_rule(RuleRow { number: catalog.counters.version.0, ..own }, batch);
+            }
+        }
+    }
+
+    /// Nothing that the cluster has is replaced: the user who restores keeps their password.
+    pub(super) fn add_to(self, catalog: &mut Catalog, batch: &mut WriteBatch) {
+        let own = catalog.access().rules.clone();
+        if catalog.cluster().is_some_and(|cluster| cluster.lineage.is_some()) {
+            self.retire_ambiguous_numbers(catalog, batch);
+        }
+        for role in self.roles {
+            if !catalog.access().has_role(&role.name) {
+                catalog.put_role(role, batch);
+            }
+        }
+        for user in self.users {
+            if catalog.access().user(&user.name).is_none() {
+                catalog.put_user(user, batch);
+            }
+        }
+        let is_new = |row: &RuleRow| own.values().all(|known| known.rule != row.rule);
+        for mut row in self.rules.into_iter().filter(is_new) {
+            if own.contains_key(&row.number) {
+                // A rule's number is a version of the catalog, which is above those of both.
+                catalog.counters.version.0 += 1;
+                row.number = catalog.counters.version.0;
+            }
+            catalog.put_rule(row, batch);
+        }
+    }
+}

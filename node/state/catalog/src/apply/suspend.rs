@@ -1,0 +1,86 @@
+//! Suspends the SNS subscriptions of a deleted queue, and resumes them for a new one of that name.
+
+use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::id::TopicId;
+
+use crate::rejection::Rejection;
+use crate::{
+    Binding, BindingId, Catalog, Destination, FeatureLevel, Reply, Route, Topic, host, sns,
+};
+
+/// Queues of virtual hosts have no ARN, and generated names never come back.
+const NOT_KEPT: [&str; 3] = [host::MARK, "amq.gen-", "kontiki.gen-"];
+
+/// To be called before the other bindings of a deleted queue are removed.
+pub(super) fn suspend_all(catalog: &mut Catalog, queue: &Topic, batch: &mut WriteBatch) {
+    let is_on = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::SNS_TOPICS);
+    if !is_on || queue.queue.is_none() || NOT_KEPT.iter().any(|it| queue.name.starts_with(it)) {
+        return;
+    }
+    let is_subscription = |Binding { route, .. }: &Binding| {
+        route.source.starts_with(sns::EXCHANGE_PREFIX)
+            && [sns::RAW, sns::NOTIFICATION].contains(&route.key.as_str())
+    };
+    let (from, to) = (Destination::Queue(queue.topic), Destination::Suspended(queue.name.clone()));
+    redirect_all(catalog, &from, &to, is_subscription, batch);
+}
+
+/// Resumes the subscriptions of a new queue that no policy has a say in.
+pub(super) fn resume_all(catalog: &mut Catalog, queue: &Topic, batch: &mut WriteBatch) {
+    if queue.queue.as_ref().is_none_or(|it| it.labels.contains_key(sns::POLICY_LABEL)) {
+        return;
+    }
+    let is_permitted = |binding: &Binding| !binding.labels.contains_key(sns::NEEDS_POLICY_LABEL);
+    let (from, to) = (Destination::Suspended(queue.name.clone()), Destination::Queue(queue.topic));
+    redirect_all(catalog, &from, &to, is_permitted, batch);
+}
+
+pub(super) fn resume(
+    catalog: &mut Catalog,
+    binding: BindingId,
+    queue: TopicId,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    catalog.founded()?;
+    let found = catalog.topic(queue).filter(|topic| topic.is_active() && topic.queue.is_some());
+    let from = found.map(|topic| Destination::Suspended(topic.name.clone()));
+    let known = catalog.routes.binding(binding);
+    let changed = known.is_some_and(|known| Some(&known.route.destination) == from.as_ref());
+    if changed {
+        redirect(catalog, binding, &Destination::Queue(queue), batch);
+    }
+    Ok(Reply::Rerouted { changed, unbound: 0 })
+}
+
+/// The same subscription in its other state: suspended for an active one, and the reverse. Clients
+/// name both alike, so at most one of them exists.
+pub(super) fn counterpart(catalog: &Catalog, route: &Route) -> Option<BindingId> {
+    let destination = match &route.destination {
+        Destination::Queue(topic) => Destination::Suspended(catalog.topic(*topic)?.name.clone()),
+        Destination::Suspended(name) => Destination::Queue(catalog.topic_named(name)?.topic),
+        Destination::Exchange(_) => return None,
+    };
+    catalog.routes.binding_of(&Route { destination, ..route.clone() }).map(|binding| binding.id)
+}
+
+fn redirect_all(
+    catalog: &mut Catalog,
+    from: &Destination,
+    to: &Destination,
+    is_meant: impl Fn(&Binding) -> bool,
+    batch: &mut WriteBatch,
+) {
+    let all = catalog.routes.bindings_to(from, BindingId(0)).filter(|binding| is_meant(binding));
+    for id in all.map(|binding| binding.id).collect::<Vec<_>>() {
+        redirect(catalog, id, to, batch);
+    }
+}
+
+fn redirect(catalog: &mut Catalog, id: BindingId, to: &Destination, batch: &mut WriteBatch) {
+    let mut binding = Binding::clone(catalog.routes.binding(id).expect("the caller has found it"));
+    binding.route.destination = to.clone();
+    catalog.remove_binding(id, batch);
+    if catalog.routes.binding_of(&binding.route).is_none() {
+        catalog.put_binding(binding, batch);
+    }
+}

@@ -1,0 +1,62 @@
+//! Input and outcome of applying one command on a data shard.
+
+use kontiki_storage::payload::PayloadRef;
+use kontiki_storage::{Error, View, WriteBatch};
+
+use crate::effect::Effect;
+use crate::rejection::Rejection;
+use crate::stamp::Stamp;
+
+/// Why a command ended early.
+pub enum Stop {
+    /// It was refused, on every replica.
+    Refused(Rejection),
+    /// This replica can't go on.
+    Failed(Error),
+}
+
+impl From<Rejection> for Stop {
+    fn from(rejection: Rejection) -> Self {
+        Self::Refused(rejection)
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// What a command may look at and add to.
+pub struct Context<'a> {
+    /// The rows in the engine.
+    pub view: &'a dyn View,
+    /// Index, term and time of the command.
+    pub stamp: Stamp,
+    /// The payloads of its log entry.
+    pub payloads: &'a [PayloadRef],
+    /// Changed rows that are not in the engine yet.
+    pub batch: &'a mut WriteBatch,
+    /// Notifications for the broker.
+    pub effects: &'a mut Vec<Effect>,
+}
+
+impl<'a> Context<'a> {
+    /// The same, for one step of several.
+    pub fn again(&mut self) -> Context<'_> {
+        let Self { view, stamp, payloads, batch, effects } = self;
+        Context { view: *view, stamp: *stamp, payloads, batch, effects }
+    }
+}
+
+/// Separates a rejection, which is committed like a reply, from a storage error.
+///
+/// # Errors
+/// The storage error of [`Stop::Failed`].
+pub fn outcome<R>(done: Result<R, Stop>) -> Result<Result<R, Rejection>, Error> {
+    match done {
+        Ok(reply) => Ok(Ok(reply)),
+        Err(Stop::Refused(rejection)) => Ok(Err(rejection)),
+        Err(Stop::Failed(error)) => Err(error),
+    }
+}

@@ -1,0 +1,43 @@
+//! Settings that a cluster takes only when all of its nodes know them.
+
+use super::{LengthCounted, LimitScope, Overflow, PurgeScope, QueueSettings, Scope};
+use crate::level::FeatureLevel;
+use crate::name::validate_name;
+use crate::rejection::Rejection;
+
+impl QueueSettings {
+    /// Checks that a cluster at `level` can have a queue with these settings.
+    ///
+    /// # Errors
+    /// [`Rejection::InvalidArgument`] names the first one that needs a higher level.
+    pub fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
+        let (queue, exchange) = (self.dead_letter.as_deref(), self.dead_letter_exchange.as_deref());
+        let for_gateways = [
+            ("label", !self.labels.is_empty()),
+            ("deduplication_scope", self.deduplication_scope != Scope::Queue),
+            ("send_rate_max", self.send_rate_max != 0),
+            ("send_rate_scope", self.send_rate_scope != Scope::Queue),
+            ("purge_interval_ms", self.purge_interval_ms != 0),
+            ("purge_scope", self.purge_scope != PurgeScope::Waiting),
+            ("length_counted", self.length_counted != LengthCounted::All),
+            ("length_max", self.length_max == 0),
+            ("time_to_live_ms", self.time_to_live_ms == 0),
+            ("overflow", self.overflow == Overflow::RejectDeadLetter),
+            ("expires_ms", self.expires_ms.is_some_and(|expires_ms| expires_ms < 1_000)),
+            ("dead_letter", queue.is_some_and(|name| validate_name(name).is_err())),
+            ("dead_letter_exchange", exchange.is_some_and(|name| name.len() > 255)),
+            ("rejected_may_return", self.rejected_may_return),
+        ];
+        let has_header = self.deduplication_header.is_some();
+        let later = [
+            (("priority_min", self.priority_min > 0), FeatureLevel::PRIORITY_MIN),
+            (("deduplication_header", has_header), FeatureLevel::DEDUPLICATION_HEADER),
+            (("limit_scope", self.limit_scope != LimitScope::Stored), FeatureLevel::MESSAGE_LIMITS),
+        ];
+        let mut all = later.into_iter().chain(for_gateways.map(|it| (it, FeatureLevel::SQS_AMQP)));
+        let too_new = all.find(|((_, used), needed)| *used && level < *needed);
+        let Some(((name, _), needed)) = too_new else { return Ok(()) };
+        let expected = format!("{needed} for this value of {name}: upgrade all nodes first");
+        Err(Rejection::invalid("the feature level of the cluster", level, &expected))
+    }
+}

@@ -1,0 +1,160 @@
+use super::*;
+
+#[test]
+fn a_backoff_grows_to_its_maximum() {
+    let backoff =
+        Backoff { base_ms: 100, factor_milli: 2_000, max_ms: 1_000, ..Backoff::default() };
+    let delays: Vec<i64> = (1..=6).map(|failed| backoff.delay_ms(failed, 7)).collect();
+    assert_eq!(delays, [100, 200, 400, 800, 1_000, 1_000]);
+    let shifted = Backoff { first_exponent: 2, ..backoff };
+    assert_eq!(shifted.delay_ms(1, 7), 400);
+    assert_eq!(Backoff::default().delay_ms(9, 7), 0);
+    assert_eq!(backoff.delay_ms(u32::MAX, 7), 1_000);
+}
+
+#[test]
+fn jitter_stays_within_its_share() {
+    let backoff = Backoff { base_ms: 10_000, jitter_milli: 200, ..Backoff::default() };
+    let delays: Vec<i64> = (0..500).map(|seed| backoff.delay_ms(1, seed * 977)).collect();
+    assert!(delays.iter().all(|delay| (8_000..=12_000).contains(delay)), "{delays:?}");
+    assert!(delays.iter().min() < Some(&9_000) && delays.iter().max() > Some(&11_000));
+}
+
+#[test]
+fn jitter_spreads_delays_of_less_than_a_second_and_parts_of_a_second() {
+    for base_ms in [900, 1_999] {
+        let backoff = Backoff { base_ms, jitter_milli: 500, ..Backoff::default() };
+        let delays: Vec<i64> = (0..500).map(|seed| backoff.delay_ms(1, seed * 977)).collect();
+        let (least, most) = (base_ms / 2, base_ms * 3 / 2);
+        assert!(delays.iter().all(|delay| (least..=most + 1).contains(delay)), "{delays:?}");
+        let tenth = base_ms / 10;
+        assert!(delays.iter().any(|delay| *delay < least + tenth), "{base_ms}: {delays:?}");
+        assert!(delays.iter().any(|delay| *delay > most - tenth), "{base_ms}: {delays:?}");
+    }
+    let longest = Backoff { base_ms: SPAN_MS_MAX, jitter_milli: 1_000, ..Backoff::default() };
+    assert!((0..500).all(|seed| longest.delay_ms(1, seed) <= 2 * SPAN_MS_MAX));
+}
+
+#[test]
+fn contradictions_are_refused() {
+    let fifo = QueueSettings { fifo: true, priority_max: 3, ..QueueSettings::default() };
+    let said = fifo.validate().unwrap_err().to_string();
+    assert!(said.contains("priority_max is 3 in a FIFO queue"), "{said}");
+    let head = QueueSettings { overflow: Overflow::DeadLetterHead, ..QueueSettings::default() };
+    assert!(head.validate().unwrap_err().to_string().contains("dead_letter"));
+    let fair = QueueSettings { fifo: true, fair_groups: true, ..QueueSettings::default() };
+    let said = fair.validate().unwrap_err().to_string();
+    assert!(said.contains("fair_groups is true in a FIFO queue"), "{said}");
+    let late = QueueSettings { delay_ms: 1_000, retention_ms: 1_000, ..QueueSettings::default() };
+    let said = late.validate().unwrap_err().to_string();
+    assert!(said.contains("delay_ms is 1000, expected less than retention_ms"), "{said}");
+    let late =
+        QueueSettings { delay_ms: 2_000, time_to_live_ms: 1_000, ..QueueSettings::default() };
+    let said = late.validate().unwrap_err().to_string();
+    let expected = "delay_ms is 2000, expected less than time_to_live_ms, which is 1000";
+    assert!(said.contains(expected), "{said}");
+    assert_eq!(QueueSettings { delay_ms: 999, ..late }.validate(), Ok(()));
+    let none = QueueSettings { lease_ms: 0, ..QueueSettings::default() };
+    assert!(none.validate().unwrap_err().to_string().contains("lease_ms is 0, expected 1 to"));
+    assert_eq!(QueueSettings::default().validate(), Ok(()));
+    let dead_letter_exchange = Some("dead".to_owned());
+    let exchange = QueueSettings { dead_letter_exchange, ..QueueSettings::default() };
+    assert_eq!(exchange.validate(), Ok(()));
+    let both = QueueSettings { dead_letter: Some("dead".to_owned()), ..exchange.clone() };
+    assert!(both.validate().unwrap_err().to_string().contains("name one of the two"));
+    let dead_letter_routing_key = Some("k".to_owned());
+    let key = QueueSettings { dead_letter_routing_key, ..QueueSettings::default() };
+    assert!(key.validate().unwrap_err().to_string().contains("dead_letter_routing_key is k"));
+    let overflow = Overflow::DeadLetterHead;
+    assert_eq!(QueueSettings { overflow, ..exchange }.validate(), Ok(()));
+}
+
+#[test]
+fn what_consumers_may_is_bounded() {
+    let refused = |settings: QueueSettings| settings.validate().unwrap_err().to_string();
+    let base = QueueSettings::default;
+    let said = refused(QueueSettings { consumer_timeout_ms: Some(99), ..base() });
+    assert!(said.contains("consumer_timeout_ms is 99, expected 100 to"), "{said}");
+    let said = refused(QueueSettings { expires_ms: Some(0), ..base() });
+    assert!(said.contains("expires_ms is 0, expected 1 to"), "{said}");
+    let breaker = Breaker { failure_milli: 1_001, ..Breaker::default() };
+    let said = refused(QueueSettings { breaker: Some(breaker), ..base() });
+    assert!(said.contains("1001, expected 0 to 1000"), "{said}");
+    let exclusive = QueueSettings { exclusive: true, ..base() };
+    let said = base().validate_change(&exclusive).unwrap_err().to_string();
+    assert!(said.contains("exclusive is true, expected false"), "{said}");
+    assert_eq!(QueueSettings { breaker: Some(Breaker::default()), ..base() }.breaker(), None);
+}
+
+#[test]
+fn settings_of_earlier_releases_are_read_and_defaults_cost_no_bytes() {
+    let bytes = crate::codec::encode(1, &QueueSettings::default());
+    // A list of 15, as before there were more.
+    assert_eq!(bytes[1], 0x8f, "{bytes:?}");
+    let decoded: QueueSettings = crate::codec::decode(1, &bytes).unwrap();
+    assert_eq!(decoded, QueueSettings::default());
+    let all = QueueSettings {
+        single_active_consumer: true,
+        auto_delete: true,
+        expires_ms: Some(60_000),
+        breaker: Some(Breaker { failure_milli: 500, ..Breaker::default() }),
+        ..QueueSettings::default()
+    };
+    let bytes = crate::codec::encode(1, &all);
+    assert_eq!(crate::codec::decode(1, &bytes), Ok(all));
+}
+
+#[test]
+fn what_older_nodes_would_not_follow_needs_their_upgrade() {
+    let base = QueueSettings::default;
+    assert_eq!(base().check_level(FeatureLevel::OLDEST), Ok(()));
+    for newer in [
+        QueueSettings { time_to_live_ms: 0, ..base() },
+        QueueSettings { length_max: 0, ..base() },
+        QueueSettings { expires_ms: Some(1), ..base() },
+        QueueSettings { purge_scope: PurgeScope::All, ..base() },
+        QueueSettings { dead_letter: Some("a b".to_owned()), ..base() },
+        QueueSettings { labels: [("a".to_owned(), "b".to_owned())].into(), ..base() },
+    ] {
+        assert_eq!(newer.validate(), Ok(()));
+        assert_eq!(newer.check_level(FeatureLevel::SQS_AMQP), Ok(()));
+        let said = newer.check_level(FeatureLevel::GROUPS).unwrap_err().to_string();
+        assert!(said.contains("feature level"), "{said}");
+        assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &newer)), Ok(newer));
+    }
+}
+
+#[test]
+fn labels_are_bounded_and_stay_out_of_shards() {
+    let with = |bytes| QueueSettings {
+        labels: [("a".to_owned(), "x".repeat(bytes))].into(),
+        ..QueueSettings::default()
+    };
+    assert_eq!(with(65_535).validate(), Ok(()));
+    assert!(with(65_536).validate().unwrap_err().to_string().contains("at most 65536 bytes"));
+    assert_eq!(with(1).without_labels(), QueueSettings::default());
+}
+
+#[test]
+fn a_lowest_priority_and_a_deduplication_header_have_limits_and_a_level() {
+    let base = || QueueSettings { priority_max: 9, ..QueueSettings::default() };
+    let header = |bytes| QueueSettings { deduplication_header: Some("h".repeat(bytes)), ..base() };
+    let lowest = |priority_min| QueueSettings { priority_min, ..base() };
+    assert_eq!([0, 4, 5, 9, 200].map(|sent| lowest(5).priority(sent)), [0, 0, 5, 9, 9]);
+    for (right, wrong) in [(header(255), header(256)), (lowest(9), lowest(10))] {
+        assert!(right.validate().is_ok() && wrong.validate().is_err());
+        let created = |level| crate::name::validate_new("q", Some(&right), FeatureLevel(level));
+        assert!(created(6).is_err() && created(7).is_ok());
+        assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &right)), Ok(right));
+    }
+}
+
+#[test]
+fn limits_of_ready_messages_need_their_level_and_may_allow_no_bytes() {
+    let stored = QueueSettings { bytes_max: 0, ..QueueSettings::default() };
+    let ready = QueueSettings { limit_scope: LimitScope::Ready, ..stored.clone() };
+    assert!(stored.validate().is_err());
+    let created = |level| crate::name::validate_new("q", Some(&ready), FeatureLevel(level));
+    assert!(created(7).is_err() && created(8).is_ok());
+    assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &ready)), Ok(ready));
+}

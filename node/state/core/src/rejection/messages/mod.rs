@@ -1,0 +1,18 @@
+//! The texts of [`Rejection`](super::Rejection), by subject.
+
+/// Defines one formatting function for each `#[error(fmt = ...)]`. Its parameters are the fields of
+/// the variant, in their order.
+macro_rules! messages {
+    ($($name:ident($($field:ident),*) = $text:literal;)+) => {$(
+        pub fn $name(
+            $($field: &(impl std::fmt::Display + std::fmt::Debug),)*
+            f: &mut std::fmt::Formatter<'_>,
+        ) -> std::fmt::Result {
+            write!(f, $text)
+        }
+    )+};
+}
+
+pub(super) mod catalog;
+pub(super) mod command;
+pub(super) mod partition;

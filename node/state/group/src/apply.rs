@@ -1,0 +1,118 @@
+//! What each command does. It looks first and refuses, then writes.
+
+use kontiki_state_core::apply::Context;
+use kontiki_storage::key::Space;
+use kontiki_storage::key::group as keys;
+use kontiki_storage::{Error, Family, View, WriteBatch};
+
+use super::{Command, Commit, Committed, Head, NAME_BYTES_MAX, OFFSETS_MAX, Reply, Save};
+use crate::mutant::{self, Mutant};
+use crate::overlay;
+use crate::rejection::Rejection;
+
+/// The offsets of a deleted group are removed one by one up to this number.
+const POINT_DELETES_MAX: usize = 1_024;
+
+/// Applies one committed command.
+///
+/// # Errors
+/// Of storage.
+pub fn apply(
+    space: Space,
+    context: Context<'_>,
+    command: &Command,
+) -> Result<Result<Reply, Rejection>, Error> {
+    let Context { view, stamp, batch, .. } = context;
+    let (group, expected) = command.about();
+    if let Err(refused) = check(group, command) {
+        return Ok(Err(refused));
+    }
+    let row = overlay::get(view, batch, &keys::group(space, group))?;
+    let known = row.map(|row| Head::decode(space.shard, &row)).transpose()?.unwrap_or_default();
+    if known.version != expected {
+        return Ok(Ok(Reply::Changed { version: known.version }));
+    }
+    let version = match command {
+        Command::Save(save) => {
+            let epoch = save.epoch.max(known.epoch);
+            replace(space, batch, save, epoch, stamp.time_ms)
+        }
+        Command::Commit { offsets, .. } => {
+            for Commit { at, offset, leader_epoch, metadata } in offsets {
+                if mutant::is(Mutant::GroupLosesCommit) && offset % 3 == 2 {
+                    continue;
+                }
+                let committed = Committed {
+                    offset: offset + u64::from(mutant::is(Mutant::GroupCommitsAhead)),
+                    leader_epoch: *leader_epoch,
+                    metadata: metadata.clone(),
+                    committed_ms: stamp.time_ms,
+                };
+                let row_key = keys::committed(space, group, at.topic, at.partition);
+                batch.put(Family::State, row_key, committed.encode());
+            }
+            expected
+        }
+        Command::Forget { partitions, .. } => {
+            for at in partitions {
+                let row_key = keys::committed(space, group, at.topic, at.partition);
+                batch.delete(Family::State, row_key);
+            }
+            expected
+        }
+        Command::Delete { .. } => {
+            batch.delete(Family::State, keys::group(space, group));
+            batch.delete(Family::State, keys::state(space, group));
+            delete_offsets(view, batch, space, group)?;
+            0
+        }
+    };
+    Ok(Ok(Reply::Done { version }))
+}
+
+/// Range tombstones slow down every later read, and abandoned groups expire by the thousand.
+fn delete_offsets(
+    view: &dyn View,
+    batch: &mut WriteBatch,
+    space: Space,
+    group: &str,
+) -> Result<(), Error> {
+    let (mut rest, mut left) = (keys::all_committed(space, group), POINT_DELETES_MAX);
+    while left > 0 {
+        let rows = overlay::scan(view, batch, rest.clone(), left)?;
+        let Some((last, _)) = rows.last() else { return Ok(()) };
+        rest = rest.after(last);
+        left -= rows.len();
+        for (row_key, _) in rows {
+            batch.delete(Family::State, row_key);
+        }
+    }
+    batch.delete_range(Family::State, rest);
+    Ok(())
+}
+
+fn check(group: &str, command: &Command) -> Result<(), Rejection> {
+    if group.is_empty() || group.len() > NAME_BYTES_MAX {
+        let expected = format!("1 to {NAME_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("the name of a group", group, &expected));
+    }
+    let offsets = match command {
+        Command::Commit { offsets, .. } => offsets.len(),
+        Command::Forget { partitions, .. } => partitions.len(),
+        Command::Save(_) | Command::Delete { .. } => 0,
+    };
+    if offsets > OFFSETS_MAX {
+        let expected = format!("at most {OFFSETS_MAX}");
+        return Err(Rejection::invalid("the number of offsets", offsets, &expected));
+    }
+    Ok(())
+}
+
+fn replace(space: Space, batch: &mut WriteBatch, save: &Save, epoch: u32, saved_ms: i64) -> u64 {
+    let Save { group, version, kind, members, protocol, state, .. } = save;
+    let (version, protocol) = (version + 1, protocol.clone());
+    let head = Head { version, kind: *kind, epoch, members: *members, protocol, saved_ms };
+    batch.put(Family::State, keys::group(space, group), head.encode());
+    batch.put(Family::State, keys::state(space, group), state.clone());
+    version
+}

@@ -1,0 +1,65 @@
+//! Makes a partition.
+
+use std::sync::Arc;
+
+use kontiki_storage::id::{PartitionId, TopicId};
+
+use super::{Context, Stop, follow};
+use crate::effect::Effect;
+use crate::level::FeatureLevel;
+use crate::queue_settings::QueueSettings;
+use crate::rejection::Rejection;
+use crate::settings::Settings;
+use crate::{PartitionKind, PartitionState, Partitions, Phase, QueueHooks, Reply};
+
+/// What is made.
+pub(super) struct New<'a> {
+    pub topic: TopicId,
+    pub settings: &'a Settings,
+    pub version: u64,
+    pub queue: &'a Option<QueueSettings>,
+}
+
+pub(super) fn apply(
+    machine: &mut Partitions,
+    queues: &mut dyn QueueHooks,
+    mut context: Context<'_>,
+    partition: PartitionId,
+    new: New<'_>,
+    level: Option<FeatureLevel>,
+) -> Result<Reply, Stop> {
+    let New { topic, settings, version, queue } = new;
+    if let Some(known) = machine.get(partition) {
+        return match known.phase {
+            Phase::Live if known.topic == topic => Ok(Reply::PartitionCreated { existed: true }),
+            Phase::Live => {
+                let (topic, asked) = (known.topic, topic);
+                Err(Rejection::PartitionExists { partition, topic, asked }.into())
+            }
+            Phase::Draining { .. } | Phase::Deleting { .. } | Phase::Deleted { .. } => {
+                Err(Rejection::PartitionDeleted { partition }.into())
+            }
+        };
+    }
+    if partition < machine.floor {
+        return Err(Rejection::PartitionDeleted { partition }.into());
+    }
+    settings.validate()?;
+    if let Some(queue) = queue {
+        queue.validate()?;
+    }
+    if let Some(level) = level {
+        follow::apply(machine, queues, context.again(), level)?;
+    }
+    let now_ms = context.stamp.time_ms;
+    if queue.is_some() {
+        queues.create(partition, context.batch);
+    }
+    let state = PartitionState::new(topic, settings.clone(), version, now_ms);
+    let kind = queue.clone().map(Arc::new).map_or(PartitionKind::Log, PartitionKind::Queue);
+    let state = PartitionState { kind, ..state };
+    machine.rows.insert(partition, Box::new(state));
+    machine.put(partition, context.batch);
+    context.effects.push(Effect::PartitionCreated { partition });
+    Ok(Reply::PartitionCreated { existed: false })
+}

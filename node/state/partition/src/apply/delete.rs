@@ -1,0 +1,91 @@
+//! Deletes a partition: gone for clients at once, its rows leave over several commands.
+
+use kontiki_storage::id::PartitionId;
+use kontiki_storage::{Family, key};
+
+use super::{Context, Stop, at_least_one};
+use crate::effect::Effect;
+use crate::{Partitions, Phase, QueueHooks, Reply, retention};
+
+/// Deletes a partition, unless it is a queue with messages in transit: that is only closed.
+pub(super) fn drain(
+    machine: &mut Partitions,
+    queues: &mut dyn QueueHooks,
+    mut context: Context<'_>,
+    partition: PartitionId,
+    limit: u32,
+) -> Result<Reply, Stop> {
+    at_least_one(limit)?;
+    queues.overflow_deferred(machine, context.again(), partition)?;
+    let Some(state) = machine.rows.get_mut(&partition) else {
+        return apply(machine, queues, context, partition, limit);
+    };
+    let since_ms = state.draining_since_ms().unwrap_or(context.stamp.time_ms);
+    let has_dead_letter = state.kind.queue().is_some_and(|queue| queue.has_dead_letter());
+    if !queues.must_drain(partition, since_ms, has_dead_letter) {
+        return apply(machine, queues, context, partition, limit);
+    }
+    if state.is_live() {
+        state.phase = Phase::Draining { since_ms };
+        machine.put(partition, context.batch);
+        queues.close(partition, since_ms, context.batch);
+        context.effects.push(Effect::QueueChanged { queue: partition });
+        context.effects.push(Effect::PartitionDeleted { partition });
+    }
+    Ok(Reply::Draining)
+}
+
+pub(super) fn apply(
+    machine: &mut Partitions,
+    queues: &mut dyn QueueHooks,
+    context: Context<'_>,
+    partition: PartitionId,
+    limit: u32,
+) -> Result<Reply, Stop> {
+    at_least_one(limit)?;
+    let Context { view, stamp, batch, effects, .. } = context;
+    let now_ms = stamp.time_ms;
+    let Some(state) = machine.rows.get_mut(&partition) else {
+        // A command to create it may still be under way: the floor or this marker refuses it.
+        if partition >= machine.floor {
+            machine.rows.insert(partition, Box::new(Partitions::never_created(now_ms)));
+            machine.put(partition, batch);
+        }
+        return Ok(Reply::PartitionDeleted { remaining: 0 });
+    };
+    match state.phase {
+        Phase::Deleted { .. } => return Ok(Reply::PartitionDeleted { remaining: 0 }),
+        Phase::Deleting { .. } => {}
+        Phase::Live | Phase::Draining { .. } => {
+            state.phase = Phase::Deleting { since_ms: now_ms };
+            queues.clear(view, batch, key::positions(machine.space, partition))?;
+            if queues.delete(view, batch, partition, state.log_end_offset)? {
+                effects.push(Effect::QueueChanged { queue: partition });
+            }
+            effects.push(Effect::PartitionDeleted { partition });
+        }
+    }
+
+    let at = (machine.space, partition);
+    let removed = retention::remove_head(view, batch, at, state, limit, |_, _| true)?;
+    state.log_start_offset = state.log_start_offset.max(state.first_base_offset);
+    let mut left = limit - removed.batches;
+    while left > 0 && machine.producers.oldest(partition).is_some() {
+        machine.producers.remove_oldest(batch, partition);
+        left -= 1;
+    }
+    let producers = u64::try_from(machine.producers.count_in(partition));
+    let remaining = state.batches + producers.expect("a count in memory fits 64 bits");
+    if remaining == 0 {
+        state.phase = Phase::Deleted { since_ms: now_ms };
+        state.epochs.clear();
+        machine.producers.uncache(partition);
+        if partition < machine.floor {
+            machine.rows.remove(&partition);
+            batch.delete(Family::State, key::partition(machine.space, partition));
+            return Ok(Reply::PartitionDeleted { remaining });
+        }
+    }
+    machine.put(partition, batch);
+    Ok(Reply::PartitionDeleted { remaining })
+}

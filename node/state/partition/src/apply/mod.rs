@@ -1,0 +1,94 @@
+//! One file per command or pair of commands. Each looks first and refuses, then writes: a refused
+//! command leaves no trace.
+
+pub mod append;
+mod create;
+mod delete;
+mod expire;
+mod follow;
+mod forget;
+mod position;
+mod settings;
+mod trim;
+
+use kontiki_state_core::apply::{Context, Stop, outcome};
+use kontiki_storage::{Error, WriteBatch};
+
+use super::{Command, Partitions, QueueHooks, Reply};
+use crate::rejection::Rejection;
+
+impl Partitions {
+    /// Applies one committed command: changes the state, adds the changed rows to `batch` and
+    /// what a broker may want to act on to `effects`. `view` and `batch` together must show all
+    /// earlier commands.
+    ///
+    /// # Errors
+    /// Of storage, after which this machine must not be used again. A [`Rejection`] is as
+    /// committed as a reply.
+    pub fn apply(
+        &mut self,
+        queues: &mut dyn QueueHooks,
+        context: Context<'_>,
+        command: &Command,
+    ) -> Result<Result<Reply, Rejection>, Error> {
+        outcome(self.dispatch(queues, context, command))
+    }
+
+    /// To be called before each command of the shard, including those for queues and groups.
+    pub fn begin(&mut self, batch: &WriteBatch) {
+        self.producers.begin(batch);
+    }
+
+    fn dispatch(
+        &mut self,
+        queues: &mut dyn QueueHooks,
+        context: Context<'_>,
+        command: &Command,
+    ) -> Result<Reply, Stop> {
+        match command {
+            Command::Append(append) => append::apply(self, context, append, append::Giver::Sender),
+            Command::AppendAt { append, wall_ms } => {
+                append::apply(self, context, append, append::Giver::SenderAt(*wall_ms))
+            }
+            Command::CreatePartition {
+                partition,
+                topic,
+                settings,
+                settings_version,
+                queue,
+                level,
+            } => {
+                let made =
+                    create::New { topic: *topic, settings, version: *settings_version, queue };
+                create::apply(self, queues, context, *partition, made, *level)
+            }
+            Command::DeletePartition { partition, limit } => {
+                delete::apply(self, queues, context, *partition, *limit)
+            }
+            Command::DrainPartition { partition, limit } => {
+                delete::drain(self, queues, context, *partition, *limit)
+            }
+            Command::UpdateSettings { partition, settings, settings_version, queue } => {
+                let version = *settings_version;
+                let queue = queue.as_ref();
+                Ok(settings::apply(self, queues, context, *partition, settings, version, queue)?)
+            }
+            Command::Retain { partition, limit } => trim::retain(self, context, *partition, *limit),
+            Command::DeleteRecords { partition, before, limit } => {
+                trim::delete_records(self, context, *partition, *before, *limit)
+            }
+            Command::Expire { limit } => Ok(expire::apply(self, context, *limit)?),
+            Command::CommitPositions(positions) => position::commit(self, context, positions),
+            Command::ForgetPositions(positions) => position::forget(self, context, positions),
+            Command::ForgetDeleted { below, limit } => {
+                Ok(forget::deleted(self, context, *below, *limit)?)
+            }
+            Command::ForgetOrigins(rows) => Ok(forget::origins(self, context, rows)),
+            Command::Follow { level } => follow::apply(self, queues, context, *level),
+        }
+    }
+}
+
+fn at_least_one(limit: u32) -> Result<(), Rejection> {
+    if limit == 0 { Err(Rejection::invalid("limit", limit, "at least 1")) } else { Ok(()) }
+}

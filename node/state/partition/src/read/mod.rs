@@ -1,0 +1,280 @@
+//! What readers need of a partition, from its rows alone: use it with an engine or a snapshot,
+//! concurrently with the machine. What is in the rows is applied, hence committed.
+
+mod batches;
+mod timestamp;
+
+use bytes::Bytes;
+use kontiki_storage::engine::{Order, Row, ScanLimit};
+use kontiki_storage::id::{Offset, PartitionId, ProducerId, ShardId, SubscriptionId};
+use kontiki_storage::key::{self, Space};
+use kontiki_storage::row::BatchRow;
+use kontiki_storage::{Error, Family, View, WriteBatch};
+
+pub use self::batches::{Limit, Plan, batches_from};
+pub use self::timestamp::{Search, batch_at_timestamp, batch_of_max_timestamp};
+use super::command::{OriginRow, PositionOf};
+use super::position::Position;
+use super::retention;
+use super::sequence::ProducerState;
+use super::state::PartitionState;
+use crate::codec;
+use crate::level::FeatureLevel;
+
+const LEVEL_VERSION: u8 = 1;
+const FLOOR_VERSION: u8 = 1;
+
+/// A record batch of a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Batch {
+    /// The offset of its first record.
+    pub base_offset: Offset,
+    /// Its row.
+    pub row: BatchRow,
+}
+
+impl Batch {
+    /// The offset of its last record.
+    pub fn last_offset(&self) -> Offset {
+        Offset(self.base_offset.0 + u64::from(self.row.last_offset_delta))
+    }
+
+    /// The offset after its last record.
+    pub fn next_offset(&self) -> Offset {
+        retention::next(self.base_offset, self.row.last_offset_delta)
+    }
+}
+
+/// The feature level at which a data shard applies its commands.
+///
+/// # Errors
+/// Of storage.
+pub fn level(view: &dyn View, space: Space) -> Result<FeatureLevel, Error> {
+    let row = view.get(Family::State, &key::level(space))?;
+    let Some(row) = row else { return Ok(FeatureLevel::OLDEST) };
+    decode_level(space.shard, &row)
+}
+
+pub(super) fn decode_level(shard: ShardId, row: &[u8]) -> Result<FeatureLevel, Error> {
+    codec::decode(LEVEL_VERSION, row)
+        .map_err(|fault| Error::corrupt_row(shard, "level", fault.to_string()))
+}
+
+pub(super) fn encode_level(level: FeatureLevel) -> Bytes {
+    codec::encode(LEVEL_VERSION, &level)
+}
+
+/// The id below which no partition can be created, and below which none has a marker.
+///
+/// # Errors
+/// Of storage.
+pub fn floor(view: &dyn View, space: Space) -> Result<PartitionId, Error> {
+    let row = view.get(Family::State, &key::floor::row(space))?;
+    let Some(row) = row else { return Ok(PartitionId(0)) };
+    codec::decode(FLOOR_VERSION, &row)
+        .map(PartitionId)
+        .map_err(|fault| Error::corrupt_row(space.shard, "floor", fault.to_string()))
+}
+
+pub(super) fn encode_floor(floor: PartitionId) -> Bytes {
+    codec::encode(FLOOR_VERSION, &floor.0)
+}
+
+/// A shard's origin rows of one kind after `after`, at most `limit`.
+///
+/// # Errors
+/// Of storage.
+pub fn origins(
+    view: &dyn View,
+    space: Space,
+    renumbered: bool,
+    after: Option<OriginRow>,
+    limit: usize,
+) -> Result<Vec<OriginRow>, Error> {
+    let mut range = key::queue::all_origins(space, renumbered);
+    if let Some(after) = after {
+        range = range.after(&after.key(space));
+    }
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let short = || Error::corrupt_row(space.shard, "origin", "its key is too short");
+    let decode = |(row_key, _): &Row| {
+        let queue = key::partition_of(row_key).ok_or_else(short)?;
+        let source = key::queue::target_of(row_key).ok_or_else(short)?;
+        Ok(OriginRow { queue, source, renumbered })
+    };
+    rows.iter().map(decode).collect()
+}
+
+/// The state of a partition, in any phase.
+///
+/// # Errors
+/// Of storage.
+pub fn partition(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+) -> Result<Option<PartitionState>, Error> {
+    let row = view.get(Family::State, &key::partition(space, partition))?;
+    row.map(|row| PartitionState::decode(space.shard, &row)).transpose()
+}
+
+/// The partitions with ids after `after`, at most `limit`, deleted ones included: look at the
+/// phase.
+///
+/// # Errors
+/// Of storage.
+pub fn partitions(
+    view: &dyn View,
+    space: Space,
+    after: Option<PartitionId>,
+    limit: usize,
+) -> Result<Vec<(PartitionId, PartitionState)>, Error> {
+    let mut range = key::partitions(space);
+    if let Some(after) = after {
+        range = range.after(&key::partition(space, after));
+    }
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let short = || Error::corrupt_row(space.shard, "partition", "its key is too short");
+    let decode = |(row_key, value): &Row| {
+        let id = key::partition_of(row_key).ok_or_else(short)?;
+        Ok((id, PartitionState::decode(space.shard, value)?))
+    };
+    rows.iter().map(decode).collect()
+}
+
+/// The producers that a partition remembers, by id, at most `limit`.
+///
+/// # Errors
+/// Of storage.
+pub fn producers(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+    limit: usize,
+) -> Result<Vec<(ProducerId, ProducerState)>, Error> {
+    let range = key::producers(space, partition);
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let short = || Error::corrupt_row(space.shard, "producer", "its key is too short");
+    let decode = |(row_key, value): &Row| {
+        let (_, id) = key::producer_of(row_key).ok_or_else(short)?;
+        Ok((id, ProducerState::decode(space.shard, value)?))
+    };
+    rows.iter().map(decode).collect()
+}
+
+/// How far a durable subscription has come in a partition; `None`: nothing is noted.
+///
+/// # Errors
+/// Of storage.
+pub fn position(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+    subscription: SubscriptionId,
+) -> Result<Option<Position>, Error> {
+    let row = view.get(Family::State, &key::position(space, partition, subscription))?;
+    row.map(|row| Position::decode(space.shard, &row)).transpose()
+}
+
+/// Which positions a shard has after `after`, at most `limit`.
+///
+/// # Errors
+/// Of storage.
+pub fn positions(
+    view: &dyn View,
+    space: Space,
+    after: Option<PositionOf>,
+    limit: usize,
+) -> Result<Vec<PositionOf>, Error> {
+    let noted = noted_positions(view, space, after, limit)?;
+    Ok(noted.into_iter().map(|(of, _)| of).collect())
+}
+
+/// The same with what they are.
+///
+/// # Errors
+/// Of storage.
+pub fn noted_positions(
+    view: &dyn View,
+    space: Space,
+    after: Option<PositionOf>,
+    limit: usize,
+) -> Result<Vec<(PositionOf, Position)>, Error> {
+    let mut range = key::all_positions(space);
+    if let Some(PositionOf { partition, subscription }) = after {
+        range = range.after(&key::position(space, partition, subscription));
+    }
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let short = || Error::corrupt_row(space.shard, "position", "its key is too short");
+    let decode = |(row_key, value): &Row| {
+        let (partition, subscription) = key::position_of(row_key).ok_or_else(short)?;
+        let position = Position::decode(space.shard, value)?;
+        Ok((PositionOf { partition, subscription }, position))
+    };
+    rows.iter().map(decode).collect()
+}
+
+/// Whether a command to retain would remove anything at `now_ms`.
+///
+/// # Errors
+/// Of storage.
+pub fn retention_due(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+    state: &PartitionState,
+    now_ms: i64,
+) -> Result<bool, Error> {
+    if !state.is_live() || state.batches == 0 || state.kind.is_queue() {
+        return Ok(false);
+    }
+    let from = state.first_base_offset;
+    let oldest = first_batch(view, space, partition, from, state.log_end_offset)?;
+    Ok(oldest.is_some_and(|oldest| retention::expendable(state, &oldest, now_ms)))
+}
+
+/// The first offset that retention keeps at `now_ms`, looking at `limit` batches at most.
+///
+/// # Errors
+/// Of storage.
+pub fn retained_from(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+    state: &PartitionState,
+    now_ms: i64,
+    limit: u32,
+) -> Result<Offset, Error> {
+    // As the command does it, and then it is forgotten.
+    let (mut state, mut forgotten) = (state.clone(), WriteBatch::new());
+    let at = (space, partition);
+    retention::remove_head(view, &mut forgotten, at, &mut state, limit, |state, oldest| {
+        retention::expendable(state, oldest, now_ms)
+    })?;
+    Ok(state.first_base_offset)
+}
+
+/// The first batch that begins at `from` or later, but below `to`.
+fn first_batch(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+    from: Offset,
+    to: Offset,
+) -> Result<Option<Batch>, Error> {
+    let range = key::batches(space, partition, from, to);
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(1))?;
+    rows.first().map(|row| retention::decode(space.shard, row)).transpose()
+}
+
+/// The last batch that begins at or before `offset`.
+fn batch_before(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+    offset: Offset,
+) -> Result<Option<Batch>, Error> {
+    let range = key::batches(space, partition, Offset(0), Offset(offset.0 + 1));
+    let rows = view.scan(Family::State, range, Order::Reverse, ScanLimit::rows(1))?;
+    rows.first().map(|row| retention::decode(space.shard, row)).transpose()
+}

@@ -1,0 +1,231 @@
+//! One file per command. Each looks first and refuses, then writes: a refused command leaves no
+//! trace.
+
+mod acquire;
+mod age;
+mod bytes;
+mod depart;
+mod divert;
+mod enqueue;
+mod follow;
+mod limits;
+mod park;
+mod purge;
+mod redrive;
+mod retain;
+mod room;
+mod seen;
+mod settle;
+mod sizes;
+mod spill;
+mod tick;
+mod transferred;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use ::bytes::Bytes;
+use kontiki_state_core::apply::{Context, Stop, outcome};
+use kontiki_storage::Error;
+use kontiki_storage::id::{Offset, PartitionId};
+
+use super::machine::{Machine, Queue, Queues, Work};
+use super::{Command, QueueSettings, Reply, batches};
+use crate::effect::Effect;
+use crate::partition::read::Batch;
+use crate::partition::{PartitionState, Partitions};
+use crate::rejection::Rejection;
+
+/// Longest list in one command: what it costs has a limit.
+pub const LIST_MAX: usize = 10_000;
+
+impl Queues {
+    /// Applies one committed command for a queue, like [`Partitions::apply`].
+    ///
+    /// # Errors
+    /// Of storage, after which this machine must not be used again.
+    pub fn apply(
+        &mut self,
+        partitions: &mut Partitions,
+        context: Context<'_>,
+        command: &Command,
+    ) -> Result<Result<Reply, Rejection>, Error> {
+        outcome(Machine { partitions, queues: self }.dispatch(context, command))
+    }
+}
+
+impl Machine<'_> {
+    fn dispatch(&mut self, context: Context<'_>, command: &Command) -> Result<Reply, Stop> {
+        match command {
+            Command::Enqueue(enqueue) => enqueue::apply(self, context, enqueue),
+            Command::Acquire { queue, wanted } => {
+                let messages = wanted.iter().map(|request| u64::from(request.max)).sum();
+                in_list("the messages wanted", messages)?;
+                acquire::apply(self, context, *queue, wanted)
+            }
+            Command::Settle { queue, settlements, reasons } => {
+                in_list("the settlements", settlements.len() as u64)?;
+                settle::apply(self, context, *queue, settlements, reasons)
+            }
+            Command::Tick { queue, limit } => tick::apply(self, context, *queue, *limit),
+            Command::Purge { queue, before, limit } => {
+                purge::apply(self, context, *queue, *before, *limit)
+            }
+            Command::Transferred { queue, through, dropped, parked } => {
+                transferred::apply(self, context, *queue, *through, *dropped, *parked)
+            }
+            Command::Divert { queue, offsets, target } => {
+                in_list("the messages to move", offsets.len() as u64)?;
+                divert::apply(self, context, *queue, offsets, target)
+            }
+            Command::StartRedrive { queue, spec } => redrive::start(self, context, *queue, spec),
+            Command::StepRedrive { queue, step } => redrive::step(self, context, *queue, step),
+            Command::CancelRedrive { queue, redrive } => {
+                redrive::cancel(self, context, *queue, *redrive)
+            }
+            Command::Reacquire { queue, wanted } => acquire::again(self, context, *queue, wanted),
+            Command::BeginPurge { queue } => purge::begin(self, context, *queue),
+            Command::Spill(enqueue) => spill::apply(self, context, enqueue),
+            Command::SetDemand { queue, messages } => {
+                limits::set_demand(self, context, *queue, *messages)
+            }
+            Command::Park(park) => {
+                in_list("the queues to wait for", park.targets.len() as u64)?;
+                park::apply(self, context, park)
+            }
+        }
+    }
+}
+
+fn in_list(field: &str, count: u64) -> Result<(), Rejection> {
+    if (1..=LIST_MAX as u64).contains(&count) {
+        Ok(())
+    } else {
+        Err(Rejection::invalid(field, count, &format!("1 to {LIST_MAX} in one command")))
+    }
+}
+
+/// A queue, and what a command for it looks at and adds to.
+struct Parts<'a> {
+    queue: &'a mut Queue,
+    partition: &'a mut PartitionState,
+    settings: Arc<QueueSettings>,
+    work: Work<'a>,
+    /// What was settled, by batch, where it is to be counted at the end: many of one command are
+    /// of one batch.
+    gathered: Option<BTreeMap<Offset, u32>>,
+    /// Batches that were read, by base offset: all of them while `gathered` is set, otherwise the
+    /// last one.
+    loaded: BTreeMap<Offset, Batch>,
+    /// A batch was appended before.
+    appended: bool,
+    /// How many batches there were: all that is changed of the partition from here on is that
+    /// some of them leave.
+    batches: u64,
+}
+
+impl<'a> Parts<'a> {
+    fn of(
+        machine: &'a mut Machine<'_>,
+        context: Context<'a>,
+        id: PartitionId,
+    ) -> Result<Self, Rejection> {
+        machine.partitions.live(id)?;
+        Self::of_source(machine, context, id)
+    }
+
+    /// The same for a command that moves messages out, which a draining queue still takes. Its
+    /// clock stands at the deletion, so that nothing expires afterwards.
+    fn of_source(
+        machine: &'a mut Machine<'_>,
+        mut context: Context<'a>,
+        id: PartitionId,
+    ) -> Result<Self, Rejection> {
+        let state = machine.partitions.live_or_draining(id)?;
+        if let Some(since_ms) = state.draining_since_ms() {
+            context.stamp.time_ms = since_ms;
+        }
+        let Some(settings) = state.kind.queue().cloned() else {
+            return Err(Rejection::NotAQueue(id));
+        };
+        let Machine { partitions, queues } = machine;
+        let (space, level) = (partitions.space(), partitions.level());
+        let partition = partitions.row_mut(id);
+        let (queue, pending) = queues.parts(id).expect("a partition with settings of a queue");
+        let Context { view, stamp, batch, effects, .. } = context;
+        let work = Work { space, id, view, stamp, level, batch, pending, effects };
+        let batches = partition.batches;
+        let (gathered, loaded, appended) = (None, BTreeMap::new(), false);
+        Ok(Self { queue, partition, settings, work, gathered, loaded, appended, batches })
+    }
+
+    /// Counts what is settled from here on when [`count_gathered`](Self::count_gathered) is called.
+    /// Until then, batches that have nothing left are still there.
+    fn gather(mut self) -> Self {
+        self.gathered = Some(BTreeMap::new());
+        self
+    }
+
+    fn count_gathered(&mut self) -> Result<(), Error> {
+        for (base, messages) in self.gathered.take().unwrap_or_default() {
+            batches::settle(&mut self.work, self.partition, &self.loaded[&base], messages)?;
+        }
+        Ok(())
+    }
+
+    /// The first batches that begin at `from` or later, at most `limit`.
+    fn batches_from(&mut self, from: Offset, limit: usize) -> Result<Vec<Batch>, Error> {
+        self.queue.scan_batches(&mut self.work, self.partition, from, limit)
+    }
+
+    /// The first marks in a range of offsets, at most `limit`.
+    fn marks(&mut self, range: Range<Offset>, limit: usize) -> Result<Vec<(Offset, Bytes)>, Error> {
+        self.queue.scan_marks(&mut self.work, range, limit)
+    }
+
+    /// The batch that contains a message. Its base offset, if known, finds it faster.
+    fn batch(&mut self, offset: Offset) -> Result<&Batch, Error> {
+        let known = self.loaded.range(..=offset).next_back();
+        if let Some((&base, _)) = known.filter(|(_, batch)| offset < batch.next_offset()) {
+            return Ok(&self.loaded[&base]);
+        }
+        let batch = batches::containing(&mut self.work, offset)?;
+        if self.gathered.is_none() {
+            self.loaded.pop_first();
+        }
+        Ok(self.loaded.entry(batch.base_offset).or_insert(batch))
+    }
+
+    /// Counts messages as settled in the batch that contains `offset`.
+    fn settle_in_batch(&mut self, offset: Offset, messages: u32) -> Result<(), Error> {
+        let base = self.batch(offset)?.base_offset;
+        match &mut self.gathered {
+            Some(gathered) => *gathered.entry(base).or_default() += messages,
+            None => batches::settle(&mut self.work, self.partition, &self.loaded[&base], messages)?,
+        }
+        Ok(())
+    }
+
+    /// Writes the rows of the queue and, where it has changed, of its partition.
+    fn finish(self) {
+        let Self { queue, partition, mut work, appended, batches, .. } = self;
+        if queue.state.is_idle() {
+            // Times of what isn't there any more: nobody needs a tick for them.
+            queue.state.due_ms = None;
+        }
+        if let Some(since_ms) = partition.draining_since_ms() {
+            queue.state.due_ms.take_if(|due_ms| *due_ms > since_ms);
+        }
+        if queue.state.unsettled == 0 {
+            queue.state.copied = None;
+            queue.state.unordered = None;
+            queue.state.estimated_size = 0;
+        }
+        queue.put(&mut work);
+        if appended || partition.batches != batches {
+            Partitions::put_row(work.space, work.id, partition, work.batch);
+        }
+        work.effects.push(Effect::QueueChanged { queue: work.id });
+    }
+}

@@ -1,0 +1,122 @@
+//! The queue side of partition commands: create, alter, drain, delete, and raise the feature level.
+
+use kontiki_state_core::apply::Context;
+use kontiki_storage::engine::KeyRange;
+use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::key::queue as keys;
+use kontiki_storage::{Error, Family, View, WriteBatch};
+
+use crate::level::FeatureLevel;
+use crate::machine::{Machine, Queue, Queues};
+use crate::partition::{Partitions, QueueHooks};
+
+/// A range with fewer rows is deleted row by row: a range tombstone slows every later read.
+const DELETED_SINGLY_MAX: usize = 256;
+/// After so many messages, a queue may have too many tombstones to look for its rows.
+const SCANNED_MESSAGES_MAX: u64 = 10_000;
+
+impl QueueHooks for Queues {
+    fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch) {
+        let made = Queue::default();
+        batch.put(Family::State, keys::queue(self.space, queue), made.state.encode());
+        self.queues.insert(queue, Box::new(made));
+    }
+
+    fn wake(
+        &mut self,
+        queue: PartitionId,
+        time_ms: i64,
+        late: Option<(Offset, i64)>,
+        batch: &mut WriteBatch,
+    ) {
+        if let Some(known) = self.queues.get_mut(&queue) {
+            if let Some((end, until_ms)) = late.filter(|_| known.state.scheduled > 0) {
+                let known_ms = known.state.unordered.map_or(until_ms, |(_, known_ms)| known_ms);
+                known.state.unordered = Some((end.0, until_ms.max(known_ms)));
+            }
+            known.state.wake_at(time_ms);
+            batch.put(Family::State, keys::queue(self.space, queue), known.state.encode());
+        }
+    }
+
+    fn overflow_deferred(
+        &mut self,
+        partitions: &mut Partitions,
+        context: Context<'_>,
+        queue: PartitionId,
+    ) -> Result<(), Error> {
+        Machine { partitions, queues: self }.overflow_deferred(context, queue)
+    }
+
+    fn must_drain(&self, queue: PartitionId, since_ms: i64, has_dead_letter: bool) -> bool {
+        self.get(queue).is_some_and(|queue| {
+            // A tick that is late may still find messages that expired before the deletion.
+            let is_due = queue.due_ms.is_some_and(|due_ms| due_ms <= since_ms);
+            queue.moving() > 0 || (is_due && has_dead_letter)
+        })
+    }
+
+    fn close(&mut self, queue: PartitionId, time_ms: i64, batch: &mut WriteBatch) {
+        if let Some(known) = self.queues.get_mut(&queue) {
+            known.state.due_ms.take_if(|due_ms| *due_ms > time_ms);
+            batch.put(Family::State, keys::queue(self.space, queue), known.state.encode());
+        }
+    }
+
+    fn delete(
+        &mut self,
+        view: &dyn View,
+        batch: &mut WriteBatch,
+        id: PartitionId,
+        end: Offset,
+    ) -> Result<bool, Error> {
+        let Some(queue) = self.queues.remove(&id) else { return Ok(false) };
+        let (space, state) = (self.space, &queue.state);
+        if end.0 > SCANNED_MESSAGES_MAX {
+            for range in keys::rows_of(space, id) {
+                batch.delete_range(Family::State, range);
+            }
+        } else if state.unsettled == 0 && state.marks == 0 && queue.free.is_empty() {
+            batch.delete(Family::State, keys::queue(space, id));
+            keys::lasting_rows_of(space, id)
+                .try_for_each(|range| self.clear(view, batch, range))?;
+        } else {
+            keys::rows_of(space, id).try_for_each(|range| self.clear(view, batch, range))?;
+        }
+        Ok(true)
+    }
+
+    fn clear(
+        &mut self,
+        view: &dyn View,
+        batch: &mut WriteBatch,
+        range: KeyRange,
+    ) -> Result<(), Error> {
+        let rows = self.pending.0.scan(view, batch, range.clone(), DELETED_SINGLY_MAX)?;
+        if rows.len() == DELETED_SINGLY_MAX {
+            batch.delete_range(Family::State, range);
+        } else {
+            for (row_key, _) in rows {
+                batch.delete(Family::State, row_key);
+            }
+        }
+        Ok(())
+    }
+
+    fn follow(
+        &mut self,
+        partitions: &mut Partitions,
+        mut context: Context<'_>,
+        before: FeatureLevel,
+    ) -> Result<(), Error> {
+        let level = partitions.level();
+        let mut machine = Machine { partitions, queues: self };
+        if before < FeatureLevel::QUEUE_SETTINGS && level >= FeatureLevel::QUEUE_SETTINGS {
+            machine.follow_queue_settings(context.again())?;
+        }
+        if before < FeatureLevel::MESSAGE_LIMITS && level >= FeatureLevel::MESSAGE_LIMITS {
+            machine.estimate_message_sizes(context.again());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! Rows of earlier releases. The tests of commands need a whole shard and are in `kontiki-state`.
+
+use std::collections::BTreeSet;
+
+use kontiki_state_fixtures::frozen::hex;
+use kontiki_storage::id::ShardId;
+
+use crate::held::Held;
+use crate::mark::{Mark, Outgoing};
+use crate::partition::PartitionState;
+use crate::settings::UNLIMITED;
+use crate::{PriorityOrder, QueueSettings, QueueState};
+
+fn unhex(text: &str) -> Vec<u8> {
+    let digit = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
+    (0..text.len()).step_by(2).map(digit).collect()
+}
+
+/// Rows that were written before there were histories, shares and retention mean the same, and are
+/// written as they were.
+#[test]
+fn older_rows_are_understood() {
+    let shard = ShardId(1);
+    let mut seen = BTreeSet::new();
+    for line in include_str!("frozen/rows.txt").lines() {
+        let (key, value) = line.split_once(' ').unwrap();
+        let (key, value) = (unhex(key), unhex(value));
+        let again = match key[8] {
+            16 => {
+                let state = PartitionState::decode(shard, &value).unwrap();
+                let settings = state.kind.queue().unwrap();
+                let default = QueueSettings::default();
+                assert_eq!(settings.retention_ms, UNLIMITED);
+                assert_eq!(settings.priority_order, PriorityOrder::Strict);
+                assert_eq!(settings.backoff_classes, default.backoff_classes);
+                assert!(!settings.fair_groups);
+                state.encode()
+            }
+            32 => {
+                let state = QueueState::decode(shard, &value).unwrap();
+                assert_eq!((state.retained_to, state.passed, state.leads.len()), (0, 0, 0));
+                assert_eq!(state.paused, 0);
+                state.encode()
+            }
+            33 => {
+                let held = Held::decode(shard, &value).unwrap();
+                assert!(!held.message.history);
+                held.encode()
+            }
+            34 => Mark::decode(shard, &value).unwrap().encode(),
+            43 => Outgoing::decode(shard, &value).unwrap().encode(),
+            _ => continue,
+        };
+        assert_eq!(hex(&again), hex(&value));
+        seen.insert(key[8]);
+    }
+    assert_eq!(seen, BTreeSet::from([16, 32, 33, 34, 43]));
+}

@@ -1,0 +1,128 @@
+//! Groups as a shard keeps them.
+
+use kontiki_storage::id::{ShardId, TopicId};
+
+use crate::group::{
+    Command, Commit, Committed, Head, Kind, Reply, Save, TopicPartition, read, shard_of,
+};
+use crate::rejection::Rejection;
+use crate::shard::{self, Outcome};
+use crate::tests::Shard;
+use crate::tests::frozen::hex;
+
+const AT: TopicPartition = TopicPartition { topic: TopicId(3), partition: 7 };
+
+fn save(version: u64, epoch: u32, members: u32) -> Command {
+    Command::Save(Save {
+        group: "billing".to_owned(),
+        version,
+        kind: Kind::Consumer,
+        epoch,
+        members,
+        protocol: "consumer".to_owned(),
+        state: vec![1, 2, 3],
+    })
+}
+
+fn commit(version: u64, offset: u64) -> Command {
+    let metadata = "so far".to_owned();
+    let offsets = vec![Commit { at: AT, offset, leader_epoch: Some(4), metadata }];
+    Command::Commit { group: "billing".to_owned(), version, offsets }
+}
+
+fn ok(reply: Reply) -> Outcome {
+    Ok(shard::Reply::Group(reply))
+}
+
+fn committed(shard: &mut Shard) -> Option<u64> {
+    shard.write();
+    let found = read::committed(&shard.rows, shard.space, "billing", &[AT]).expect("it is there");
+    found.into_iter().flatten().next().map(|committed| committed.offset)
+}
+
+#[test]
+fn what_was_decided_on_an_older_state_changes_nothing() {
+    let mut shard = Shard::new(1);
+    assert_eq!(shard.apply(save(0, 1, 2), &[]), ok(Reply::Done { version: 1 }));
+    assert_eq!(shard.apply(save(0, 1, 5), &[]), ok(Reply::Changed { version: 1 }));
+    assert_eq!(shard.apply(commit(1, 10), &[]), ok(Reply::Done { version: 1 }));
+    assert_eq!(shard.apply(save(1, 2, 1), &[]), ok(Reply::Done { version: 2 }));
+    assert_eq!(shard.apply(commit(1, 99), &[]), ok(Reply::Changed { version: 2 }));
+    assert_eq!(committed(&mut shard), Some(10));
+    let head = Head {
+        version: 2,
+        kind: Kind::Consumer,
+        epoch: 2,
+        members: 1,
+        protocol: "consumer".to_owned(),
+        saved_ms: 1_000,
+    };
+    let found = read::group(&shard.rows, shard.space, "billing").expect("rows can be read");
+    assert_eq!(found, Some((head.clone(), vec![1, 2, 3].into())));
+    let listed = read::groups(&shard.rows, shard.space, "", 9).expect("rows can be read");
+    assert_eq!(listed, [("billing".to_owned(), head)]);
+    assert_eq!(read::groups(&shard.rows, shard.space, "billing", 9).expect("it ends"), []);
+}
+
+#[test]
+fn a_deleted_group_leaves_nothing() {
+    let mut shard = Shard::new(1);
+    let before = shard.hash();
+    shard.apply(save(0, 1, 0), &[]).expect("it is new");
+    shard.apply(commit(1, 10), &[]).expect("it is there");
+    let all = |shard: &Shard| read::all_committed(&shard.rows, shard.space, "billing").unwrap();
+    shard.write();
+    let noted = Committed {
+        offset: 10,
+        leader_epoch: Some(4),
+        metadata: "so far".to_owned(),
+        committed_ms: 1_000,
+    };
+    assert_eq!(all(&shard), [(AT, noted)]);
+    let forget = Command::Forget { group: "billing".to_owned(), version: 1, partitions: vec![AT] };
+    assert_eq!(shard.apply(forget, &[]), ok(Reply::Done { version: 1 }));
+    assert_eq!(committed(&mut shard), None);
+    shard.apply(commit(1, 11), &[]).expect("it is there");
+    let delete = Command::Delete { group: "billing".to_owned(), version: 1 };
+    assert_eq!(shard.apply(delete, &[]), ok(Reply::Done { version: 0 }));
+    assert_eq!(shard.hash(), before);
+}
+
+#[test]
+fn names_have_a_limit_and_offsets_too() {
+    let mut shard = Shard::new(1);
+    for group in [String::new(), "x".repeat(256)] {
+        let refused = shard.apply(Command::Delete { group, version: 0 }, &[]);
+        assert!(matches!(refused, Err(Rejection::InvalidArgument { .. })), "{refused:?}");
+    }
+    let partitions = vec![AT; crate::group::OFFSETS_MAX + 1];
+    let refused =
+        shard.apply(Command::Forget { group: "a".to_owned(), version: 0, partitions }, &[]);
+    assert!(matches!(refused, Err(Rejection::InvalidArgument { .. })), "{refused:?}");
+}
+
+/// Another place for a name would lose what the group has committed.
+#[test]
+fn a_group_is_always_on_the_same_shard() {
+    let places: Vec<ShardId> =
+        ["a", "billing", "order-processing-group"].iter().map(|name| shard_of(name, 8)).collect();
+    assert_eq!(places, [ShardId(1), ShardId(1), ShardId(8)]);
+}
+
+/// A line that changes here breaks what is stored.
+#[test]
+fn rows_and_commands_are_frozen() {
+    let mut shard = Shard::new(1);
+    let commands = [save(0, 1, 2), commit(1, 10)];
+    let mut text = String::new();
+    for command in commands {
+        let bytes = shard::Command::from(command.clone()).encode();
+        text += &format!("{}\n", hex(&bytes));
+        shard.apply(command, &[]).expect("it is done");
+    }
+    shard.write();
+    for (key, value) in shard.rows.all() {
+        text += &format!("{} {}\n", hex(&key), hex(&value));
+    }
+    assert_eq!(text, include_str!("frozen.txt"), "what there is now:\n{text}");
+}

@@ -1,0 +1,161 @@
+//! Messages for queues that don't take them wait by themselves, and nothing is lost, doubled or
+//! out of order for it.
+
+use std::fmt::Write as _;
+
+use kontiki_storage::id::{Offset, PartitionId};
+
+use super::{Bench, QUEUE, header};
+use crate::queue::{
+    Command, Dropped, Enqueue, Gapped, Origin, Park, ParkedFor, QueueSettings, Reply, Shared, read,
+};
+use crate::tests::frozen::{compare, hex};
+
+const FULL: PartitionId = PartitionId(8);
+const OTHER: PartitionId = PartitionId(9);
+
+/// A queue with so many messages on their way to others.
+fn moving(count: u32) -> Bench {
+    moving_in(Bench::new, count)
+}
+
+fn moving_in(new: fn(QueueSettings) -> Bench, count: u32) -> Bench {
+    let settings = QueueSettings { dead_letter: Some("dead".to_owned()), ..Default::default() };
+    let mut bench = new(settings);
+    bench.reload = true;
+    bench.create(FULL, QueueSettings::default());
+    bench.create(OTHER, QueueSettings::default());
+    bench.send(count);
+    let offsets = (0..u64::from(count)).map(Offset).collect();
+    bench.apply(Command::Divert { queue: QUEUE, offsets, target: "x".to_owned() }, &[]).unwrap();
+    bench
+}
+
+impl Bench {
+    fn park(&mut self, from: Option<PartitionId>, numbers: (u64, u64), to: &[PartitionId]) -> u64 {
+        let (first, through) = numbers;
+        let park = Park { queue: QUEUE, from, first, through, targets: to.to_vec(), shared: None };
+        let reply = self.apply(Command::Park(park), &[]).unwrap();
+        let Reply::Diverted { messages } = reply else { panic!("{reply:?}") };
+        messages
+    }
+
+    /// The numbers and offsets of what waits for a queue.
+    fn parked(&mut self, target: PartitionId) -> Vec<(u64, u64)> {
+        self.shard.write();
+        let (rows, space) = (&self.shard.rows, self.shard.space);
+        let parked = read::parked(rows, space, QUEUE, (target, 0), 100).unwrap();
+        parked.iter().map(|(number, one)| (*number, one.outgoing.offset.0)).collect()
+    }
+
+    fn parked_targets(&mut self) -> Vec<u64> {
+        self.shard.write();
+        let (rows, space) = (&self.shard.rows, self.shard.space);
+        let targets = read::parked_targets(rows, space, QUEUE, None, 100).unwrap();
+        targets.into_iter().map(|target| target.0).collect()
+    }
+
+    fn arrived(&mut self, target: PartitionId, numbers: (u64, u64)) -> u64 {
+        let (first, through) = numbers;
+        let parked = Some(ParkedFor { target, first });
+        let command = Command::Transferred { queue: QUEUE, through, dropped: None, parked };
+        let reply = self.apply(command, &[]).unwrap();
+        let Reply::Transferred { removed } = reply else { panic!("{reply:?}") };
+        removed
+    }
+
+    /// Hands over one message; returns how many the queue has then.
+    fn hand_over(&mut self, queue: PartitionId, number: u64, renumbered: bool) -> u64 {
+        let gapped = Some(Gapped { through: number, renumbered });
+        let shared = Some(Shared::Yes);
+        let origin = Some(Origin { queue: QUEUE, first_sequence: number, shared, gapped });
+        let (header, attributes) = (header(1, self.now()), Vec::new());
+        self.enqueue(Enqueue { queue, payload: 0, header, attributes, origin, sizes: Vec::new() })
+            .unwrap();
+        self.shard.machine.queues().unwrap().get(queue).unwrap().unsettled
+    }
+}
+
+#[test]
+fn what_is_parked_holds_up_nothing_behind_it() {
+    let mut bench = moving(5);
+    assert_eq!(bench.park(None, (0, 1), &[FULL]), 2);
+    // Whoever is late changes nothing.
+    assert_eq!(bench.park(None, (0, 1), &[FULL]), 0);
+    assert_eq!(bench.parked(FULL), [(0, 0), (1, 1)]);
+    assert_eq!((bench.state().outbox_first, bench.state().moving()), (2, 5));
+    let through =
+        |through, dropped| Command::Transferred { queue: QUEUE, through, dropped, parked: None };
+    bench.apply(through(2, None), &[]).unwrap();
+    assert_eq!((bench.state().in_outbox(), bench.state().moving()), (2, 4));
+    assert_eq!(bench.park(None, (3, 9), &[FULL]), 2, "as many as there are");
+    assert_eq!(bench.arrived(FULL, (0, 0)), 1);
+    assert_eq!(bench.arrived(FULL, (0, 2)), 2);
+    assert_eq!(bench.parked(FULL), [(3, 4)]);
+    assert_eq!(bench.arrived(FULL, (3, 3)), 1);
+    let state = bench.state();
+    assert_eq!((state.unsettled, state.moving(), state.totals.moved), (0, 0, 5));
+    assert_eq!((bench.batches(), bench.parked_targets()), (0, vec![]));
+}
+
+#[test]
+fn a_message_for_several_queues_leaves_with_the_last() {
+    let mut bench = moving(2);
+    assert_eq!(bench.park(None, (0, 1), &[FULL, OTHER]), 2);
+    assert_eq!((bench.parked_targets(), bench.state().moving()), (vec![8, 9], 2));
+    assert_eq!(bench.parked(OTHER), [(1, 0), (3, 1)]);
+    assert_eq!((bench.arrived(OTHER, (0, 3)), bench.state().moving()), (0, 2));
+    assert_eq!((bench.arrived(FULL, (0, 0)), bench.state().moving()), (1, 1));
+    let parked = Some(ParkedFor { target: FULL, first: 2 });
+    let dropped = Some(Dropped::Unroutable);
+    let gone = Command::Transferred { queue: QUEUE, through: 2, dropped, parked };
+    bench.apply(gone, &[]).unwrap();
+    let totals = bench.state().totals;
+    assert_eq!((bench.state().unsettled, totals.moved, totals.dropped), (0, 1, 1));
+}
+
+#[test]
+fn what_is_known_to_its_target_is_not_taken_twice_and_what_was_skipped_is() {
+    let mut bench = moving(4);
+    // Its answer was lost, and then the queue was full.
+    assert_eq!(bench.hand_over(FULL, 0, false), 1);
+    bench.park(None, (0, 1), &[FULL]);
+    assert_eq!(bench.hand_over(FULL, 0, false), 1);
+    assert_eq!(bench.hand_over(FULL, 1, false), 2);
+    // Another queue has had a later one, and gets an earlier one now.
+    assert_eq!(bench.hand_over(OTHER, 3, false), 1);
+    assert_eq!(bench.park(Some(FULL), (0, 1), &[OTHER]), 2);
+    assert_eq!((bench.parked(FULL), bench.parked(OTHER)), (vec![], vec![(2, 0), (3, 1)]));
+    assert_eq!(bench.hand_over(OTHER, 2, true), 2);
+    assert_eq!(bench.hand_over(OTHER, 3, true), 3);
+    assert_eq!(bench.hand_over(OTHER, 2, true), 3);
+}
+
+#[test]
+fn a_deleted_queue_leaves_nothing_that_was_parked() {
+    let mut bench = moving(2);
+    bench.park(None, (0, 0), &[FULL]);
+    let limit = 100;
+    let delete = crate::partition::Command::DeletePartition { partition: QUEUE, limit };
+    bench.shard.apply(delete, &[]).unwrap();
+    assert_eq!(bench.parked_targets(), [0; 0]);
+}
+
+/// One message in every place that there is.
+#[test]
+fn rows_keep_their_bytes() {
+    // At the level of the release that wrote them.
+    let mut bench = moving_in(Bench::by_batches, 3);
+    bench.park(None, (0, 1), &[FULL, OTHER]);
+    bench.park(None, (2, 2), &[FULL]);
+    bench.park(Some(FULL), (4, 4), &[OTHER]);
+    bench.hand_over(OTHER, 5, true);
+    bench.shard.write();
+    let mut text = String::new();
+    // Of queues, marks, what is parked, and what is known of others.
+    let kinds = [32, 34, 47, 48];
+    for (key, value) in bench.shard.rows.all().iter().filter(|(key, _)| kinds.contains(&key[8])) {
+        writeln!(text, "{} {}", hex(key), hex(value)).unwrap();
+    }
+    compare("parked rows", &text, include_str!("frozen/rows_parked.txt"));
+}

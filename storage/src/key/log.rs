@@ -1,0 +1,63 @@
+//! Keys of the family `Log`: Raft's vote and the entries of each shard.
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+
+use crate::engine::KeyRange;
+use crate::id::{LogIndex, ShardId};
+
+const VOTE: u8 = 1;
+const PURGED: u8 = 2;
+const ENTRY: u8 = 3;
+const REVERTED: u8 = 4;
+
+fn log_key(shard: ShardId, kind: u8) -> BytesMut {
+    let mut key = BytesMut::with_capacity(13);
+    key.put_u32(shard.0);
+    key.put_u8(kind);
+    key
+}
+
+/// Raft's vote of a shard.
+#[must_use]
+pub fn raft_vote(shard: ShardId) -> Bytes {
+    log_key(shard, VOTE).freeze()
+}
+
+/// The last purged log id of a shard.
+#[must_use]
+pub fn raft_purged(shard: ShardId) -> Bytes {
+    log_key(shard, PURGED).freeze()
+}
+
+/// Marks a shard's replica as having lost acknowledged entries: its id, a `u64`.
+#[must_use]
+pub fn raft_reverted(shard: ShardId) -> Bytes {
+    log_key(shard, REVERTED).freeze()
+}
+
+/// An entry of a shard's log.
+#[must_use]
+pub fn raft_entry(shard: ShardId, index: u64) -> Bytes {
+    let mut key = log_key(shard, ENTRY);
+    key.put_u64(index);
+    key.freeze()
+}
+
+/// Entries from an index up to, not including, another; `u64::MAX` is the end.
+#[must_use]
+pub fn raft_entries(shard: ShardId, from: u64, to: u64) -> KeyRange {
+    KeyRange { start: raft_entry(shard, from), end: raft_entry(shard, to) }
+}
+
+/// Everything that Raft has stored of a shard.
+#[must_use]
+pub fn raft_rows(shard: ShardId) -> KeyRange {
+    KeyRange::prefix(&shard.0.to_be_bytes())
+}
+
+/// Which index an entry's key names.
+#[must_use]
+pub fn entry_index(key: &[u8]) -> Option<LogIndex> {
+    let index = key.get(5..13)?.try_into().ok()?;
+    Some(LogIndex(u64::from_be_bytes(index)))
+}
