@@ -1,7 +1,7 @@
 //! Deliberate bugs, wherever in the code they are.
 
-use kontiki_state::mutant::{self as of_queues, Mutant as OfQueues};
 use kontiki_raft::mutant::{self as of_raft, Mutant as OfRaft};
+use kontiki_state::mutant::{self as of_queues, Mutant as OfQueues};
 
 use crate::profile::Profile;
 

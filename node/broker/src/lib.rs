@@ -35,7 +35,6 @@ pub use kontiki_access as access;
 pub use kontiki_access::{Client, Principal};
 pub use kontiki_backup as backup;
 pub use kontiki_cluster as cluster;
-pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
 pub use kontiki_groups as groups;
 pub use kontiki_log::{RememberedProducer, fetch, offsets, produce, records, subscriptions};
 pub use kontiki_queues as queues;
@@ -43,6 +42,7 @@ pub use kontiki_queues::{exchanges, requests};
 pub use kontiki_shards::{
     Code, Error, InvalidOption, Kind, Open, Options, Routing, error, memory, options,
 };
+pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use kontiki_raft::{Machine, MachineFactory as _, Shard, Stamp};
 use kontiki_state::catalog::{
     Command, CreateExchange, DiskId, ExchangeKind, FeatureLevel, FeatureRange, InitCluster, Limits,
     NodeSpec, Routes, RoutingChange,
 };
 use kontiki_state::queue::{Brings, Queues};
 use kontiki_state::shard;
-use kontiki_raft::{Machine, MachineFactory as _, Shard, Stamp};
 use kontiki_storage::Engine;
 use kontiki_storage::WriteBatch;
 use kontiki_storage::id::{LogIndex, NodeId};

@@ -1,11 +1,11 @@
 //! Filters and patterns of bindings, subscriptions and redrives, compiled; and how long they may
 //! have a thread.
 
-use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 use kontiki_filter::limits::COST_MAX;
 use kontiki_filter::{Filter, FilterError, Scope};
 use kontiki_records::Header;
 use kontiki_routing::Syntax;
+use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 /// Steps (as filters count them) for which a call has the thread to itself: some 1 ms, for a step
 /// takes up to 40 ns. Calls of filters come many at a time, and a thread that they hold serves

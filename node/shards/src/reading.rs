@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_state::partition::read::Batch;
-use kontiki_state::partition::{PartitionState, read};
 use kontiki_raft::Shard;
 use kontiki_records::TimestampType;
+use kontiki_state::partition::read::Batch;
+use kontiki_state::partition::{PartitionState, read};
 use kontiki_storage::View;
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::key::Space;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_state::queue::{self, Brings};
-use kontiki_state::shard;
 use kontiki_proto::node::{
     BarrierRequest, BarrierResponse, Failure, ProposeRequest, ProposeResponse, ReadRequest,
     ReadResponse, propose_request,
 };
+use kontiki_state::queue::{self, Brings};
+use kontiki_state::shard;
 use kontiki_storage::id::{NodeId, PartitionId, ShardId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;

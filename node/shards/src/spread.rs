@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_state::catalog::{Catalog, FeatureLevel, NodeState, Topic};
 use kontiki_proto::node::{BarrierRequest, StatusRequest};
+use kontiki_state::catalog::{Catalog, FeatureLevel, NodeState, Topic};
 use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use tokio::time::Instant;
 

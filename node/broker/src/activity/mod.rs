@@ -14,9 +14,9 @@ mod watch;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_queues::BreakerState;
 use kontiki_shards::Seen;
+use kontiki_state::catalog::{Catalog, Topic};
 
 pub(crate) use self::here::tell;
 use self::sample::Sample;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_state::catalog::NodeState;
 use kontiki_proto::node::activity_part::{Partition, Queue};
 use kontiki_proto::node::{ActivityPart, ActivityRequest};
 use kontiki_queues::BreakerState;
+use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 

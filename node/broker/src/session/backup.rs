@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
 use kontiki_backup::{BackupId, Begun, Contents, Parts, Restored, Row};
-use kontiki_state::catalog::backup::is_about_access;
 use kontiki_shards::Error;
+use kontiki_state::catalog::backup::is_about_access;
 use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::counts::Verb;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
-use kontiki_state::catalog::host;
 use kontiki_queues::exchanges::{
     self, AlterExchange, Bound, CreateExchange, Description, Ends, Exchange, Listed, Publish,
     Published, To,
 };
 use kontiki_shards::{Error, Node};
+use kontiki_state::catalog::host;
 
 use crate::counts::Verb;
 use crate::headers;

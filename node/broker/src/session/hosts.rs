@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Permission, Right, Scope};
+use kontiki_shards::{Error, Repeat};
 use kontiki_state::catalog::{
     CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host,
 };
-use kontiki_shards::{Error, Repeat};
 use kontiki_storage::id::TopicId;
 
 use crate::counts::Verb;

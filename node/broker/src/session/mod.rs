@@ -41,9 +41,9 @@ use std::time::Duration;
 
 use kontiki_access::Client;
 use kontiki_cluster::Cluster;
-use kontiki_state::catalog::NodeSpec;
 use kontiki_shards::memory::Memory;
 use kontiki_shards::{Error, Open};
+use kontiki_state::catalog::NodeSpec;
 use kontiki_storage::id::NodeId;
 
 use crate::broker::Broker;

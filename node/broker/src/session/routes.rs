@@ -6,9 +6,9 @@
 //! the messages of its source, so no rule may deny its author to `read` the source.
 
 use kontiki_access::{Kind, Pattern, Right};
-use kontiki_state::catalog::{Catalog, Parameter, host};
 use kontiki_queues::{QueueSettings, Redrive};
 use kontiki_shards::{Code, Error, Kind as ErrorKind, Node};
+use kontiki_state::catalog::{Catalog, Parameter, host};
 use serde_json::Value;
 
 use super::caller::Caller;

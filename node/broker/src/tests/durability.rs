@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_state::settings::{Durability, Overrides};
 use kontiki_records::{Compression, Producer};
+use kontiki_state::settings::{Durability, Overrides};
 
 use super::node::{BEGIN_MS, TestNode, node, record};
 use crate::Routing;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_records::Header;
 use kontiki_state::catalog;
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::Overrides;
-use kontiki_records::Header;
 
 use super::node::{TestNode, node};
 use crate::exchanges::{

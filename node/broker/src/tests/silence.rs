@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_state::settings::Overrides;
 use kontiki_records::{Compression, Producer};
+use kontiki_state::settings::Overrides;
 use kontiki_storage::id::ShardId;
 
 use super::cluster::{TestCluster, three};

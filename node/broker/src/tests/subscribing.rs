@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_records::Header;
 use kontiki_state::settings::Overrides;
 use kontiki_state::{Rejection, partition};
-use kontiki_records::Header;
 
 use super::node::{BEGIN_MS, TestNode, eventually, node_with, record};
 use crate::produce::Record;

@@ -4,9 +4,9 @@ use kontiki_broker::Error;
 use kontiki_broker::access::{
     Kind, Names, NewUser, Quota, QuotaChange, Right, Rights, Rule, RuleRow, User, UserChange, Who,
 };
-use kontiki_state::catalog::access::ROLES;
 use kontiki_proto::v1;
 use kontiki_proto::v1::access_server::Access;
+use kontiki_state::catalog::access::ROLES;
 use tonic::{Request, Response, Status};
 
 use super::Service;

@@ -5,10 +5,10 @@ use kontiki_broker::cluster::{
     ClusterDescription, NodeDescription, Problem, Rebalance, ReplicaDescription, ReplicaState,
     Severity, ShardDescription,
 };
-use kontiki_state::catalog::NodeState;
 use kontiki_proto::v1;
 use kontiki_proto::v1::cluster_server::Cluster;
 use kontiki_proto::v1::rebalance_response::{Move, Transfer};
+use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
 use tonic::{Request, Response, Status};
 

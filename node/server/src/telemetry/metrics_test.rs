@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use kontiki_broker::access::Credentials;
-use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_gateway::connections::Connections;
 use kontiki_gateway::tls::{Tls, TlsOptions};
 use kontiki_raft::Status;
+use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_storage::files::Files;
 use kontiki_storage::id::{LogIndex, NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory;

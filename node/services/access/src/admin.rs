@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kontiki_shards::Error;
 use kontiki_state::catalog::access::{Password, Quota, QuotaChange, Role, Rule, RuleRow, User};
 use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Reply};
-use kontiki_shards::Error;
 
 use crate::Door;
 use crate::door::random;

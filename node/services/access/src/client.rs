@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kontiki_state::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
+use kontiki_state::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
 
 use crate::Usage;
 use crate::credential::Credential;

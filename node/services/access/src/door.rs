@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
-use kontiki_state::catalog::access::Access;
 use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_state::catalog::access::Access;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;

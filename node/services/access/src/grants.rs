@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_shards::Seen;
 use kontiki_state::catalog::access::{
     ADMINISTRATOR, Access, Kind, Names, READER, Right, Rights, Rule, WRITER, Who,
 };
 use kontiki_state::catalog::host;
-use kontiki_shards::Seen;
 
 use crate::{Permission, Scope};
 

@@ -1,8 +1,8 @@
 //! Permissions as RabbitMQ has them: for a user and a virtual host, three patterns over names.
 //! They add to what rules allow; a rule that denies wins over them.
 
-use kontiki_state::catalog::access::{Kind, Right, Rights};
 use kontiki_shards::Error;
+use kontiki_state::catalog::access::{Kind, Right, Rights};
 use serde::Deserialize;
 
 use crate::{Client, Pattern, Scope};

@@ -2,9 +2,9 @@
 //!
 //! Validation precedes the proposal and is no part of `apply`, so stored rules always load.
 
+use kontiki_shards::{Code, Error, Kind as ErrorKind};
 use kontiki_state::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
 use kontiki_state::catalog::{Catalog, host};
-use kontiki_shards::{Code, Error, Kind as ErrorKind};
 
 use crate::Scope;
 

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kontiki_state::catalog::access::ScramKeys;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::access::ScramKeys;
 use ring::{digest, hmac};
 
 use crate::credential::Credential;

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kontiki_state::catalog::access::Quota;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::access::Quota;
 use tokio::time::Instant;
 
 /// A connection takes so many parts of a second's bytes at a time, so that many connections of one

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::restore::BackupId;
 use kontiki_proto::node::{
     Failure, HoldShardsRequest, HoldShardsResponse, KeepCopiesRequest, KeepCopiesResponse,
     ReleaseShardsRequest, ReleaseShardsResponse,
 };
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 use tonic::{Response, Status};

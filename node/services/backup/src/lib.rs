@@ -19,8 +19,8 @@ pub use self::begin::Begun;
 use self::copies::Copies;
 pub use self::read::{Part, Parts, wire};
 pub use self::restore::Contents;
-pub use kontiki_state::restore::{BackupId, Restored};
 pub use kontiki_proto::node::snapshot_part::Row;
+pub use kontiki_state::restore::{BackupId, Restored};
 
 /// What a node does for backups.
 pub struct Backups {

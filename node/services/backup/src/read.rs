@@ -1,12 +1,12 @@
 //! The rows of a copy, on whichever node it is.
 
-use kontiki_state::catalog::backup::remove_secrets;
-use kontiki_state::restore::BackupId;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, ReadCopyRequest};
 use kontiki_raft::{PeerChannel, ShardCopy, checksum};
 use kontiki_shards::{Error, sound};
+use kontiki_state::catalog::backup::remove_secrets;
+use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;

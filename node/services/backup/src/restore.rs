@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use kontiki_proto::node::snapshot_part::Row;
+use kontiki_raft::checksum;
+use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{BackupId, NewEra, QueueEnds, Restore, Restored, RestoredRow};
-use kontiki_proto::node::snapshot_part::Row;
-use kontiki_raft::checksum;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::ShardId;
 
 use crate::Backups;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_state::catalog::{Command, FeatureLevel, NodeState, plan};
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, InviteRequest};
 use kontiki_raft::ControlError;
+use kontiki_state::catalog::{Command, FeatureLevel, NodeState, plan};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::{Cluster, is_follower};

@@ -13,14 +13,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kontiki_state::catalog::{
-    Command, FeatureLevel, InitCluster, Limits, NodeSpec, NodeState, Reply,
-};
 use kontiki_proto::node::{
     FoundRequest, FoundResponse, IdentifyRequest, IdentifyResponse, InviteRequest, InviteResponse,
     JoinRequest, JoinResponse, Member,
 };
 use kontiki_raft::ForeignCaller;
+use kontiki_state::catalog::{
+    Command, FeatureLevel, InitCluster, Limits, NodeSpec, NodeState, Reply,
+};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 use tonic::Status;

@@ -1,8 +1,8 @@
 //! The cluster as it is: what the catalog says, and what every node says about itself. This is what
 //! readiness, metrics, the log and `kontiki cluster` have in common.
 
-use kontiki_state::catalog::{Catalog, Node, NodeState, Placement};
 use kontiki_raft::ClockOffset;
+use kontiki_state::catalog::{Catalog, Node, NodeState, Placement};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use crate::health::{Around, Leaders, Led, Problem};

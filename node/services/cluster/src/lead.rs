@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki_state::catalog::{Catalog, Command, NodeState, Placement, PlacementVersion, plan};
 use kontiki_raft::{ControlError, Shard, Status};
+use kontiki_state::catalog::{Catalog, Command, NodeState, Placement, PlacementVersion, plan};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::{Cluster, is_follower, peers};

@@ -31,8 +31,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kontiki_state::catalog::{Catalog, Command, DiskId, FeatureLevel, NodeSpec, Reply};
 use kontiki_raft::{Dialer, RaftNode};
+use kontiki_state::catalog::{Catalog, Command, DiskId, FeatureLevel, NodeSpec, Reply};
 use kontiki_storage::Engine;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use serde::{Deserialize, Serialize};

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_state::catalog::{NodeSpec, NodeState};
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_raft::{PeerChannel, RaftNode};
+use kontiki_state::catalog::{NodeSpec, NodeState};
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 use tonic::transport::Channel;

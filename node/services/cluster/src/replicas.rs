@@ -8,10 +8,10 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_state::catalog::{Command, NodeState, Placement, PlacementVersion};
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, ControlShardResponse, status_response};
 use kontiki_raft::Status;
+use kontiki_state::catalog::{Command, NodeState, Placement, PlacementVersion};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 

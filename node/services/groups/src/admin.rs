@@ -2,9 +2,9 @@
 
 use futures_util::future::join_all;
 use kontiki_coordinator::{Answer, Ask, Description};
-use kontiki_state::group::Head;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Routing, Seen};
+use kontiki_state::group::Head;
 use kontiki_storage::id::ShardId;
 
 use crate::Groups;

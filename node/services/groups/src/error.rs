@@ -1,8 +1,8 @@
 //! Why a coordinator refuses something, in words.
 
 use kontiki_coordinator::Refusal;
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_state::catalog::FeatureLevel;
 
 /// A refusal, as a caller is told.
 pub(crate) fn refused(group: &str, refusal: Refusal) -> Error {

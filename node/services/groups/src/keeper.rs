@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_coordinator::{Answer, Ask, Coordinator, Limits, Moment, Refusal, Saved, Step, Token};
-use kontiki_state::group::{Command, Commit, Reply, Save, TopicPartition, read};
 use kontiki_raft::Shard;
 use kontiki_shards::options::GroupOptions;
 use kontiki_shards::reading::Reading;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::group::{Command, Commit, Reply, Save, TopicPartition, read};
 use kontiki_storage::View;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::Space;

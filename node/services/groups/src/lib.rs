@@ -34,10 +34,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 pub use kontiki_coordinator as coordinator;
-use kontiki_state::group;
 use kontiki_log::Log;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Node};
+use kontiki_state::group;
 use kontiki_storage::id::{NodeId, ShardId};
 use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use kontiki_coordinator::{Answer, Ask, Committer, Heartbeat};
-use kontiki_state::codec;
-use kontiki_state::group::{Commit, Committed, Head, TopicPartition};
 use kontiki_shards::wire::{Request, Response};
 use kontiki_shards::{Error, Routing};
+use kontiki_state::codec;
+use kontiki_state::group::{Commit, Committed, Head, TopicPartition};
 use kontiki_storage::id::ShardId;
 use minicbor::{Decode, Encode};
 use tokio::time::Instant;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use kontiki_state::group::read;
 use kontiki_shards::reading::{Answer, Reading};
 use kontiki_shards::wire::Response;
 use kontiki_shards::{Error, leads};
+use kontiki_state::group::read;
 use kontiki_storage::View;
 use kontiki_storage::key::Space;
 

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_access::readable_topics;
 use kontiki_coordinator::{Pattern, PatternSyntax, Topics};
-use kontiki_state::catalog::access::Access;
-use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_routing::Syntax;
 use kontiki_shards::{CatalogCopy, Seen};
+use kontiki_state::catalog::access::Access;
+use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_storage::id::TopicId;
 use regex::RegexBuilder;
 

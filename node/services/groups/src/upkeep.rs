@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_state::group::{Command, Committed, Head, OFFSETS_MAX, TopicPartition, read};
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, leads};
+use kontiki_state::group::{Command, Committed, Head, OFFSETS_MAX, TopicPartition, read};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 

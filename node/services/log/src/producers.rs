@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use kontiki_state::catalog::{Command, Reply};
 use kontiki_shards::{Error, Repeat};
+use kontiki_state::catalog::{Command, Reply};
 use tokio::sync::Mutex;
 
 use crate::Log;

@@ -1,9 +1,9 @@
 //! Deletes records from the head of a partition.
 
 use futures_util::future::join_all;
-use kontiki_state::partition;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::partition;
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 

@@ -1,8 +1,8 @@
 //! What a partition remembers of idempotent producers.
 
-use kontiki_state::partition::{ProducerState, read};
 use kontiki_shards::Error;
 use kontiki_shards::reading::Reading;
+use kontiki_state::partition::{ProducerState, read};
 use kontiki_storage::id::ProducerId;
 use tokio::time::Instant;
 

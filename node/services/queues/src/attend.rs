@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::QueueSettings;
 use kontiki_shards::reading::{Answer, Reading, gone};
 use kontiki_shards::wire::{Consumer, Request, Response, Says};
 use kontiki_shards::{Error, Place};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::QueueSettings;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 

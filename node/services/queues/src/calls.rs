@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use kontiki_state::queue::{self, Attributes, Reason, Settlement};
 use kontiki_shards::batch::Record;
 use kontiki_shards::{Claim, Error, Share};
+use kontiki_state::queue::{self, Attributes, Reason, Settlement};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{Grant, QueueSettings};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use tokio::time::Instant;
 

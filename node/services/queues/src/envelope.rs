@@ -4,10 +4,10 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use kontiki_state::queue::read::Outgoing;
-use kontiki_state::queue::{Attempt, History, How, RedriveSpec, Transfer};
 use kontiki_records::Header;
 use kontiki_shards::batch::Record;
+use kontiki_state::queue::read::Outgoing;
+use kontiki_state::queue::{Attempt, History, How, RedriveSpec, Transfer};
 
 use crate::deaths;
 use crate::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};

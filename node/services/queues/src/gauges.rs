@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 
+use kontiki_raft::Shard;
 use kontiki_state::catalog::Catalog;
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{QueueState, read as rows};
-use kontiki_raft::Shard;
 use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use kontiki_shards::{Error, Seen};
 use kontiki_state::catalog::Topic;
 use kontiki_state::queue::QueueSettings;
-use kontiki_shards::{Error, Seen};
 
 use crate::lookup::{find, unknown};
 use crate::state::Queues;

@@ -4,8 +4,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_shards::Node;
+use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
 

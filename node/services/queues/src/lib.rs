@@ -66,11 +66,11 @@ mod traffic;
 mod unused;
 mod waiting;
 
+pub use kontiki_records::Header;
 pub use kontiki_state::queue::{
     Backoff, Counter, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
     PurgeScope, QueueSettings, Scope,
 };
-pub use kontiki_records::Header;
 
 pub use self::admin::{Create, Description, Totals};
 pub use self::breaker::BreakerState;

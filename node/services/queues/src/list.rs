@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_shards::wire::{QueueCounts, QueuePart, Request, Response};
 use kontiki_shards::{Error, Seen};
+use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use kontiki_shards::{CatalogCopy, Code, Error, Kind, Place};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::queue::{QueueSettings, Reply};
-use kontiki_shards::{CatalogCopy, Code, Error, Kind, Place};
 use kontiki_storage::id::{PartitionId, TopicId};
 
 /// Where a queue is, and what it is set to.

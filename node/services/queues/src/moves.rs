@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_state::queue::read as rows;
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, sound};
+use kontiki_state::queue::read as rows;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 

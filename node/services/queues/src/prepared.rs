@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use kontiki_state::queue::Brings;
 use kontiki_raft::{Pending, Shard};
+use kontiki_state::queue::Brings;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::oneshot;
 

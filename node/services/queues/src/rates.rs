@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use kontiki_state::queue::{QueueSettings, Scope};
 use kontiki_shards::Error;
+use kontiki_state::queue::{QueueSettings, Scope};
 use kontiki_storage::id::PartitionId;
 
 use crate::message::{Outgoing, group};

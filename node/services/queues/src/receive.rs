@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::Grant;
 use kontiki_records::Header;
 use kontiki_shards::Error;
 use kontiki_shards::Node;
 use kontiki_shards::Routing;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{self, Delivered};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::Grant;
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_shards::options::bounds;
+use kontiki_shards::wire::{Request, Response};
+use kontiki_shards::{Code, Error, Kind, Place};
 use kontiki_state::filter::FilterText;
 pub use kontiki_state::filter::Language;
 use kontiki_state::queue::{Command, RedriveSpec, RedriveTask, Reply};
 pub use kontiki_state::queue::{RedriveProgress as Progress, RedriveStatus as Status};
-use kontiki_shards::options::bounds;
-use kontiki_shards::wire::{Request, Response};
-use kontiki_shards::{Code, Error, Kind, Place};
 
 use crate::lookup::misunderstood;
 use crate::lookup::of_queue;

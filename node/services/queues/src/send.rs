@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::{
-    Attributes, Command, Deduplication, Enqueue, Enqueued, LimitScope, Overflow, QueueSettings,
-    Reply, Scope,
-};
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch;
 use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Claim, Error, Kind, Place, ProposeOptions, Retries, Share};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{
+    Attributes, Command, Deduplication, Enqueue, Enqueued, LimitScope, Overflow, QueueSettings,
+    Reply, Scope,
+};
 use kontiki_storage::id::{Offset, PartitionId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;

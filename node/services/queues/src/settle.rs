@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use kontiki_shards::{Code, Error, Kind, Place};
 use kontiki_state::queue::{
     self, CLASS_BYTES_MAX, Command, ERROR_BYTES_MAX, Reason, Reply, Settlement, is_class,
 };
-use kontiki_shards::{Code, Error, Kind, Place};
 
 use tokio::sync::oneshot;
 

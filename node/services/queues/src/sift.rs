@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_state::queue::read as rows;
-use kontiki_state::queue::{
-    Command, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
-    Reply, redrive_limits as limits,
-};
 use kontiki_filter::{Evaluation, Filter, Meta};
 use kontiki_raft::Shard;
 use kontiki_shards::filters::{self, Named, Turn};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Kind};
+use kontiki_state::queue::read as rows;
+use kontiki_state::queue::{
+    Command, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
+    Reply, redrive_limits as limits,
+};
 use kontiki_storage::id::{Offset, PartitionId};
 
 use crate::lookup::misunderstood;

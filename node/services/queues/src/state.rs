@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_state::catalog::{Routes, RoutingChange};
-use kontiki_state::queue::{self, Brings, QueueSettings};
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, Node, Place, QueueEvents};
+use kontiki_state::catalog::{Routes, RoutingChange};
+use kontiki_state::queue::{self, Brings, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_raft::Shard;
 use kontiki_state::queue::Command;
 use kontiki_state::queue::read as rows;
-use kontiki_raft::Shard;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_raft::Shard;
 use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, Topic};
 use kontiki_state::queue::read as rows;
 use kontiki_state::settings::Overrides;
-use kontiki_raft::Shard;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use kontiki_state::queue::Acquire;
 use kontiki_shards::Error;
+use kontiki_state::queue::Acquire;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;

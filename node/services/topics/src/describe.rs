@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_state::catalog::PartitionPlacement;
 use kontiki_shards::Error;
+use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_raft::Shard;
+use kontiki_shards::Node;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, Phase, read};
 use kontiki_state::queue::read as rows;
-use kontiki_raft::Shard;
-use kontiki_shards::Node;
 use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;

@@ -1,9 +1,9 @@
 //! What a queue does about classes of errors, as texts: `backoff.class.timeout` is
 //! `base=1000,factor=2,max=60000`, `reject` or `no-retry`.
 
+use kontiki_shards::Error;
 use kontiki_state::queue::{Backoff, QueueSettings, Retry};
 use kontiki_state::settings::Unit;
-use kontiki_shards::Error;
 
 use crate::queue_settings::{milli, number, quantity, show_milli, wrong};
 

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_state::catalog::{Catalog, FeatureLevel};
-use kontiki_state::partition::{Command, Phase, Reply, read};
 use kontiki_raft::Shard;
 use kontiki_shards::{Node, leads, sound};
+use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::partition::{Command, Phase, Reply, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 

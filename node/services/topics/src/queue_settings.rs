@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use kontiki_shards::Error;
 use kontiki_state::queue::{
     Backoff, Breaker, Counter, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
     PurgeScope, QueueSettings, Scope,
 };
 use kontiki_state::settings::{Settings, UNLIMITED, Unit};
-use kontiki_shards::Error;
 
 use crate::{error_classes as classes, settings as topics};
 

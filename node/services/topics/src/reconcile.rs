@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_raft::Shard;
 use kontiki_state::catalog::{self, Catalog, CatalogVersion, FeatureLevel};
 use kontiki_state::partition::{self, read};
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::Settings;
-use kontiki_raft::Shard;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use tokio::time::Instant;
 

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_raft::Shard;
 use kontiki_state::catalog::{Catalog, FeatureLevel, Topic};
 use kontiki_state::partition::{self, PartitionState, read};
-use kontiki_raft::Shard;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;

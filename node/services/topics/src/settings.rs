@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_shards::Error;
+use kontiki_shards::options::bounds;
 use kontiki_state::settings::{
     CleanupPolicy, Compression, CompressionPolicy, Durability, Overrides, SettingName, Settings,
     TimestampType, UNLIMITED, Unit,
 };
-use kontiki_shards::Error;
-use kontiki_shards::options::bounds;
 
 /// Characters of a value or name that an error repeats.
 const SHOWN_MAX: usize = 64;

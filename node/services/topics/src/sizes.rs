@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_state::catalog::{PartitionPlacement, Topic};
-use kontiki_state::partition::{PartitionState, read};
 use kontiki_shards::reading::{Answer, Reading};
 use kontiki_shards::wire::{Request, Response, Size};
 use kontiki_shards::{Error, Node, Seen, sound};
+use kontiki_state::catalog::{PartitionPlacement, Topic};
+use kontiki_state::partition::{PartitionState, read};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 

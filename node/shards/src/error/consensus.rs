@@ -1,7 +1,7 @@
 //! What the consensus layer, storage and the batch codec say, as kinds.
 
-use kontiki_state::codec::Undecodable;
 use kontiki_raft::{ProposeError, ReadError};
+use kontiki_state::codec::Undecodable;
 use kontiki_storage::id::ShardId;
 
 use super::{Code, Error, Kind};

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_state::queue::Brings;
 use kontiki_proto::node::{ProposeRequest, ProposeResponse, propose_request};
+use kontiki_state::queue::Brings;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};

@@ -24,10 +24,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
-use kontiki_state::queue::Brings;
-use kontiki_state::shard::decode_outcome;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_raft::{Dialer, PeerChannel, RaftNode};
+use kontiki_state::queue::Brings;
+use kontiki_state::shard::decode_outcome;
 use kontiki_storage::id::{NodeId, ShardId};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;

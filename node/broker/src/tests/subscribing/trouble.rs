@@ -2,10 +2,10 @@
 //! fits.
 
 use bytes::Bytes;
+use kontiki_records::Compression;
 use kontiki_state::settings::Settings;
 use kontiki_state::shard::ShardMachine;
 use kontiki_state::{partition, shard};
-use kontiki_records::Compression;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_storage::key::Space;
 use kontiki_storage::memory::{Disk, MemoryEngine};

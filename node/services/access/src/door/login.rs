@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
-use kontiki_state::catalog::access::{ADMINISTRATOR, Quota};
 use kontiki_shards::Error;
+use kontiki_state::catalog::access::{ADMINISTRATOR, Quota};
 
 use super::{Door, REMEMBERED, refused};
 use crate::client::{Client, Known, Principal};

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_state::catalog::Placement;
 use kontiki_proto::node::StatusResponse;
+use kontiki_state::catalog::Placement;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kontiki_state::catalog::PlacementVersion;
 use kontiki_proto::node::status_response::{self, shard::Role};
+use kontiki_state::catalog::PlacementVersion;
 use kontiki_storage::id::ReplicaId;
 
 use super::*;

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_state::catalog::{DiskId, NodeState};
 use kontiki_proto::node::status_response::{self, shard::Role};
 use kontiki_proto::node::{StatusRequest, StatusResponse};
 use kontiki_raft::{Shard, Status};
+use kontiki_state::catalog::{DiskId, NodeState};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 

@@ -3,13 +3,13 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use kontiki_state::settings::{self, CompressionPolicy, Settings};
 use kontiki_records::{
     Batch, BatchBuilder, Compression, Decompressor, HEADER_BYTES, Limits, TimestampType,
     inspect_records,
 };
 use kontiki_shards::options::{ProduceOptions, bounds};
 use kontiki_shards::{Code, Error, Kind, batch};
+use kontiki_state::settings::{self, CompressionPolicy, Settings};
 
 use super::{Data, Record, RecordSet};
 use crate::Log;

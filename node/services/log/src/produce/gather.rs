@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use kontiki_state::settings::{Settings, UNLIMITED};
 use kontiki_shards::{Claim, Error, Place, Router, Routing};
+use kontiki_state::settings::{Settings, UNLIMITED};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use kontiki_state::partition::{self, Append, Appended, BatchHeader};
-use kontiki_state::settings::{Settings, TimestampType};
-use kontiki_state::shard::{self, decode_outcome};
 use kontiki_records::{Batch, Compression, Producer};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Ack, Error, Place, ProposeOptions, Proposed, Retries, Routing, Share, batch};
+use kontiki_state::partition::{self, Append, Appended, BatchHeader};
+use kontiki_state::settings::{Settings, TimestampType};
+use kontiki_state::shard::{self, decode_outcome};
 use tokio::time::Instant;
 
 pub(crate) use self::gather::Gatherer;

@@ -1,13 +1,13 @@
 //! Offsets: where logs begin and end, and by time.
 
-use kontiki_state::partition::PartitionState;
-use kontiki_state::partition::read::{self, Batch, Limit, Plan, Search};
 use kontiki_records::Limits;
 use kontiki_shards::Error;
 use kontiki_shards::batch::ANY;
 use kontiki_shards::reading::Answer;
 use kontiki_shards::reading::Reading;
 use kontiki_shards::wire::{At, Found, OffsetQuery, Response};
+use kontiki_state::partition::PartitionState;
+use kontiki_state::partition::read::{self, Batch, Limit, Plan, Search};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_proto::node::SubscriptionsRequest;
+use kontiki_shards::options::bounds;
+use kontiki_shards::wire::Size;
+use kontiki_shards::{Asked, Code, Error, Repeat, Seen};
 use kontiki_state::catalog::{
     Command, CreateSubscription, NodeState, Reply, RequestId, Start, Subscription,
 };
 use kontiki_state::filter::{FilterText, PatternSyntax};
 use kontiki_state::{Rejection, partition, shard};
-use kontiki_proto::node::SubscriptionsRequest;
-use kontiki_shards::options::bounds;
-use kontiki_shards::wire::Size;
-use kontiki_shards::{Asked, Code, Error, Repeat, Seen};
 use kontiki_storage::id::{NodeId, PartitionId, ShardId};
 use tokio::time::Instant;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kontiki_state::partition::{Command, CommitPosition, POSITIONS_MAX};
 use kontiki_shards::Error;
 use kontiki_shards::wire::{Positions, Request, Response};
+use kontiki_state::partition::{Command, CommitPosition, POSITIONS_MAX};
 use kontiki_storage::id::{Offset, PartitionId, ShardId, SubscriptionId};
 use tokio::time::Instant;
 

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use kontiki_state::filter::FilterText;
 use kontiki_filter::Filter;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::filter::FilterText;
 
 /// Compiles a filter.
 ///

@@ -10,10 +10,10 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use kontiki_state::partition::read::{self, Limit, Plan};
-use kontiki_state::partition::{PartitionState, Position, PositionOf};
 use kontiki_raft::Shard;
 use kontiki_shards::leads;
+use kontiki_state::partition::read::{self, Limit, Plan};
+use kontiki_state::partition::{PartitionState, Position, PositionOf};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 use kontiki_storage::{Error, View};
 use prometheus_client::collector::Collector;

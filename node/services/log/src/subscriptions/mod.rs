@@ -27,10 +27,10 @@ pub(crate) mod upkeep;
 
 use std::sync::Arc;
 
-pub use kontiki_state::catalog::Start;
-pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 use kontiki_routing::Pattern;
 use kontiki_shards::{Code, Error, Kind};
+pub use kontiki_state::catalog::Start;
+pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 pub use self::admin::{Create, Description, Lag, Listed};
 pub(crate) use self::attach::Attachments;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_state::catalog::Subscription;
 use kontiki_shards::{Error, Seen};
+use kontiki_state::catalog::Subscription;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kontiki_state::catalog::{Catalog, CatalogVersion, Topic};
 use kontiki_routing::Pattern;
 use kontiki_shards::Seen;
+use kontiki_state::catalog::{Catalog, CatalogVersion, Topic};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 
 use super::PositionAt;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kontiki_state::catalog::{Start, Subscription};
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{At, Found};
 use kontiki_shards::{Error, Kind, Routing};
+use kontiki_state::catalog::{Start, Subscription};
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_shards::wire::{Request, Response, Select, SelectPart, Selected, SelectedPart};
+use kontiki_shards::{Error, Kind};
 use kontiki_state::catalog::{CatalogVersion, Subscription};
 use kontiki_state::filter::FilterText;
 use kontiki_state::mutant::{self, Mutant};
-use kontiki_shards::wire::{Request, Response, Select, SelectPart, Selected, SelectedPart};
-use kontiki_shards::{Error, Kind};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use kontiki_shards::options::bounds;
+use kontiki_shards::{Code, Error, Kind, Seen};
 use kontiki_state::catalog::{
     AlterExchange, Command, CreateExchange, Exchange, ExchangeKind, FeatureLevel, Reply,
 };
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, Seen};
 
 use crate::exchanges::unknown::other_answer;
 use crate::exchanges::unknown::unknown_exchange;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use kontiki_shards::options::bounds;
+use kontiki_shards::{Code, Error, Seen};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Argument, Bind, Binding, BindingId, Catalog, Command, Destination, Labels, Route,
 };
 use kontiki_state::filter::{FilterText, PatternSyntax};
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Seen};
 use kontiki_storage::id::TopicId;
 
 use crate::exchanges::check::check;

@@ -1,9 +1,9 @@
 //! What a table or a filter can't be made of is refused before the catalog is asked: what is in
 //! the catalog is followed by every node.
 
-use kontiki_state::catalog::{Bind, CreateExchange, Destination, ExchangeKind};
 use kontiki_routing::{Declaration, Kind, Table};
 use kontiki_shards::{Code, Error, Kind as ErrorKind, filters};
+use kontiki_state::catalog::{Bind, CreateExchange, Destination, ExchangeKind};
 
 use crate::exchanges::compiled::{compiled, declaration, refused};
 

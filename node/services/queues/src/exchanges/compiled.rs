@@ -6,8 +6,6 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, RwLock};
 
-use kontiki_state::catalog::{self, Destination, Exchange, ExchangeKind, Routes, RoutingChange};
-use kontiki_state::mutant::{self, Mutant};
 use kontiki_filter::{Filter, Meta};
 use kontiki_records::Header;
 use kontiki_routing::Destination as End;
@@ -16,6 +14,8 @@ use kontiki_routing::{
 };
 use kontiki_shards::filters::{self, Named, TURN_STEPS, Turn};
 use kontiki_shards::{self, Error};
+use kontiki_state::catalog::{self, Destination, Exchange, ExchangeKind, Routes, RoutingChange};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
 
 use crate::exchanges::unknown::unknown_exchange;

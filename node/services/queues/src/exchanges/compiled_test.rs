@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
-use kontiki_state::catalog::{BindingId, Route};
-use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 use kontiki_filter::limits::COST_MAX;
 use kontiki_shards::filters::counting_yields;
+use kontiki_state::catalog::{BindingId, Route};
+use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 use super::*;
 

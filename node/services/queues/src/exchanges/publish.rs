@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
-use kontiki_state::catalog::host;
-use kontiki_state::mutant::{self, Mutant};
-use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_records::Header;
 use kontiki_shards::filters::Turn;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, Share};
+use kontiki_state::catalog::host;
+use kontiki_state::mutant::{self, Mutant};
+use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_storage::id::TopicId;
 use tokio::time::{Instant, timeout_at};
 

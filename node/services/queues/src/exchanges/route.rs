@@ -1,8 +1,8 @@
 //! Routes a message through any exchange: a default one, a built-in one or a declared one.
 
-use kontiki_state::catalog::{Catalog, Exchange, ParameterKey, host};
 use kontiki_shards::filters::Turn;
 use kontiki_shards::{Error, Kind};
+use kontiki_state::catalog::{Catalog, Exchange, ParameterKey, host};
 use kontiki_storage::id::TopicId;
 
 use crate::exchanges::compiled::{Content, Ways};

@@ -1,9 +1,9 @@
 //! Appends published messages and dead letters to a topic that is bound to an exchange.
 
-use kontiki_state::partition::{self, Append};
-use kontiki_state::shard::{self, decode_outcome};
 use kontiki_shards::batch::{self, Record};
 use kontiki_shards::{Error, Place, ProposeOptions, Retries};
+use kontiki_state::partition::{self, Append};
+use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::Offset;
 use tokio::time::{Instant, timeout_at};
 

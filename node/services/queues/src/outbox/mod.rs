@@ -16,14 +16,14 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use kontiki_raft::Shard;
+use kontiki_shards::{Code, Error, Kind, leads};
 use kontiki_state::catalog::FeatureLevel;
 pub(super) use kontiki_state::queue::read::NOWHERE;
 use kontiki_state::queue::read::{self as rows, Outgoing};
 use kontiki_state::queue::{
     Command, History, Park, QueueSettings, RedriveSpec, Reply, Shared, Transfer,
 };
-use kontiki_raft::Shard;
-use kontiki_shards::{Code, Error, Kind, leads};
 use kontiki_storage::id::{PartitionId, TopicId};
 use tokio::time::Instant;
 

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use kontiki_state::queue::read::{self as rows, Parked};
-use kontiki_state::queue::{Command, Dropped, ParkedFor};
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, Kind};
+use kontiki_state::queue::read::{self as rows, Parked};
+use kontiki_state::queue::{Command, Dropped, ParkedFor};
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_state::queue::Transfer;
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch::Record;
 use kontiki_shards::filters::Turn;
 use kontiki_shards::wire::Delivered;
 use kontiki_shards::{Error, Place};
+use kontiki_state::queue::Transfer;
 use kontiki_storage::id::{PartitionId, TopicId};
 use tokio::time::Instant;
 

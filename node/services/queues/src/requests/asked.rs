@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use kontiki_shards::{Error, Open, Place};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Action, Command, Settlement};
-use kontiki_shards::{Error, Open, Place};
 use tokio::runtime::Handle;
 
 use crate::message::Sent;
