@@ -1,27 +1,27 @@
-//! Deliberate bugs, wherever in the code they are.
+//! Mutants: deliberate bugs in the Raft layer and the broker that the checks must detect.
 
 use kontiki_raft::mutant::{self as of_raft, Mutant as OfRaft};
 use kontiki_state::mutant::{self as of_queues, Mutant as OfQueues};
 
 use crate::profile::Profile;
 
-/// One of them.
+/// A mutant: a deliberate bug that can be enabled for a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
-    /// Replicas differ, or forget.
+    /// A bug in the Raft layer, such as replicas that diverge or lose data.
     Raft(OfRaft),
-    /// All replicas do the same wrong.
+    /// A bug in a state machine or the broker, which affects all replicas alike.
     Queues(OfQueues),
 }
 
 impl Bug {
-    /// All of them.
+    /// Returns all mutants.
     pub fn all() -> impl Iterator<Item = Self> {
         let raft = OfRaft::ALL.into_iter().map(Self::Raft);
         raft.chain(OfQueues::ALL.into_iter().map(Self::Queues))
     }
 
-    /// Its name on a command line.
+    /// Returns the mutant's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -30,12 +30,12 @@ impl Bug {
         }
     }
 
-    /// The faults that show it soonest.
+    /// Returns the profile that detects this mutant soonest.
     #[must_use]
     pub fn profile(self) -> Profile {
         let of_leases = [OfRaft::VoteAfterRestart, OfRaft::TransferWithinLease];
         match self {
-            // Found only where power fails often.
+            // Only frequent power losses expose this mutant.
             Self::Raft(OfRaft::AckBeforeSync) => Profile::Disk,
             Self::Raft(OfRaft::TrustOlderDisk) | Self::Queues(OfQueues::FoundsAgain) => {
                 Profile::Identity
@@ -62,7 +62,7 @@ impl Bug {
         }
     }
 
-    /// From now on, this process has it.
+    /// Enables this mutant for the rest of the process's lifetime.
     pub fn arm(self) {
         match self {
             Self::Raft(bug) => of_raft::arm(bug),

@@ -9,55 +9,55 @@ use crate::runner::{
 };
 
 const EXAMPLES: &str = "Examples:
-  kontiki sim run --seeds 1000                       a thousand seeds, stop at the first failure
-  kontiki sim run --minutes 30 --keep-going          for half an hour, whatever fails
+  kontiki sim run --seeds 1000                       Run 1000 seeds, stop at the first failure
+  kontiki sim run --minutes 30 --keep-going          Run for 30 minutes, continue after failures
   kontiki sim replay --seed 7 --profile swarm --timeline out.html
   kontiki sim check-determinism --seeds 20
-  kontiki sim mutants                                is each deliberate bug noticed?
+  kontiki sim mutants                                Verify that each mutant is detected
 
 Exit status:
-   0  every run passed
-   1  a promise was broken, a run died, or a deliberate bug was not noticed
-   2  the command line is wrong, or the simulation can't run at all";
+   0  All runs passed
+   1  An invariant was violated, a run crashed, or a mutant was not detected
+   2  The command line is invalid, or the simulation cannot be run";
 
-/// Runs whole Kontiki clusters on a simulated clock, network and disk, and checks every promise
+/// Run Kontiki clusters on a simulated clock, network and disk, and check their invariants
 ///
-/// One number, the seed, decides everything that happens in a run: the same seed is the same run,
-/// byte for byte. Each seed runs in a process of its own.
+/// The seed determines everything that happens in a run: the same seed always produces the same
+/// run, byte for byte. Each seed runs in its own process.
 #[derive(Debug, Parser)]
 #[command(name = "kontiki-sim", bin_name = "kontiki sim", version, max_term_width = 100)]
 #[command(after_help = EXAMPLES)]
 pub struct Cli {
-    /// What to do.
+    /// The subcommand to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What to do.
+/// A subcommand of `kontiki-sim`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Runs many seeds, and reports what breaks a promise
+    /// Run many seeds and report invariant violations
     ///
-    /// A seed that fails is shrunk: faults are left out as long as it still fails in the same way.
-    /// What is left is reported, with one command that replays it.
+    /// A failing seed is shrunk: faults are removed as long as the run still fails in the same way.
+    /// The report lists the remaining faults and a command that replays the run.
     Run(BatchArgs),
-    /// Runs one seed again, exactly as it was
+    /// Replay one seed exactly
     Replay(ReplayArgs),
-    /// Runs each seed twice, in two processes, and compares everything that happened
+    /// Run each seed twice, in separate processes, and compare all events
     CheckDeterminism(DeterminismArgs),
-    /// Runs with one deliberate bug after the other, until each is noticed
+    /// Verify that the checks detect each mutant (deliberate bug)
     Mutants(MutantsArgs),
-    /// Shows the profiles, the kinds of faults, and the promises that are checked
+    /// List the profiles, fault kinds, checks and mutants
     List,
-    /// Runs one seed in this process; one line of JSON says how it ended
+    /// Run one seed in this process and print the result as one line of JSON
     #[command(hide = true)]
     One(OneArgs),
 }
 
-/// Does what the command line says.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// The simulation can't run at all.
+/// Fails if the simulation cannot be run.
 pub fn run(cli: Cli) -> anyhow::Result<Verdict> {
     match cli.command {
         Command::Run(args) => runner::batch(&args),
@@ -72,7 +72,7 @@ pub fn run(cli: Cli) -> anyhow::Result<Verdict> {
     }
 }
 
-/// The whole program.
+/// Parses the command line, runs the subcommand and returns the exit status.
 #[must_use]
 pub fn main() -> ExitCode {
     match run(Cli::parse()) {

@@ -26,7 +26,7 @@ fn the_command_line_is_consistent() {
 
 #[test]
 fn a_batch_has_defaults_and_takes_everything() {
-    let Ok(Command::Run(args)) = parse(&["run"]) else { panic!("the defaults") };
+    let Ok(Command::Run(args)) = parse(&["run"]) else { panic!("`run` without flags must parse") };
     assert_eq!((args.seeds, args.minutes, args.first_seed), (None, None, None));
     assert!(!args.keep_going && !args.no_shrink);
     assert_eq!((args.shrink_runs, args.children.seed_timeout), (60, 300));
@@ -36,7 +36,7 @@ fn a_batch_has_defaults_and_takes_everything() {
     let words = ["run", "--seeds=9", "--first-seed=3", "--profile=disk", "--nodes=7", "--jobs=2"];
     let more = ["--keep-going", "--output=json", "--failures=x", "--seed-timeout=9"];
     let all: Vec<&str> = words.into_iter().chain(more).collect();
-    let Ok(Command::Run(args)) = parse(&all) else { panic!("all of it") };
+    let Ok(Command::Run(args)) = parse(&all) else { panic!("`run` with all flags must parse") };
     assert_eq!((args.seeds, args.first_seed), (Some(9), Some(3)));
     assert_eq!((args.variant.profile.as_str(), args.variant.nodes), ("disk", Some(7)));
     assert_eq!((args.children.jobs(), args.children.seed_timeout), (2, 9));
@@ -59,7 +59,7 @@ fn what_makes_no_sense_is_refused() {
         &["replay", "--seed=1", "--mutant=none-of-ours"],
         &[],
     ] {
-        let error = parse(words).expect_err("it makes no sense");
+        let error = parse(words).expect_err("the arguments are invalid");
         assert_eq!(error.exit_code(), 2, "{words:?}: {error}");
     }
 }

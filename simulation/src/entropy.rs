@@ -1,16 +1,15 @@
-//! Time and random numbers of this process, from the seed.
+//! Deterministic time and random numbers for this process, derived from the seed.
 //!
-//! Whatever asks the system for the time or for random bytes (hash tables, the election timeouts of
-//! Raft, the `date` of HTTP, how long h2 remembers a stream) asks the C library, whose functions
-//! are replaced here, for the whole program. On a thread that is not [armed](arm) they do what
-//! they always do.
+//! All code that needs the system time or random bytes (hash tables, Raft election timeouts, the
+//! HTTP `date` header, h2's stream expiry) calls the C library. This module replaces those C
+//! functions for the entire program. On a thread that is not [armed](arm), they behave normally.
 
-#![expect(unsafe_code, reason = "functions of the C library are replaced by our own")]
+#![expect(unsafe_code, reason = "this module overrides C library functions")]
 
 use std::cell::Cell;
 use std::time::Duration;
 
-/// When every simulation begins, in seconds since 1970: a Tuesday in November 2023.
+/// Start time of every simulation, in seconds since the Unix epoch (November 14, 2023).
 pub const EPOCH_S: u64 = 1_700_000_000;
 
 thread_local! {
@@ -19,21 +18,21 @@ thread_local! {
     static STATE: Cell<u64> = const { Cell::new(0) };
 }
 
-/// From now on, this thread's time stands still but for [`set_now`], and its random numbers come
-/// from the seed.
+/// Makes this thread deterministic: its clock advances only through [`set_now`], and its random
+/// numbers are derived from the seed.
 pub fn arm(seed: u64) {
     STATE.set(seed);
     NOW_NS.set(0);
     ARMED.set(true);
 }
 
-/// So much simulated time has passed.
+/// Sets the simulated time that has elapsed since the start of the run.
 pub fn set_now(elapsed: Duration) {
-    NOW_NS.set(u64::try_from(elapsed.as_nanos()).expect("a run doesn't last 500 years"));
+    NOW_NS.set(u64::try_from(elapsed.as_nanos()).expect("a run is shorter than 500 years"));
 }
 
-/// A number that depends on the seed and a name only: the beginning of a stream of its own, which
-/// no other stream's draws change.
+/// Derives the seed of an independent random stream from the run's seed and a name. Draws from
+/// other streams do not affect it.
 #[must_use]
 pub fn fork(seed: u64, name: &str) -> u64 {
     let mut hash = crate::trace::Fnv::default();
@@ -42,7 +41,7 @@ pub fn fork(seed: u64, name: &str) -> u64 {
     mix(hash.0)
 }
 
-/// Milliseconds of the real clock, for how fast a simulation is.
+/// Returns the real monotonic time in milliseconds, for measuring the simulation's speed.
 #[must_use]
 pub fn real_ms() -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
@@ -65,7 +64,7 @@ fn next() -> u64 {
     mix(state)
 }
 
-/// Fills `buffer`; false: this thread is not armed.
+/// Fills `buffer` with deterministic random bytes. Returns false if this thread is not armed.
 ///
 /// # Safety
 /// `buffer` must be writable for `length` bytes.
@@ -73,7 +72,7 @@ unsafe fn fill(buffer: *mut libc::c_void, length: usize) -> bool {
     if !ARMED.try_with(Cell::get).unwrap_or(false) {
         return false;
     }
-    // SAFETY: the caller says so.
+    // SAFETY: the caller guarantees that `buffer` is writable for `length` bytes.
     let bytes = unsafe { std::slice::from_raw_parts_mut(buffer.cast::<u8>(), length) };
     for chunk in bytes.chunks_mut(8) {
         chunk.copy_from_slice(&next().to_le_bytes()[..chunk.len()]);
@@ -81,7 +80,7 @@ unsafe fn fill(buffer: *mut libc::c_void, length: usize) -> bool {
     true
 }
 
-/// As the C library's.
+/// Overrides the C library's `getrandom`.
 ///
 /// # Safety
 /// `buffer` must be writable for `length` bytes.
@@ -91,15 +90,15 @@ pub unsafe extern "C" fn getrandom(
     length: libc::size_t,
     flags: libc::c_uint,
 ) -> libc::ssize_t {
-    // SAFETY: as this function's.
+    // SAFETY: the caller guarantees that `buffer` is writable for `length` bytes.
     if unsafe { fill(buffer, length) } {
         return length.cast_signed();
     }
-    // SAFETY: as this function's.
+    // SAFETY: the caller guarantees that `buffer` is writable for `length` bytes.
     unsafe { libc::syscall(libc::SYS_getrandom, buffer, length, flags) as libc::ssize_t }
 }
 
-/// As the C library's.
+/// Overrides the C library's `getentropy`.
 ///
 /// # Safety
 /// `buffer` must be writable for `length` bytes.
@@ -108,12 +107,12 @@ pub unsafe extern "C" fn getentropy(
     buffer: *mut libc::c_void,
     length: libc::size_t,
 ) -> libc::c_int {
-    // SAFETY: as this function's.
+    // SAFETY: the caller guarantees that `buffer` is writable for `length` bytes.
     let filled = unsafe { getrandom(buffer, length, 0) };
     if filled == length.cast_signed() { 0 } else { -1 }
 }
 
-/// As the C library's.
+/// Overrides the C library's `clock_gettime`.
 ///
 /// # Safety
 /// `time` must be writable.
@@ -123,7 +122,7 @@ pub unsafe extern "C" fn clock_gettime(
     time: *mut libc::timespec,
 ) -> libc::c_int {
     if !ARMED.try_with(Cell::get).unwrap_or(false) {
-        // SAFETY: as this function's.
+        // SAFETY: the caller guarantees that `time` is writable.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) as libc::c_int };
     }
     let now = NOW_NS.get();
@@ -132,7 +131,7 @@ pub unsafe extern "C" fn clock_gettime(
         tv_sec: seconds.cast_signed(),
         tv_nsec: (now % 1_000_000_000).cast_signed(),
     };
-    // SAFETY: as this function's.
+    // SAFETY: the caller guarantees that `time` is writable.
     unsafe { time.write(value) };
     0
 }
@@ -145,9 +144,9 @@ mod tests {
 
     use super::*;
 
-    /// Each on a thread of its own: keys of hash tables are drawn once for each thread.
+    /// Runs a closure on a new thread, because hash table keys are drawn once per thread.
     fn on_a_thread<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> T {
-        std::thread::spawn(run).join().expect("it doesn't panic")
+        std::thread::spawn(run).join().expect("the thread does not panic")
     }
 
     #[test]
@@ -173,11 +172,16 @@ mod tests {
             set_now(Duration::from_millis(1_234));
             (before, (SystemTime::now(), started.elapsed()))
         });
-        let since = |time: SystemTime| time.duration_since(UNIX_EPOCH).expect("later than that");
+        let since = |time: SystemTime| {
+            time.duration_since(UNIX_EPOCH).expect("the time is after the Unix epoch")
+        };
         assert_eq!((since(before.0), before.1), (Duration::from_secs(EPOCH_S), Duration::ZERO));
         let later = Duration::from_millis(1_234);
         assert_eq!((since(after.0), after.1), (Duration::from_secs(EPOCH_S) + later, later));
-        assert!(SystemTime::now() > UNIX_EPOCH + since(after.0), "others have the real time");
+        assert!(
+            SystemTime::now() > UNIX_EPOCH + since(after.0),
+            "other threads use the real clock"
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! `kontiki-sim`: seeds of a simulated cluster, from the command line. `kontiki sim` hands its
-//! arguments to this program, which is one of its own because it replaces the clock and the random
-//! numbers of its process: that must never be linked into a server.
+//! `kontiki-sim`: runs the cluster simulation from the command line. `kontiki sim` forwards its
+//! arguments to this program. It is a separate executable because it overrides the process's clock
+//! and random number functions, which must never be linked into a server.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! What a seed decides before anything happens: the size of the cluster, its settings, its network
-//! and disks, and which kinds of faults there may be.
+//! Profiles, and the parameters derived from a seed before a run starts: cluster size, settings,
+//! network and disk speeds, clients and fault kinds.
 
 use std::time::Duration;
 
@@ -12,40 +12,41 @@ use crate::entropy::fork;
 use crate::faults::{KINDS, SCENARIO, Scenario};
 use crate::workload::{Kind as Work, Side};
 
-/// How much goes wrong.
+/// A selection of fault kinds, fault rates and workloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
-    /// Nothing.
+    /// No faults.
     Calm,
-    /// Every kind of fault now and then, never more than the cluster may survive.
+    /// Occasional faults of every kind, never more than the cluster can tolerate.
     Default,
-    /// Faults of network and processes all the time, and more than the cluster can work through:
-    /// it may stand still, but must lose nothing.
+    /// Constant network and process faults, more than the cluster can tolerate: it may become
+    /// unavailable, but must not lose data.
     Nemesis,
-    /// Disks: lost writes, full ones, failing and lying ones, lost ones.
+    /// Disk faults: lost writes, and full, failing, corrupt or lost disks.
     Disk,
-    /// Nodes come and go, shards and leaderships move, while nodes crash.
+    /// Membership changes, shard moves and leadership transfers while nodes crash.
     Membership,
-    /// Some kinds of faults, chosen by the seed, as often as it says.
+    /// A subset of the fault kinds and a fault rate, both chosen by the seed.
     Swarm,
-    /// Long leases, and all that could have another leader elected while one lasts.
+    /// Long leader leases, and all faults that could get a new leader elected during a lease.
     Leases,
-    /// Consumer groups and nothing else, and faults that their coordinators and members notice.
+    /// Consumer groups only, with faults that affect their coordinators and members.
     Groups,
-    /// Clients of AMQP and nothing else, and every kind of fault.
+    /// AMQP clients only, with every kind of fault.
     Amqp,
-    /// Limits, deletions, new bindings and weak durability, with every message accounted for.
+    /// Queue limits, queue deletions, new bindings and weak durability, with every message
+    /// accounted for.
     Conservation,
     /// Nodes start with older or empty disks.
     Identity,
-    /// A backup is restored into a new cluster, and a client outlives that.
+    /// A backup is restored into a new cluster while a client keeps running.
     Restore,
     /// One scripted fault under load, during which writes and recovery must meet their bounds.
     Liveness,
 }
 
 impl Profile {
-    /// Its name on the command line.
+    /// Returns the profile's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -65,27 +66,29 @@ impl Profile {
         }
     }
 
-    /// What it is for.
+    /// Returns a one-line description of the profile.
     #[must_use]
     pub fn about(self) -> &'static str {
         match self {
-            Self::Calm => "nothing goes wrong",
-            Self::Default => "every kind of fault, never more than a cluster may survive",
-            Self::Nemesis => "more faults of network and processes than a cluster can work through",
-            Self::Disk => "disks lose, damage and refuse data",
-            Self::Membership => "nodes come and go, shards move, nodes crash meanwhile",
-            Self::Swarm => "kinds of faults and rates chosen by the seed",
-            Self::Leases => "others want to lead while the lease of a leader lasts",
-            Self::Groups => "consumer groups only, while nodes fail and are cut off",
-            Self::Amqp => "clients of AMQP only, under every kind of fault",
-            Self::Conservation => "limits, deletions and new bindings; every message is counted",
+            Self::Calm => "no faults",
+            Self::Default => "every kind of fault, never more than the cluster can tolerate",
+            Self::Nemesis => "more network and process faults than the cluster can tolerate",
+            Self::Disk => "disks that lose or corrupt data, fill up or fail",
+            Self::Membership => "membership changes and shard moves while nodes crash",
+            Self::Swarm => "fault kinds and rates chosen by the seed",
+            Self::Leases => "election attempts while a leader's lease is valid",
+            Self::Groups => "consumer groups only, with node failures and partitions",
+            Self::Amqp => "AMQP clients only, with every kind of fault",
+            Self::Conservation => {
+                "queue limits, deletions and new bindings, with every message accounted for"
+            }
             Self::Identity => "nodes start with older or empty disks",
-            Self::Restore => "a client outlives a restore into a new cluster",
+            Self::Restore => "a backup is restored into a new cluster while a client keeps running",
             Self::Liveness => "writes and rebuilds finish in time during one scripted fault",
         }
     }
 
-    /// All of them.
+    /// All profiles.
     pub const ALL: [Self; 13] = [
         Self::Calm,
         Self::Default,
@@ -102,7 +105,8 @@ impl Profile {
         Self::Liveness,
     ];
 
-    /// A third of the seeds of `swarm` run the profiles that can't be mixed with the others.
+    /// Returns the profile that a seed runs. About a third of the `swarm` seeds run one of the
+    /// profiles that cannot be mixed with the others.
     fn for_seed(self, seed: u64) -> Self {
         match (self, seed % 20) {
             (Self::Swarm, 3 | 13) => Self::Conservation,
@@ -114,49 +118,49 @@ impl Profile {
     }
 }
 
-/// What a seed has decided.
+/// The parameters of a run that are derived from its seed and profile.
 #[derive(Debug, Clone)]
 pub struct Shape {
     /// The seed.
     pub seed: u64,
     /// The profile.
     pub profile: Profile,
-    /// Nodes that the cluster has when the faults begin.
+    /// Number of nodes when the faults begin.
     pub nodes: u32,
-    /// How many of them found it; the others join.
+    /// Number of nodes that bootstrap the cluster; the others join it.
     pub founders: u32,
-    /// Removed nodes run on until everything is repaired.
+    /// Whether removed nodes keep running until the repair phase.
     pub keeps_removed_nodes: bool,
-    /// What the clients do.
+    /// The workload of each client.
     pub clients: Vec<Work>,
-    /// Kinds of faults, by name.
+    /// Names of the enabled fault kinds.
     pub kinds: Vec<&'static str>,
-    /// The only fault of a run of `liveness`.
+    /// The only fault in a run of the `liveness` profile.
     pub scenario: Option<Scenario>,
     /// Mean time between faults.
     pub fault_every_ms: u64,
-    /// How long faults and clients go on.
+    /// Duration of the work phase, in which clients run and faults are injected.
     pub work_ms: u64,
-    /// Messages take between so long ...
+    /// Minimum message latency.
     pub latency_min: Duration,
-    /// ... and so long.
+    /// Maximum message latency.
     pub latency_max: Duration,
-    /// HTTP/2 window of a stream to a peer: it carries at most so many bytes per round trip.
+    /// HTTP/2 stream window between peers, which limits the bytes per round trip.
     pub peer_window_bytes: u32,
-    /// A sync of a disk takes so long.
+    /// Duration of a disk sync.
     pub sync_ms: u64,
-    /// Bytes of a payload segment.
+    /// Size of a payload segment.
     pub segment_bytes: u32,
-    /// Of Raft.
+    /// Raft settings.
     pub raft: kontiki_raft::Options,
-    /// Of the broker.
+    /// Broker settings.
     pub broker: kontiki_broker::Options,
-    /// Of membership.
+    /// Cluster membership settings.
     pub cluster: kontiki_broker::cluster::Options,
 }
 
 impl Shape {
-    /// What this seed decides.
+    /// Derives the parameters from a seed. The node count and the duration can be overridden.
     #[must_use]
     pub fn new(seed: u64, profile: Profile, asked: Option<u32>, duration_ms: Option<u64>) -> Self {
         let profile = profile.for_seed(seed);
@@ -183,10 +187,10 @@ impl Shape {
 
     fn common(seed: u64, profile: Profile, asked: Option<u32>, duration_ms: Option<u64>) -> Self {
         let mut rng = SmallRng::seed_from_u64(fork(seed, "shape"));
-        let drawn = *[3, 3, 3, 5].choose(&mut rng).expect("it isn't empty");
+        let drawn = *[3, 3, 3, 5].choose(&mut rng).expect("the list is not empty");
         let nodes = asked.unwrap_or(drawn);
         let kinds = kinds(profile, &mut rng);
-        let latency_max = *[2, 4, 10, 30].choose(&mut rng).expect("it isn't empty");
+        let latency_max = *[2, 4, 10, 30].choose(&mut rng).expect("the list is not empty");
         let fault_every_ms = match profile {
             Profile::Calm | Profile::Default => 4_000,
             Profile::Nemesis | Profile::Liveness => 1_000,
@@ -211,7 +215,9 @@ impl Shape {
             latency_max: Duration::from_millis(latency_max),
             peer_window_bytes: 4 << 20,
             sync_ms: rng.random_range(1..=8),
-            segment_bytes: *[128 << 10, 256 << 10, 1 << 20].choose(&mut rng).expect("not empty"),
+            segment_bytes: *[128 << 10, 256 << 10, 1 << 20]
+                .choose(&mut rng)
+                .expect("the list is not empty"),
             raft: raft(&mut rng),
             broker: broker(seed, has_streams, &mut rng),
             cluster: kontiki_broker::cluster::Options {
@@ -228,7 +234,8 @@ impl Shape {
         }
     }
 
-    /// Some of the clients that account for their messages, in one seed of five without faults.
+    /// Selects a random subset of the clients that account for their messages. One seed in five
+    /// runs without faults.
     fn with_ledgers(mut self) -> Self {
         let mut rng = SmallRng::seed_from_u64(fork(self.seed, "conservation"));
         let all = [
@@ -246,7 +253,8 @@ impl Shape {
         self
     }
 
-    /// One way of starting with another disk, and a few clients that write all the time.
+    /// Selects one fault that restarts nodes with a different disk, and a few clients that write
+    /// continuously.
     fn with_other_disks(mut self, asked: Option<u32>) -> Self {
         let mut rng = SmallRng::seed_from_u64(fork(self.seed, "identity"));
         self.clients =
@@ -265,8 +273,8 @@ impl Shape {
         self
     }
 
-    /// Few clients, one data shard with a replica on every node, and the settings that the
-    /// scenario needs. It decides the number of nodes and the duration, too.
+    /// Configures a scenario: few clients, one data shard with a replica on every node, and the
+    /// settings that it needs. Also overrides the node count and the duration.
     fn with_scenario(mut self, scenario: Scenario) -> Self {
         self.scenario = Some(scenario);
         self.nodes = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
@@ -283,8 +291,9 @@ impl Shape {
                 self.broker.route = kontiki_broker::Options::default().route;
             }
             Scenario::LongStall => {
-                // A tick every 4 ms fills 4,096 slots in 16.4 s. A longer election timeout would
-                // raise the heartbeat interval, and with it that of the ticks.
+                // A tick every 4 ms fills openraft's 4,096 channel slots in 16.4 s. A longer
+                // election timeout would raise the heartbeat interval, and with it the tick
+                // interval.
                 self.raft = kontiki_raft::Options {
                     heartbeat_ms: 24,
                     heartbeat_gather_ms: 4,
@@ -298,18 +307,19 @@ impl Shape {
             Scenario::UnreadableLeader => {
                 self.clients =
                     vec![Work::SteadyWriter, Work::BallastWriter, Work::RewindingConsumer];
-                // Only a leader's copy is read, so the leadership must not move by itself.
+                // Only the leader's replica serves reads, so disable automatic leader balancing.
                 self.cluster.leader_keep_ms = 600_000;
             }
             Scenario::SlowRebuild => {
-                // 5 MB at 64 KiB per 100 ms take 8 s, in which about 800 entries are written.
+                // Sending 5 MB at 64 KiB per 100 ms takes 8 s, during which about 800 entries are
+                // written.
                 self.clients = vec![Work::BusyWriter, Work::BallastWriter];
                 self.peer_window_bytes = 64 << 10;
                 let (round_trip_ms_max, log_entries_keep) = (150, 200);
                 self.raft =
                     kontiki_raft::Options { round_trip_ms_max, log_entries_keep, ..defaults };
                 (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
-                // A new leader would begin the snapshot again.
+                // A new leader would restart the snapshot transfer.
                 self.cluster.leader_keep_ms = 600_000;
             }
             Scenario::LeaderStall
@@ -321,10 +331,10 @@ impl Shape {
         self
     }
 
-    /// Leases that last, clients that notice who serves what is out of date, and few others.
+    /// Configures long leader leases, clients that detect stale reads, and few other clients.
     fn with_long_leases(mut self, asked: Option<u32>) -> Self {
         let mut rng = SmallRng::seed_from_u64(fork(self.seed, "leases"));
-        // With three, no leader can be removed.
+        // With only three nodes, a shard cannot be moved off its leader's node.
         self.nodes = asked.unwrap_or(if rng.random_bool(0.5) { 3 } else { 5 });
         self.founders = self.nodes;
         self.clients = vec![
@@ -343,7 +353,8 @@ impl Shape {
         self
     }
 
-    /// How many nodes may be out of order at a time: as many as a group of three replicas survives.
+    /// Returns the fault budget: the number of nodes that may be impaired at the same time. For
+    /// most profiles that is one, which a group of three replicas tolerates.
     #[must_use]
     pub fn budget(&self) -> usize {
         match self.profile {
@@ -367,7 +378,7 @@ impl Shape {
 fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
     let all = KINDS.iter().filter(|kind| !kind.dedicated).map(|kind| kind.name);
     match profile {
-        // The kinds of `identity` are chosen together with its founders.
+        // The `identity` profile chooses its fault kind later, together with its bootstrap nodes.
         Profile::Calm | Profile::Identity => Vec::new(),
         Profile::Conservation => vec![
             "partition",
@@ -428,19 +439,20 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Work> {
         Work::RecordDeleter,
     ];
     clients.extend(others.into_iter().filter(|_| rng.random_bool(0.6)));
-    // From a stream of their own and at the end, so that all others are as they were without them.
+    // Optional workloads use their own random stream and come last, so they do not affect the
+    // others.
     let mut rng = SmallRng::seed_from_u64(fork(seed, "sides"));
     let sides = Side::ALL.into_iter().filter(|_| rng.random_bool(0.25));
     clients.extend(sides.flat_map(|side| side.clients().iter().copied()));
     clients
 }
 
-/// Small limits, so that what is rare elsewhere (a purged log, a snapshot, a full window) happens
-/// all the time.
+/// Returns Raft settings with small limits, so that rare events (a purged log, a snapshot, a full
+/// append window) happen constantly.
 fn raft(rng: &mut SmallRng) -> kontiki_raft::Options {
     let heartbeat_ms = rng.random_range(50..=180);
     let election = heartbeat_ms * rng.random_range(3..=5);
-    let mut pick = |values: &[u64]| *values.choose(rng).expect("it isn't empty");
+    let mut pick = |values: &[u64]| *values.choose(rng).expect("the list is not empty");
     kontiki_raft::Options {
         heartbeat_ms,
         heartbeat_gather_ms: heartbeat_ms / 4,
@@ -470,7 +482,7 @@ fn broker(seed: u64, has_streams: bool, rng: &mut SmallRng) -> kontiki_broker::O
     if has_streams {
         let mut rng = SmallRng::seed_from_u64(fork(seed, "streams"));
         let sizes = [4 << 10, 8 << 10, 16 << 10];
-        options.queues.receive_bytes_max = *sizes.choose(&mut rng).expect("it isn't empty");
+        options.queues.receive_bytes_max = *sizes.choose(&mut rng).expect("the list is not empty");
     }
     options
 }

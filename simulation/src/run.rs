@@ -1,5 +1,5 @@
-//! One run: the cluster is founded, faults and clients go on for a while, everything is repaired,
-//! clients finish, all is read, and the checks look at what has come together.
+//! One run: bootstraps the cluster, runs clients and faults, repairs all faults, lets the clients
+//! finish, reads all data, and runs the checks on the collected evidence.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -27,56 +27,56 @@ use crate::runner::{OneArgs, announce};
 use crate::trace::Trace;
 use crate::workload::{self, Context, Direct, Gathering, Topics};
 
-/// What is to be run.
+/// The validated inputs of a run.
 #[derive(Debug, Clone)]
 pub struct Spec {
     /// The seed.
     pub seed: u64,
     /// The profile.
     pub profile: Profile,
-    /// Nodes, where the seed is not to decide.
+    /// Number of nodes; `None`: chosen by the seed.
     pub nodes: Option<u32>,
-    /// How long faults and clients go on, where it isn't the usual time.
+    /// Duration of the work phase; `None`: the profile's default.
     pub duration_ms: Option<u64>,
-    /// Faults that are left out, by number.
+    /// Numbers of the planned faults to skip.
     pub drop: Vec<usize>,
-    /// A deliberate bug.
+    /// The mutant (deliberate bug) to enable.
     pub mutant: Option<Bug>,
 }
 
-/// For founding a cluster and making the first topics.
+/// Time limit for bootstrapping the cluster and creating the initial topics.
 const FOUND_MS: Ms = 60_000;
-/// From the last fault until the cluster is whole.
+/// Time limit from the last fault until the cluster is healthy.
 const HEAL_MS: u64 = 60_000;
-/// From then until every client has finished: the longest of their own limits, and some.
+/// Time limit for the clients to finish: their longest timeout plus a margin.
 const CLIENTS_MS: u64 = 90_000;
-/// The client that settles what is left in queues.
+/// ID of the client that settles the remaining queue messages.
 const DRAINER: u32 = 1_000;
-/// Clients that join consumer groups in the end.
+/// IDs of the clients that join the consumer groups at the end of a run.
 const GATHERERS: [u32; 2] = [1_001, 1_002];
-/// Clients go on for so long in a healed cluster.
+/// Time for which clients keep working after the cluster has recovered.
 const SERVE_MS: Ms = 2_000;
-/// How often replicas are compared while the cluster runs.
+/// Interval between replica comparisons during a run.
 const COMPARE_EVERY_MS: Ms = 5_000;
-/// How often it is looked whether a node has left or been rebuilt.
+/// Interval between checks whether a node has left or has been rebuilt.
 const LOOK_EVERY_MS: Ms = 100;
-/// How often a growing cluster is rebalanced.
+/// Interval between rebalances of a growing cluster.
 const GROW_EVERY_MS: Ms = 500;
 
-/// Runs what is asked for, in this process.
+/// Runs the seed that `args` specifies in this process.
 ///
 /// # Errors
-/// The run can't be made: a name is none, or a file can't be written.
+/// Fails if the profile or mutant is unknown, or if a file cannot be written.
 pub fn one(args: &OneArgs) -> anyhow::Result<(Finished, Details)> {
     let scene = &args.scene;
     let profile = Profile::ALL.into_iter().find(|profile| profile.name() == scene.profile);
     let mutant = scene.mutant.as_ref().map(|name| {
         let found = Bug::all().find(|mutant| mutant.name() == name);
-        found.with_context(|| format!("{name} is no deliberate bug"))
+        found.with_context(|| format!("unknown mutant {name}"))
     });
     let spec = Spec {
         seed: scene.seed,
-        profile: profile.with_context(|| format!("{} is no profile", scene.profile))?,
+        profile: profile.with_context(|| format!("unknown profile {}", scene.profile))?,
         nodes: scene.nodes,
         duration_ms: scene.duration_ms,
         drop: scene.drop.to_vec(),
@@ -86,29 +86,29 @@ pub fn one(args: &OneArgs) -> anyhow::Result<(Finished, Details)> {
         None => Trace::default(),
         Some(path) => {
             let file = File::create(path);
-            let file = file.with_context(|| format!("{} can't be written", path.display()))?;
+            let file = file.with_context(|| format!("failed to write {}", path.display()))?;
             Trace::into_file(BufWriter::new(file))
         }
     };
     end_with_a_panic(&trace, args.details.clone());
     let (finished, evidence) = run(&spec, &trace)?;
-    trace.finish().context("the trace can't be written")?;
+    trace.finish().context("failed to write the trace")?;
     if let Some(path) = &args.evidence {
         let file = File::create(path).and_then(|file| {
             serde_json::to_writer(BufWriter::new(file), &evidence).map_err(Into::into)
         });
-        file.with_context(|| format!("{} can't be written", path.display()))?;
+        file.with_context(|| format!("failed to write {}", path.display()))?;
     }
     Ok((finished, Details::of(&trace)))
 }
 
-/// A panic anywhere is the end of the run: tasks are not to be swallowed, and what happened before
-/// it is kept.
+/// Installs a panic hook that saves the events so far and exits the process, so that a panic in a
+/// spawned task cannot go unnoticed.
 fn end_with_a_panic(trace: &Trace, details: Option<PathBuf>) {
     let (trace, usual) = (trace.clone(), std::panic::take_hook());
     std::panic::set_hook(Box::new(move |panic| {
         usual(panic);
-        // There is nobody to tell where this fails, nor below.
+        // Write errors are ignored here and below: there is nowhere to report them.
         let _ = writeln!(std::io::stderr(), "at {} ms of simulated time", trace.now());
         if let Some(file) = details.as_ref().and_then(|path| File::create(path).ok()) {
             let _ = serde_json::to_writer(BufWriter::new(file), &Details::of(&trace));
@@ -117,11 +117,11 @@ fn end_with_a_panic(trace: &Trace, details: Option<PathBuf>) {
     }));
 }
 
-/// Runs a seed in this process, which must not have done anything else before: much of what it has
-/// is counted from the start of the process.
+/// Runs a seed in this process. The process must be fresh, because process-wide state such as task
+/// IDs affects the run.
 ///
 /// # Errors
-/// Nothing that a promise is about: the harness itself failed.
+/// Fails only if the harness itself fails; invariant violations are part of the result.
 pub fn run(spec: &Spec, trace: &Trace) -> anyhow::Result<(Finished, Evidence)> {
     let started = entropy::real_ms();
     entropy::arm(fork(spec.seed, "process"));
@@ -163,7 +163,7 @@ struct Run {
     samples: Vec<Replica>,
     stop: watch::Sender<bool>,
     replace_cluster: Arc<AtomicBool>,
-    /// What clients have told in the end: `None` while they work.
+    /// Each client's name and result; the result is `None` while the client is running.
     clients: Vec<(String, Ended)>,
 }
 
@@ -196,7 +196,7 @@ impl Run {
     }
 
     fn phases(&mut self, spec: &Spec) -> Result<(), Violation> {
-        self.evidence.begun_ms = i64::try_from(EPOCH_S * 1_000).expect("it is small");
+        self.evidence.begun_ms = i64::try_from(EPOCH_S * 1_000).expect("the epoch fits in i64");
         self.found()?;
         self.hire();
         self.grow()?;
@@ -222,12 +222,12 @@ impl Run {
         Ok(())
     }
 
-    /// The scenario is checked at once: a cluster that fails it may never be read to the end.
+    /// Runs a scenario and checks it immediately: after a failure, the final read may never finish.
     fn run_scenario(&mut self, scenario: Scenario) -> Result<(), Violation> {
         while !self.nemesis.is_over() {
             self.step()?;
         }
-        // Nothing is expected of a scenario that `--drop` has removed.
+        // Nothing is checked if `--drop` has removed the scenario.
         let Some(planned) = self.nemesis.plan().pop() else { return Ok(()) };
         let never_begun = || ScenarioRecord {
             name: scenario.name().to_owned(),
@@ -243,7 +243,7 @@ impl Run {
         self.cluster.probes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A millisecond of everything.
+    /// Advances the faults, the cluster and the periodic checks by one millisecond.
     fn step(&mut self) -> Result<(), Violation> {
         self.nemesis.tick(&mut self.cluster);
         let stepped = self.cluster.step();
@@ -259,7 +259,7 @@ impl Run {
         Ok(())
     }
 
-    /// What operators see: nodes that have left are switched off, rebuilt ones are whole again.
+    /// Records admin command results, stops nodes that have left, and detects finished rebuilds.
     fn look(&mut self) {
         for (order, result) in self.cluster.operator.results() {
             let text = match result {
@@ -277,25 +277,26 @@ impl Run {
         }
         if !self.cluster.damaged.is_empty() && self.cluster.ailments(0).is_empty() {
             self.cluster.damaged.clear();
-            self.cluster.note(None, "rebuilt", "every replica is whole again");
+            self.cluster.note(None, "rebuilt", "all replicas are healthy again");
         }
     }
 
-    /// A second cluster ends the run at once: nothing after it would be meaningful.
+    /// Fails the run immediately if a second cluster appears, and wipes all disks on a client's
+    /// request.
     fn look_at_identity(&mut self) -> Result<(), Violation> {
         self.cluster.observe_members();
         self.evidence.observations.clone_from(&self.cluster.observations);
         (check::ONE_CLUSTER.run)(&self.evidence)?;
         if self.replace_cluster.swap(false, Ordering::Relaxed) {
             self.cluster.replace();
-            // The new cluster uses the same terms, indexes and replica ids again.
+            // The new cluster reuses terms, indexes and replica IDs.
             self.probes().clear();
             self.samples.clear();
         }
         Ok(())
     }
 
-    /// Shards are spread from the only founder over the nodes that have joined it.
+    /// Rebalances shards from the only bootstrap node across the nodes that have joined.
     fn grow(&mut self) -> Result<(), Violation> {
         let end = self.cluster.now() + FOUND_MS;
         while self.cluster.shape.founders < self.cluster.shape.nodes {
@@ -330,7 +331,7 @@ impl Run {
         Direct::new(connector, self.cluster.shape.nodes)
     }
 
-    /// What a client has, by its name. `pace` chooses its pauses.
+    /// Creates the context for a client. `pace` chooses the range of its pauses.
     fn context(
         &self,
         id: ClientId,
@@ -352,7 +353,7 @@ impl Run {
         }
     }
 
-    /// Adds a client whose end is kept.
+    /// Adds a client and keeps its result.
     fn add(&mut self, name: String, work: impl Future<Output = Result<(), String>> + 'static) {
         let cell = Ended::default();
         self.clients.push((name.clone(), Arc::clone(&cell)));
@@ -363,9 +364,9 @@ impl Run {
         });
     }
 
-    /// Until the last client that was added has ended.
+    /// Steps the simulation until the most recently added client has finished.
     fn wait_for_last(&mut self, check: &str, within: Ms) -> Result<(), Violation> {
-        let (name, cell) = self.clients.pop().expect("one was added");
+        let (name, cell) = self.clients.pop().expect("a client was just added");
         let end = self.cluster.now() + within;
         while self.cluster.now() < end {
             match ended(&cell) {
@@ -377,7 +378,7 @@ impl Run {
             }
         }
         let ailments = self.cluster.ailments(LAG_MAX).join("; ");
-        let text = format!("{name} has not ended within {within} ms; {ailments}");
+        let text = format!("{name} did not finish within {within} ms; {ailments}");
         Err(broken(check, text, self.cluster.now()))
     }
 
@@ -395,7 +396,7 @@ impl Run {
     fn hire(&mut self) {
         let seed = self.cluster.shape.seed;
         for (index, kind) in self.cluster.shape.clients.clone().into_iter().enumerate() {
-            let id = ClientId(u32::try_from(index).expect("there are a few") + 1);
+            let id = ClientId(u32::try_from(index).expect("the client count fits in u32") + 1);
             let name = format!("c{}", id.0);
             let pace = |rng: &mut SmallRng| kind.pace_ms(rng.random_range(100..400));
             let context = self.context(id, &name, pace);
@@ -410,10 +411,10 @@ impl Run {
         });
     }
 
-    /// Everything is repaired; the cluster has some time to become whole.
+    /// Repairs all faults and waits, with a time limit, for the cluster to become healthy.
     fn heal(&mut self) -> Result<(), Violation> {
         self.cluster.repair();
-        self.cluster.note(None, "calm", "all faults are over");
+        self.cluster.note(None, "calm", "all faults have ended");
         let calm_since = self.cluster.now();
         let mut end = End {
             calm_since,
@@ -428,7 +429,7 @@ impl Run {
                 let busy = self.cluster.operator.is_busy();
                 end.not_whole = self.cluster.ailments(LAG_MAX);
                 if busy {
-                    end.not_whole.push("the operator's order is not carried out".to_owned());
+                    end.not_whole.push("an admin command has not completed".to_owned());
                 }
                 if end.not_whole.is_empty() {
                     end.whole_at = Some(self.cluster.now());
@@ -444,7 +445,7 @@ impl Run {
         Ok(())
     }
 
-    /// Clients stop, and have some time to end what is under way.
+    /// Stops the clients and waits, with a time limit, for their in-flight operations.
     fn finish(&mut self) -> Result<(), Violation> {
         self.stop.send_replace(true);
         self.cluster.operator.stop();
@@ -474,7 +475,7 @@ impl Run {
         Ok(())
     }
 
-    /// Nobody writes any more: every replica gets everything.
+    /// Waits until every replica has caught up, now that all writes have stopped.
     fn converge(&mut self) -> Result<(), Violation> {
         if self.evidence.end.whole_at.is_none() {
             return Ok(());
@@ -494,10 +495,11 @@ impl Run {
         }
     }
 
-    /// Everything that is there is read once more.
+    /// Reads all topics once more, and drains the queues, the subscription and the consumer groups.
     fn read_all(&mut self) -> Result<(), Violation> {
         if self.evidence.end.whole_at.is_none() {
-            // The liveness check says so; what can't be read proves nothing.
+            // The liveness check reports this; failed reads from an unhealthy cluster prove
+            // nothing.
             return Ok(());
         }
         let mut rng = SmallRng::seed_from_u64(fork(self.cluster.shape.seed, "reader"));
@@ -522,7 +524,7 @@ impl Run {
         self.gather()
     }
 
-    /// Consumer groups read what is left.
+    /// Lets the consumer groups read their remaining records.
     fn gather(&mut self) -> Result<(), Violation> {
         if self.topics.shared.is_empty() {
             return Ok(());
@@ -546,7 +548,7 @@ impl Run {
         let shape = &self.cluster.shape;
         Plan {
             nodes: shape.nodes,
-            clients: u32::try_from(shape.clients.len()).expect("there are a few"),
+            clients: u32::try_from(shape.clients.len()).expect("the client count fits in u32"),
             kinds: shape.kinds.iter().map(|kind| (*kind).to_owned()).collect(),
             faults: self.nemesis.plan(),
         }

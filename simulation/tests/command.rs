@@ -1,10 +1,10 @@
-//! The program as people start it. That this test needs it is also why `make test` has it.
+//! Tests of the `kontiki-sim` executable. They also make `make test` build that executable.
 
 use std::process::{Command, Output};
 
 fn simulate(arguments: &[&str]) -> Output {
     let mut program = Command::new(env!("CARGO_BIN_EXE_kontiki-sim"));
-    program.args(arguments).output().expect("it starts")
+    program.args(arguments).output().expect("kontiki-sim starts")
 }
 
 #[test]

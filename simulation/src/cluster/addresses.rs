@@ -1,11 +1,11 @@
-//! Peer addresses: which one each node advertises, and to which host each one leads.
+//! Peer addresses: the address that each node advertises, and the host that it resolves to.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{PEER_PORT, host};
 
-/// The peer addresses of a cluster. Clones share them. Open connections outlive every change.
+/// The peer addresses of a cluster, shared by all clones. Changes do not affect open connections.
 #[derive(Debug, Clone, Default)]
 pub struct Addresses(Arc<Mutex<Table>>);
 
@@ -13,12 +13,12 @@ pub struct Addresses(Arc<Mutex<Table>>);
 struct Table {
     /// Two nodes that use each other's address.
     swapped: Option<(u32, u32)>,
-    /// Nodes whose address leads to another node, with that node.
+    /// Maps a node with a stale address to the node that the address now resolves to.
     stale: BTreeMap<u32, u32>,
     redirected_dials: u64,
 }
 
-/// The address at which a node's host listens on the simulated network.
+/// Returns the address at which a node's host listens on the simulated network.
 fn listener(node: u32) -> String {
     format!("{}:{PEER_PORT}", host(node))
 }
@@ -34,34 +34,34 @@ impl Table {
 }
 
 impl Addresses {
-    /// The address that a node's settings name if it starts now.
+    /// Returns the peer address that a node is configured with if it starts now.
     #[must_use]
     pub fn advertised(&self, node: u32) -> String {
         self.lock().advertised(node)
     }
 
-    /// Two stopped nodes exchange their addresses for the rest of the run.
+    /// Swaps the addresses of two stopped nodes for the rest of the run.
     pub fn swap(&self, one: u32, other: u32) {
         self.lock().swapped = Some((one, other));
     }
 
-    /// A node's address leads to another node, until it is [restored](Self::restore).
+    /// Resolves a node's address to another node, until it is [restored](Self::restore).
     pub fn redirect(&self, node: u32, to: u32) {
         self.lock().stale.insert(node, to);
     }
 
-    /// A node's address leads to that node again.
+    /// Resolves a node's address to that node again.
     pub fn restore(&self, node: u32) {
         self.lock().stale.remove(&node);
     }
 
-    /// Number of dials of an address that no longer led to its original node.
+    /// Returns the number of dials of an address that no longer resolved to its original node.
     #[must_use]
     pub fn redirected_dials(&self) -> u64 {
         self.lock().redirected_dials
     }
 
-    /// The listener that a dial of an address reaches.
+    /// Returns the listener that a dial of `address` reaches.
     pub(super) fn resolve(&self, address: &str) -> String {
         let mut table = self.lock();
         let stale = table.stale.iter().map(|(node, to)| (*node, *to));

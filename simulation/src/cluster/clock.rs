@@ -1,4 +1,4 @@
-//! The clock of one node: the simulated time, wrong by as much as a fault says.
+//! A node's clock: the simulated time plus the offset and drift that faults inject.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -6,50 +6,50 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use crate::entropy::EPOCH_S;
 use crate::trace::Trace;
 
-/// A node's clock. Clones are the same clock.
+/// A node's clock, shared by all clones.
 #[derive(Clone)]
 pub struct NodeClock {
     trace: Trace,
     off_ms: Arc<AtomicI64>,
-    /// How much faster it runs than time, in millionths.
+    /// Rate error in parts per million; positive if the clock runs fast.
     drift_ppm: Arc<AtomicI64>,
 }
 
 impl NodeClock {
-    /// A clock that is right.
+    /// Creates a clock without offset or drift.
     pub fn new(trace: Trace) -> Self {
         Self { trace, off_ms: Arc::default(), drift_ppm: Arc::default() }
     }
 
-    /// It jumps, forward or back.
+    /// Steps the clock forward, or backward if `ms` is negative.
     pub fn jump(&self, ms: i64) {
         self.off_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// It runs faster, or slower, than it should from now on.
+    /// Sets the clock's rate error from now on, in parts per million.
     pub fn drift(&self, ppm: i64) {
-        let now = i64::try_from(self.trace.now()).expect("a run is short");
+        let now = i64::try_from(self.trace.now()).expect("simulated time fits in i64");
         let before = self.drift_ppm.swap(ppm, Ordering::Relaxed);
-        // What it has run ahead so far stays.
+        // Keep the offset that the previous drift has accumulated.
         self.off_ms.fetch_add(now * (before - ppm) / 1_000_000, Ordering::Relaxed);
     }
 
-    /// It is set right.
+    /// Resets the offset and the drift to zero.
     pub fn correct(&self) {
         self.off_ms.store(0, Ordering::Relaxed);
         self.drift_ppm.store(0, Ordering::Relaxed);
     }
 
-    /// Whether it shows the time, and runs as fast as it.
+    /// Whether the clock has neither offset nor drift.
     pub fn is_right(&self) -> bool {
         self.off_ms.load(Ordering::Relaxed) == 0 && self.drift_ppm.load(Ordering::Relaxed) == 0
     }
 
-    /// Milliseconds since 1970, as the node believes.
+    /// Returns the node's wall-clock time in milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> i64 {
-        let now = i64::try_from(self.trace.now()).expect("a run is short");
+        let now = i64::try_from(self.trace.now()).expect("simulated time fits in i64");
         let drift = now * self.drift_ppm.load(Ordering::Relaxed) / 1_000_000;
-        let epoch = i64::try_from(EPOCH_S * 1_000).expect("it is small");
+        let epoch = i64::try_from(EPOCH_S * 1_000).expect("the epoch fits in i64");
         epoch + now + drift + self.off_ms.load(Ordering::Relaxed)
     }
 }

@@ -1,4 +1,4 @@
-//! What the replicas have on their disks, for the checks that compare them.
+//! Reads logs and states from the nodes' disks, for the checks that compare replicas.
 
 use kontiki_raft::inspect;
 use kontiki_storage::Error;
@@ -7,14 +7,14 @@ use super::Cluster;
 use crate::check::{LogEntry, Replica};
 
 impl Cluster {
-    /// All replicas of the nodes that run; with or without their logs. A node whose disk was
-    /// damaged on purpose is left out: what can't be read can't be compared.
+    /// Returns the replicas of all running nodes, optionally with their logs. Skips nodes whose
+    /// disks a fault has corrupted or wiped, because their data cannot be compared.
     #[must_use]
     pub fn replicas(&self, with_logs: bool) -> Vec<Replica> {
         let mut all = Vec::new();
         let sound = |node: &u32| !self.damaged.contains(node) && !self.flipped.contains(node);
         for node in self.up().filter(sound) {
-            // A replica that can't be read is damaged, and the liveness check hears of it.
+            // An unreadable replica is corrupt; the liveness check reports it.
             let _ = self.replicas_of(node, with_logs, &mut all);
         }
         all
@@ -26,7 +26,7 @@ impl Cluster {
         for (shard, replica) in inspect::replicas(&view)? {
             let state = inspect::state(&view, shard)?;
             if state.applied == 0 {
-                // Ambiguous: a new replica reports the same before and after its first entry.
+                // Skip index 0: a new replica reports it both before and after its first entry.
                 continue;
             }
             let mut log = Vec::new();

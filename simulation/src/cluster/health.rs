@@ -1,4 +1,4 @@
-//! Whether a cluster is whole: what is looked at after the faults have stopped.
+//! Cluster health: readiness of nodes, shard leadership and replication progress.
 
 use kontiki_raft::Status;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
@@ -7,7 +7,7 @@ use super::Cluster;
 use crate::check::Observation;
 
 impl Cluster {
-    /// Whether a node has left for good, as any node knows.
+    /// Whether any running node knows that `node` has permanently left the cluster.
     #[must_use]
     pub fn has_left(&self, node: u32) -> bool {
         let knows = |other: u32| {
@@ -17,7 +17,7 @@ impl Cluster {
         self.up().any(knows)
     }
 
-    /// Notes the cluster id of each running node.
+    /// Records the cluster ID of each running node.
     pub fn observe_members(&mut self) {
         for node in self.up().collect::<Vec<_>>() {
             let Some(broker) = self.nodes[&node].broker() else { continue };
@@ -28,7 +28,8 @@ impl Cluster {
         }
     }
 
-    /// Whether every shard has a leader whose whole log is on all voters but a stopped node.
+    /// Whether every shard has a leader that has replicated its entire log to all voters except the
+    /// one on the node `stopped`.
     #[must_use]
     pub fn is_replicated_without(&self, stopped: u32) -> bool {
         let brokers = self.up().filter_map(|node| self.nodes[&node].broker());
@@ -41,8 +42,9 @@ impl Cluster {
             .all(|shard| statuses.iter().any(|it| it.shard.0 == shard && is_replicated(it)))
     }
 
-    /// Why the cluster isn't whole: a node that isn't ready, a shard without a leader, a replica
-    /// that is missing, broken, or more than `lag` entries behind. Empty: it is.
+    /// Returns the reasons why the cluster is unhealthy: a node that is not ready, a shard without
+    /// a leader, or a replica that is missing, failed or more than `lag` entries behind. Empty if
+    /// the cluster is healthy.
     #[must_use]
     pub fn ailments(&self, lag: u64) -> Vec<String> {
         let mut ailments = Vec::new();
@@ -90,17 +92,17 @@ impl Cluster {
     fn look_at(&self, node: u32, status: &Status, lag: u64, ailments: &mut Vec<String>) {
         let shard = status.shard;
         let wanted = self.members().count().min(self.shape.cluster.replication_factor as usize);
-        // All founders vote on the catalog, up to five.
+        // The catalog may have more voters: one on each bootstrap node, up to five.
         let voters = &status.voters;
         if voters.len() < wanted || (voters.len() > wanted && shard != ShardId::CATALOG) {
-            ailments.push(format!("shard {shard} has voters {voters:?}, {wanted} are wanted"));
+            ailments.push(format!("shard {shard} has voters {voters:?}, expected {wanted}"));
         }
         for voter in &status.voters {
             let holder = voter.node().0;
             if self.removed.contains(&holder) {
-                ailments.push(format!("shard {shard} still has {voter} on n{holder}, removed"));
+                ailments.push(format!("shard {shard} still has {voter} on removed node n{holder}"));
             } else if !self.holds(holder, *voter, status) {
-                // What the leader remembers of it may be of a disk that is gone.
+                // The leader's replication progress for this voter may predate a lost disk.
                 ailments.push(format!("shard {shard}: {voter} is not on n{holder}"));
             }
         }
@@ -108,7 +110,8 @@ impl Cluster {
             let holder = replica.node().0;
             if matched.0 + lag < status.last.0 && status.voters.contains(replica) {
                 ailments.push(format!(
-                    "shard {shard}, led by n{node}: {replica} on n{holder} has {matched} of {}",
+                    "shard {shard}, led by n{node}: {replica} on n{holder} is at index {matched} \
+                     of {}",
                     status.last
                 ));
             }

@@ -1,17 +1,17 @@
-//! What is cut between hosts, and for which faults: a direction is open again when the last of them
-//! is over.
+//! Network partitions between hosts. Each direction of a link stays cut until the last fault that
+//! cut it has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Cluster, host};
 
-/// Directions that are cut, each with the faults that it is cut for.
+/// The cut link directions (from, to), each with the numbers of the faults that cut it.
 #[derive(Debug, Default)]
 pub(super) struct Links(BTreeMap<(String, String), BTreeSet<usize>>);
 
 impl Cluster {
-    /// Nothing goes from one host to another any more.
+    /// Drops all traffic from one host to another, on behalf of a fault.
     pub fn cut(&mut self, from: &str, to: &str, fault: usize) {
         let direction = (from.to_owned(), to.to_owned());
         let faults = self.links.0.entry(direction).or_default();
@@ -21,7 +21,7 @@ impl Cluster {
         faults.insert(fault);
     }
 
-    /// A fault is over.
+    /// Reopens the link directions that only this fault has cut.
     pub fn mend(&mut self, fault: usize) {
         let sim = &self.sim;
         self.links.0.retain(|(from, to), faults| {
@@ -32,14 +32,14 @@ impl Cluster {
         });
     }
 
-    /// Messages between a host and others take up to so long.
+    /// Sets the maximum message latency between a host and `others`.
     pub fn set_latency(&mut self, host: &str, others: &[String], max: Duration) {
         for other in others.iter().filter(|other| *other != host) {
             self.sim.set_link_max_message_latency(host, other.as_str(), max);
         }
     }
 
-    /// Every message between two nodes takes exactly so long; `None`: as in the beginning.
+    /// Sets a fixed message latency between two nodes; `None` restores the initial range.
     pub fn set_fixed_latency(&mut self, one: u32, other: u32, latency: Option<Duration>) {
         let (one, other) = (host(one), host(other));
         let (min, max) = (self.shape.latency_min, self.shape.latency_max);
@@ -47,14 +47,14 @@ impl Cluster {
         self.sim.set_link_max_message_latency(one.as_str(), other.as_str(), latency.unwrap_or(max));
     }
 
-    /// So large a share of the messages between a host and others breaks its link for a moment.
+    /// Sets the fraction of messages between a host and `others` that briefly break their link.
     pub fn set_loss(&mut self, host: &str, others: &[String], share: f64) {
         for other in others.iter().filter(|other| *other != host) {
             self.sim.set_link_fail_rate(host, other.as_str(), share);
         }
     }
 
-    /// A host and the others don't hear of each other, or as much as they did before.
+    /// Cuts or reopens the links between a host and `others`, except those that a fault has cut.
     pub(super) fn silence(&mut self, host: &str, others: &[String], silent: bool) {
         for other in others {
             for (from, to) in [(host, other.as_str()), (other.as_str(), host)] {
@@ -70,7 +70,7 @@ impl Cluster {
         }
     }
 
-    /// All links are as in the beginning.
+    /// Reopens all links and resets their latency and loss rate.
     pub(super) fn repair_links(&mut self) {
         for (from, to) in std::mem::take(&mut self.links.0).into_keys() {
             self.sim.repair_oneway(from.as_str(), to.as_str());

@@ -1,4 +1,4 @@
-//! What the nodes log goes into the trace, with the name of the node.
+//! Records the nodes' log messages in the trace, tagged with the node's name.
 
 use std::fmt::Write as _;
 
@@ -11,20 +11,21 @@ use tracing_subscriber::{Layer, Registry};
 
 use crate::trace::{Event, Trace};
 
-/// From now on, on this thread, what is logged is in the trace.
+/// Installs a global subscriber that records log messages in the trace.
 ///
 /// # Panics
-/// If something else takes the logs of this process already.
+/// Panics if the process already has a global subscriber.
 pub fn capture(trace: Trace) {
     let subscriber = Registry::default().with(Logs { trace });
-    tracing::subscriber::set_global_default(subscriber).expect("nobody else takes the logs");
+    tracing::subscriber::set_global_default(subscriber)
+        .expect("no other global subscriber is installed");
 }
 
 struct Logs {
     trace: Trace,
 }
 
-/// The name of a host, on the span in which turmoil runs it.
+/// A host's name, stored on the span in which turmoil runs the host.
 struct HostName(String);
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Logs {

@@ -1,9 +1,9 @@
-//! A cluster in one thread: its nodes, what connects them, and what can be done to them between two
-//! moments of simulated time.
+//! A single-threaded simulated cluster: its nodes, their network, and the operations that faults
+//! apply between two steps of simulated time.
 //!
-//! `node` is one node, `net` its connections, `clock` its clock, `operator` the person who adds and
-//! removes nodes, `links` what is cut between them, `health` whether everything is as it should be,
-//! `dump` what is on the disks, `logs` what the nodes log, `addresses` where peers are found.
+//! Modules: `node` (one node), `net` (its connections), `clock` (its clock), `operator` (admin
+//! requests), `links` (network partitions), `health` (health checks), `dump` (disk contents),
+//! `logs` (log capture) and `addresses` (peer address resolution).
 
 mod addresses;
 mod clock;
@@ -36,56 +36,56 @@ use crate::trace::{Event, Trace};
 /// One step of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
 
-/// Entries that a replica may be behind at a moment at which others write.
+/// Maximum number of entries that a healthy replica may lag behind while clients are writing.
 pub const LAG_MAX: u64 = 100;
 
-/// How a process ends.
+/// The way in which a node's process is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// It is killed; what it has written is there, and its connections are closed.
+    /// The process is killed: all its writes survive, and its connections are closed.
     Killed,
-    /// The machine loses power: what was not synced may be lost, and peers hear nothing.
+    /// The machine loses power: unsynced writes may be lost, and peers are not notified.
     PowerLoss {
-        /// Decides how much of what wasn't synced survives.
+        /// Determines how much of the unsynced data survives.
         seed: u64,
     },
-    /// As a power loss, in the middle of the last write: that one is lost, what was before isn't.
+    /// A power loss during the last write: that write is lost, and all earlier ones survive.
     TornWrite,
-    /// As a power loss; and the disk is gone.
+    /// A power loss after which the disk is empty.
     DiskLost,
 }
 
-/// The cluster, and the world that it is in.
+/// The simulated cluster, with its network, clients and fault state.
 pub struct Cluster {
-    /// What the seed has decided.
+    /// Parameters derived from the seed.
     pub shape: Arc<Shape>,
-    /// Everything that happens.
+    /// The trace of all events.
     pub trace: Trace,
-    /// What replicas did.
+    /// Events reported by replicas.
     pub probes: Probes,
-    /// All nodes that ever were.
+    /// All nodes by ID, including stopped and removed ones.
     pub nodes: BTreeMap<u32, Arc<Node>>,
-    /// What happened how often.
+    /// Number of occurrences of each named event.
     pub seen: BTreeMap<String, u64>,
-    /// Who adds and removes nodes.
+    /// The simulated operator, which sends admin requests.
     pub operator: Operator,
-    /// Nodes that have been removed for good.
+    /// Nodes that have been permanently removed.
     pub removed: BTreeSet<u32>,
-    /// Nodes that are out of order, by the numbers of the faults that they are out of order for.
+    /// Impaired nodes, each with the numbers of the faults that impair it.
     impaired: BTreeMap<u32, BTreeSet<usize>>,
-    /// Nodes that have lost data, until the cluster is whole again.
+    /// Nodes that have lost data; cleared once the cluster is healthy again.
     pub damaged: BTreeSet<u32>,
-    /// Nodes with bits flipped on their disks: what they have there can't be compared.
+    /// Nodes with corrupted disks, which are excluded from replica comparisons.
     pub flipped: BTreeSet<u32>,
-    /// Wrong behaviour of nodes with full disks.
+    /// Incorrect behavior observed on nodes with full disks.
     pub full_disk_incidents: Vec<Incident>,
-    /// Observations about the identity of the cluster, each once.
+    /// Observations about the cluster's identity, without duplicates.
     pub observations: Vec<(Ms, Observation)>,
     /// The peer addresses of the nodes.
     pub addresses: Addresses,
-    /// The course of the scenario, once it is over.
+    /// The record of the liveness scenario, once it has ended.
     pub scenario: Option<ScenarioRecord>,
-    /// Removed nodes that still run; `None`: they are switched off at once.
+    /// Removed nodes that are still running; `None` if removed nodes are stopped immediately.
     lingering: Option<Vec<u32>>,
     links: links::Links,
     sim: Sim<'static>,
@@ -94,7 +94,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Nodes that have just been started.
+    /// Creates a cluster and starts its nodes.
     #[must_use]
     pub fn new(shape: Shape, trace: Trace) -> Self {
         let shape = Arc::new(shape);
@@ -135,7 +135,7 @@ impl Cluster {
         cluster
     }
 
-    /// A new machine, which founds the cluster with others or wants to join it.
+    /// Adds a node that either bootstraps the cluster with the other initial nodes or joins it.
     pub fn add_node(&mut self, id: u32, founds: bool) {
         let node = Node::new(id, &self.shape, founds, &self.trace, &self.probes, &self.addresses);
         let node = Arc::new(node);
@@ -143,7 +143,7 @@ impl Cluster {
         self.sim.host(host(id), move || Arc::clone(&node).live());
     }
 
-    /// A client on a machine of its own.
+    /// Adds a client on its own host.
     pub fn add_client(
         &mut self,
         name: &str,
@@ -153,14 +153,15 @@ impl Cluster {
         self.sim.client(name, work);
     }
 
-    /// A millisecond passes. What a node wants for itself (to end) is done.
+    /// Advances simulated time by one millisecond, stops nodes that have hit a fatal error, and
+    /// starts nodes whose start time has come.
     ///
     /// # Errors
-    /// A client failed.
+    /// Fails if a client has failed.
     pub fn step(&mut self) -> Result<(), String> {
         let now = self.sim.elapsed() + TICK;
         crate::entropy::set_now(now);
-        self.trace.set_now(u64::try_from(now.as_millis()).expect("a run is short"));
+        self.trace.set_now(u64::try_from(now.as_millis()).expect("simulated time fits in u64"));
         self.sim.step().map_err(|error| error.to_string())?;
         let doomed: Vec<(u32, String)> =
             self.up().filter_map(|node| Some((node, self.nodes[&node].take_fate()?))).collect();
@@ -170,11 +171,11 @@ impl Cluster {
             if why.contains("bytes are free on the disk") {
                 self.add_full_disk_incident(
                     node,
-                    &format!("n{node} ends because its disk is full: {why}"),
+                    &format!("n{node} exited because its disk is full: {why}"),
                 );
             }
             self.end(node, Ending::Killed);
-            // Whoever runs it starts it again.
+            // Restart the node, as a process supervisor would.
             self.down.insert(node, self.now() + 300);
         }
         let now = self.now();
@@ -186,32 +187,32 @@ impl Cluster {
         Ok(())
     }
 
-    /// Simulated milliseconds since the beginning.
+    /// Returns the simulated milliseconds since the start of the run.
     #[must_use]
     pub fn now(&self) -> Ms {
         self.trace.now()
     }
 
-    /// Nodes that run.
+    /// Returns the running nodes that have not been removed.
     pub fn up(&self) -> impl Iterator<Item = u32> + '_ {
         let here = |node: &u32| !self.down.contains_key(node) && !self.removed.contains(node);
         self.nodes.keys().copied().filter(here)
     }
 
-    /// Whether a node runs.
+    /// Whether a node is running.
     #[must_use]
     pub fn is_up(&self, node: u32) -> bool {
         self.up().any(|up| up == node)
     }
 
-    /// Notes an observation, unless it is known.
+    /// Records an observation, unless it is already recorded.
     pub fn observe(&mut self, observation: Observation) {
         if self.observations.iter().all(|(_, known)| *known != observation) {
             self.observations.push((self.now(), observation));
         }
     }
 
-    /// All nodes lose their disks at once, and found a new cluster.
+    /// Wipes all disks at once and restarts the nodes, which then bootstrap a new cluster.
     pub fn replace(&mut self) {
         self.note(None, "cluster replaced", "all disks are empty");
         for node in self.members().collect::<Vec<_>>() {
@@ -221,32 +222,32 @@ impl Cluster {
         self.observations.clear();
     }
 
-    /// Nodes that are members, or want to be.
+    /// Returns the nodes that are members or are joining.
     pub fn members(&self) -> impl Iterator<Item = u32> + '_ {
         self.nodes.keys().copied().filter(|node| !self.removed.contains(node))
     }
 
-    /// Notes wrong behaviour of a node with a full disk.
+    /// Records incorrect behavior of a node with a full disk.
     pub fn add_full_disk_incident(&mut self, node: u32, text: &str) {
         let (at, text) = (self.now(), text.to_owned());
         self.full_disk_incidents.push(Incident { at, node, text });
     }
 
-    /// Whether every other node runs and is in order.
+    /// Whether all members are running, none is rebuilding, and no node except `node` is impaired.
     #[must_use]
     pub fn others_are_whole(&self, node: u32) -> bool {
         let all = self.members().count() == self.up().count();
         all && self.damaged.is_empty() && self.impaired.keys().all(|impaired| *impaired == node)
     }
 
-    /// Something is said of a fault, and counted.
+    /// Adds a fault event to the trace and increments the counter for its name.
     pub fn note(&mut self, number: Option<usize>, name: &str, detail: &str) {
         *self.seen.entry(name.to_owned()).or_default() += 1;
         let (name, detail) = (name.to_owned(), detail.to_owned());
         self.trace.add(Event::Fault { number, name, detail });
     }
 
-    /// A node's process ends, until it is [started](Self::start).
+    /// Stops a node's process until it is [started](Self::start) again.
     pub fn end(&mut self, id: u32, ending: Ending) {
         let name = host(id);
         let others: Vec<String> = self.others(id);
@@ -271,20 +272,20 @@ impl Cluster {
             *self.seen.entry("unsynced writes lost".to_owned()).or_default() += 1;
         }
         if !polite {
-            // What was under way to it or from it is lost; the machine itself is reachable.
+            // Messages in flight to or from the node are lost, but its host is reachable again.
             self.silence(&name, &others, false);
         }
         self.down.insert(id, Ms::MAX);
     }
 
-    /// It is to be started at this time.
+    /// Schedules a stopped node to start at the given time.
     pub fn start_at(&mut self, id: u32, at: Ms) {
         if let Some(when) = self.down.get_mut(&id) {
             *when = at;
         }
     }
 
-    /// A node's process starts on what is on its disk.
+    /// Starts a stopped node's process with the data on its disk.
     pub fn start(&mut self, id: u32) {
         if self.down.remove(&id).is_some() && !self.removed.contains(&id) {
             self.sim.bounce(host(id).as_str());
@@ -292,7 +293,8 @@ impl Cluster {
         }
     }
 
-    /// A node that was removed is switched off for good: now, or when everything is repaired.
+    /// Permanently stops a removed node: immediately, or in the repair phase if the run keeps
+    /// removed nodes running.
     pub fn retire(&mut self, id: u32) {
         if !self.down.contains_key(&id) {
             match &mut self.lingering {
@@ -304,14 +306,14 @@ impl Cluster {
         self.damaged.remove(&id);
     }
 
-    /// All hosts but one: nodes and clients.
+    /// Returns the names of all node and client hosts except this node's.
     #[must_use]
     pub fn others(&self, id: u32) -> Vec<String> {
         let nodes = self.nodes.keys().filter(|node| **node != id).map(|node| host(*node));
         nodes.chain(self.clients.iter().cloned()).collect()
     }
 
-    /// Hosts of clients that change something.
+    /// Returns the host names of the clients that modify data.
     #[must_use]
     pub fn writers(&self) -> Vec<String> {
         let kinds = self.shape.clients.iter().enumerate();
@@ -319,12 +321,12 @@ impl Cluster {
         writes.map(|(index, _)| format!("c{}", index + 1)).collect()
     }
 
-    /// The simulated network.
+    /// Returns the simulated network.
     pub fn network(&mut self) -> &mut Sim<'static> {
         &mut self.sim
     }
 
-    /// Whether one more node may be out of order.
+    /// Whether the fault budget allows impairing this node.
     #[must_use]
     pub fn may_impair(&self, node: u32) -> bool {
         let impaired: BTreeSet<u32> =
@@ -332,12 +334,12 @@ impl Cluster {
         impaired.contains(&node) || impaired.len() < self.shape.budget()
     }
 
-    /// A node is out of order because of a fault.
+    /// Marks a node as impaired by a fault.
     pub fn impair(&mut self, node: u32, fault: usize) {
         self.impaired.entry(node).or_default().insert(fault);
     }
 
-    /// It isn't any more, because of this one.
+    /// Clears all impairments caused by a fault.
     pub fn recover(&mut self, fault: usize) {
         self.impaired.retain(|_, faults| {
             faults.remove(&fault);
@@ -345,8 +347,8 @@ impl Cluster {
         });
     }
 
-    /// The node that leads a shard, if one says so. One that was cut off may not know yet that
-    /// another has followed it: the later term counts.
+    /// Returns the node that reports itself as the shard's leader, if any. An isolated leader may
+    /// not know yet that it was replaced, so the highest term wins.
     #[must_use]
     pub fn leader(&self, shard: u32) -> Option<u32> {
         let leading = self.up().filter_map(|node| {
@@ -357,7 +359,7 @@ impl Cluster {
         leading.max().map(|(_, node)| node)
     }
 
-    /// Everything is repaired: links, addresses, disks, clocks; nodes that are down are started.
+    /// Repairs all links, addresses, disks and clocks, and starts the stopped nodes.
     pub fn repair(&mut self) {
         for node in self.lingering.take().unwrap_or_default() {
             self.end(node, Ending::Killed);

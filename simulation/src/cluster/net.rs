@@ -1,5 +1,5 @@
-//! Connections over the simulated network: what tonic dials and accepts, with everything that
-//! arrives in the trace.
+//! Connections over the simulated network for tonic clients and servers. All received data is
+//! recorded in the trace.
 
 use std::future::Future;
 use std::io;
@@ -16,7 +16,7 @@ use turmoil::net::{TcpListener, TcpStream};
 use super::Addresses;
 use crate::trace::{Event, Trace};
 
-/// A connection whose incoming bytes are in the trace.
+/// A connection that records the size and checksum of each read in the trace.
 pub struct Traced {
     stream: TcpStream,
     from: Arc<str>,
@@ -76,7 +76,7 @@ impl Connected for Traced {
 
 type Dialled = Pin<Box<dyn Future<Output = io::Result<TokioIo<Traced>>> + Send>>;
 
-/// Dials for one host.
+/// Opens connections from one host.
 #[derive(Clone)]
 pub struct Connector {
     own: Arc<str>,
@@ -91,12 +91,13 @@ impl std::fmt::Debug for Connector {
 }
 
 impl Connector {
-    /// For the host of this name.
+    /// Creates a connector for the host named `own`.
     pub fn new(own: &str, trace: Trace) -> Self {
         Self { own: own.into(), addresses: Addresses::default(), trace }
     }
 
-    /// The same for a node, whose peers' addresses can change.
+    /// Resolves addresses through `addresses`, so that faults can redirect a node's peer
+    /// connections.
     #[must_use]
     pub fn with_addresses(self, addresses: Addresses) -> Self {
         Self { addresses, ..self }
@@ -112,17 +113,17 @@ impl Connector {
             let this = this.clone();
             Box::pin(async move {
                 let Some(to) = uri.authority() else {
-                    return Err(io::Error::other("an address without a host"));
+                    return Err(io::Error::other("address has no host"));
                 };
                 this.stream(to.as_str()).await.map(TokioIo::new)
             })
         })
     }
 
-    /// A bare connection to `host:port`.
+    /// Opens a plain TCP connection to `host:port`.
     ///
     /// # Errors
-    /// Nobody answers.
+    /// Fails if the host is unreachable or refuses the connection.
     pub async fn stream(&self, address: &str) -> io::Result<Traced> {
         let address = self.addresses.resolve(address);
         let stream = TcpStream::connect(address.as_str()).await?;
@@ -130,24 +131,24 @@ impl Connector {
         Ok(Traced { stream, from, to, trace: self.trace.clone() })
     }
 
-    /// A channel that connects when it is used.
+    /// Returns a gRPC channel that connects on first use.
     pub fn lazily(&self, endpoint: &Endpoint) -> Channel {
         endpoint.connect_with_connector_lazy(self.service())
     }
 
-    /// A channel that is connected.
+    /// Connects a gRPC channel.
     ///
     /// # Errors
-    /// Nobody answers.
+    /// Fails if the host is unreachable or refuses the connection.
     pub async fn at_once(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
         endpoint.connect_with_connector(self.service()).await
     }
 }
 
-/// Connections that arrive at a port of this host.
+/// Listens on a port of this host and returns the stream of incoming connections.
 ///
 /// # Errors
-/// The port is taken.
+/// Fails if the port is already in use.
 pub async fn listen(
     own: &str,
     port: u16,

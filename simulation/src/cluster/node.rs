@@ -1,4 +1,4 @@
-//! One node: the parts of the real one, on a simulated disk, network and clock.
+//! One node: the production components on a simulated disk, network and clock.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,34 +23,34 @@ use crate::entropy::fork;
 use crate::profile::Shape;
 use crate::trace::{Event, Trace};
 
-/// Where clients are served.
+/// Port for gRPC clients.
 pub const CLIENT_PORT: u16 = 9640;
-/// Where clients of AMQP are served.
+/// Port for AMQP clients.
 pub const AMQP_PORT: u16 = 5672;
-/// Where other nodes are served.
+/// Port for other nodes.
 pub const PEER_PORT: u16 = 9641;
 
-/// The name of a node's host.
+/// Returns the name of a node's host.
 pub fn host(node: u32) -> String {
     format!("n{node}")
 }
 
-/// What replicas did, of all nodes.
+/// Events reported by the replicas of all nodes.
 pub type Probes = Arc<Mutex<Vec<Probe>>>;
 
-/// A node as the harness knows it; it outlives the lives of its process.
+/// The harness's state for one node, which persists across restarts of the node's process.
 pub struct Node {
-    /// Its number.
+    /// The node ID.
     pub id: u32,
-    /// Its clock.
+    /// The node's clock.
     pub clock: NodeClock,
-    /// Why it wants to end; set by the node.
+    /// The fatal error that the node has reported; the harness then stops the process.
     fate: Mutex<Option<String>>,
-    /// The broker of its present life.
+    /// The broker of the running process.
     broker: Mutex<Option<Broker>>,
     disk: Mutex<Disk>,
     lives: AtomicU64,
-    /// How long its next start answers other nodes before it opens its replicas.
+    /// Time for which the node serves peers at its next start before it opens its replicas.
     opening_ms: AtomicU64,
     shape: Arc<Shape>,
     addresses: Addresses,
@@ -65,7 +65,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Node {
-    /// A node that founds a cluster with the others of its shape, or joins one.
+    /// Creates a node that either bootstraps a cluster with the other initial nodes or joins one.
     pub fn new(
         id: u32,
         shape: &Arc<Shape>,
@@ -99,23 +99,23 @@ impl Node {
         node
     }
 
-    /// Its disk.
+    /// Returns the node's disk.
     pub fn disk(&self) -> Disk {
         lock(&self.disk).clone()
     }
 
-    /// An empty disk takes the place of the old one. Only while the node is down.
+    /// Replaces the disk with an empty one. The node must be stopped.
     pub fn replace_disk(&self) {
         self.set_disk(Disk::new());
     }
 
-    /// Another disk takes the place of the old one. Only while the node is down.
+    /// Replaces the disk. The node must be stopped.
     pub fn set_disk(&self, disk: Disk) {
         *lock(&self.disk) = disk;
         self.set_sync_ms(self.shape.sync_ms);
     }
 
-    /// How long a sync takes from now on.
+    /// Sets the duration of disk syncs.
     pub fn set_sync_ms(&self, ms: u64) {
         let faults = self.disk().faults();
         for device in [Device::Rows, Device::Payloads] {
@@ -123,7 +123,7 @@ impl Node {
         }
     }
 
-    /// Its syncs hang from now on, or those that hang complete.
+    /// Makes disk syncs hang, or lets the hanging ones complete.
     pub fn set_stalled(&self, stalled: bool) {
         let faults = self.disk().faults();
         for device in [Device::Rows, Device::Payloads] {
@@ -131,28 +131,30 @@ impl Node {
         }
     }
 
-    /// Its next start takes so long to open its replicas. Code takes no simulated time otherwise.
+    /// Delays opening the replicas at the node's next start. Without this, opening takes no
+    /// simulated time.
     pub fn delay_next_opening(&self, ms: u64) {
         self.opening_ms.store(ms, Ordering::Relaxed);
     }
 
-    /// The broker, while it runs.
+    /// Returns the broker if the node is running.
     pub fn broker(&self) -> Option<Broker> {
         lock(&self.broker).clone()
     }
 
-    /// Why the node wants to end, once.
+    /// Takes the fatal error that the node has reported, if any.
     pub fn take_fate(&self) -> Option<String> {
         lock(&self.fate).take()
     }
 
-    /// Its process is gone.
+    /// Drops the broker and the fatal error of a stopped process.
     pub fn forget(&self) {
         lock(&self.broker).take();
         lock(&self.fate).take();
     }
 
-    /// One life of its process: ends only if it can't go on, and then waits to be ended.
+    /// Runs the node's process. After a fatal error, records it and waits for the harness to stop
+    /// the process.
     pub async fn live(self: Arc<Self>) -> turmoil::Result {
         if let Err(why) = Box::pin(self.run()).await {
             lock(&self.fate).get_or_insert(why);
@@ -195,7 +197,7 @@ impl Node {
         tokio::select! {
             biased;
             ended = run => match ended {
-                Ok(()) => Err("the broker ended by itself".to_owned()),
+                Ok(()) => Err("the broker exited unexpectedly".to_owned()),
                 Err(error) => Err(error.to_string()),
             },
             ended = for_peers.add_routes(peers).serve_with_incoming(peers_in) => {
@@ -204,7 +206,8 @@ impl Node {
             ended = for_clients.add_routes(clients).serve_with_incoming(clients_in) => {
                 ended.map_err(text)
             }
-            () = serve_amqp(broker.clone(), amqp_in) => Err("AMQP is not served".to_owned()),
+            () = serve_amqp(broker.clone(), amqp_in) => Err("the AMQP listener exited \
+                 unexpectedly".to_owned()),
         }
     }
 
@@ -256,7 +259,7 @@ impl Node {
 }
 
 async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result<Traced>>) {
-    // The shortest leases, so that they are renewed, and end, many times in a run.
+    // Use the shortest leases, so that they are renewed and expire many times in a run.
     let options = kontiki_amqp::Options { lease_ms: 3_000, ..kontiki_amqp::Options::default() };
     let gateway = Gateway::new(broker, &options, None, Registry::default());
     let mut incoming = std::pin::pin!(incoming);
@@ -269,7 +272,7 @@ async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result
 
 const KEEPALIVE: Duration = Duration::from_millis(500);
 
-/// How a node dials the others: one channel for each address, as in production.
+/// Dials other nodes with one channel per address, as in production.
 struct Peers {
     connector: Connector,
     channels: Mutex<BTreeMap<String, Channel>>,
@@ -282,7 +285,7 @@ impl Peers {
 
     fn channel(&self, address: &str) -> Channel {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .expect("addresses of nodes are host:port")
+            .expect("node addresses are valid host:port pairs")
             .connect_timeout(KEEPALIVE)
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE)
@@ -308,7 +311,7 @@ impl Dialer for Peers {
     }
 }
 
-/// Takes down what the replicas of a node do.
+/// Records the events of a node's replicas.
 struct NodeProbe(Arc<Node>);
 
 impl NodeProbe {

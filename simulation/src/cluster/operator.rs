@@ -1,5 +1,5 @@
-//! The person who adds and removes nodes and moves what is on them: orders go in at any time, and
-//! are carried out one after the other, through the API, from a machine of their own.
+//! The simulated operator, which adds and removes nodes and moves shards. Commands can be queued at
+//! any time and are executed sequentially through the admin API, from a separate host.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,86 +11,86 @@ use v1::cluster_client::ClusterClient;
 
 use crate::workload::Direct;
 
-/// What is to be done.
+/// An administrative command for the operator to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Order {
-    /// A node that waits to join is let in.
+    /// Admits a node that is waiting to join.
     AddNode {
-        /// Its number.
+        /// The node ID.
         node: u32,
-        /// Where clients find it.
+        /// The node's address for clients.
         client_address: String,
-        /// Where nodes find it.
+        /// The node's address for other nodes.
         peer_address: String,
     },
-    /// A node leaves; it is done when nothing is on it any more.
+    /// Removes a node; completes when all its replicas have moved away.
     RemoveNode {
-        /// Its number.
+        /// The node ID.
         node: u32,
     },
-    /// A shard gets these nodes.
+    /// Moves a shard's replicas to other nodes.
     MoveShard {
-        /// Which.
+        /// The shard ID.
         shard: u32,
-        /// Where to.
+        /// The target nodes.
         nodes: Vec<u32>,
     },
-    /// A shard gets this leader.
+    /// Transfers a shard's leadership.
     Transfer {
-        /// Which.
+        /// The shard ID.
         shard: u32,
-        /// The node.
+        /// The new leader's node.
         to: u32,
-        /// The only node that is asked, where it matters.
+        /// The node to send the request to; `None`: any node.
         through: Option<u32>,
     },
-    /// Shards are spread evenly.
+    /// Distributes the shards evenly across the nodes.
     Rebalance,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     orders: VecDeque<Order>,
-    /// What became of orders, since it was last asked.
+    /// Results of completed commands that have not been collected yet.
     results: Vec<(Order, Result<(), String>)>,
     busy: bool,
     stopped: bool,
 }
 
-/// The orders and their results. Clones are the same.
+/// The operator's command queue and results, shared by all clones.
 #[derive(Debug, Clone, Default)]
 pub struct Operator(Arc<Mutex<Inner>>);
 
-/// How long an order may lie about.
+/// Interval at which an idle operator polls for new commands.
 const REACTION: Duration = Duration::from_millis(5);
-/// For how long a node's removal is waited for, and tried again.
+/// Time limit for removing a node, including retries.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl Operator {
-    /// One more order.
+    /// Queues a command.
     pub fn order(&self, order: Order) {
         self.lock().orders.push_back(order);
     }
 
-    /// What became of orders since it was last asked.
+    /// Takes the results of the commands that have completed since the last call.
     #[must_use]
     pub fn results(&self) -> Vec<(Order, Result<(), String>)> {
         std::mem::take(&mut self.lock().results)
     }
 
-    /// Whether an order waits or is under way.
+    /// Whether a command is queued or running.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         let inner = self.lock();
         inner.busy || !inner.orders.is_empty()
     }
 
-    /// The person goes home when all orders are done.
+    /// Stops the operator once all queued commands have completed.
     pub fn stop(&self) {
         self.lock().stopped = true;
     }
 
-    /// Carries out orders until it is stopped.
+    /// Executes commands until the operator is stopped.
     pub async fn run(self, client: Client, direct: Direct) {
         loop {
             let order = {
@@ -147,7 +147,7 @@ async fn carry_out(client: &Client, direct: &Direct, order: &Order) -> Result<()
     }
 }
 
-/// Asks until the node has left.
+/// Requests a node's removal, with retries, and waits until the node has left.
 async fn remove(client: &Client, node: u32) -> Result<(), String> {
     let end = tokio::time::Instant::now() + PATIENCE;
     let mut asked = false;
@@ -171,5 +171,5 @@ async fn remove(client: &Client, node: u32) -> Result<(), String> {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    Err(format!("node {node} has not left within {} s: {last}", PATIENCE.as_secs()))
+    Err(format!("node {node} was not removed within {} s: {last}", PATIENCE.as_secs()))
 }

@@ -1,5 +1,5 @@
-//! Clocks that are wrong: one at a time, for a cluster believes most of them. That one may be wrong
-//! by however much, on whatever node, and nothing may come of it.
+//! Clock faults. Only one clock is wrong at a time, because the cluster trusts the majority of its
+//! clocks. That clock may be off by any amount, on any node, without breaking an invariant.
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -12,10 +12,10 @@ const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 
-/// A clock jumps, forward or back, and may stay so.
+/// A clock jumps forward or backward, and may never be corrected.
 pub const JUMP: Kind = Kind {
     name: "clock-jump",
-    about: "a node's clock jumps by up to an hour, forward or back",
+    about: "a node's clock jumps forward or backward by up to an hour",
     make: |rng| Box::new(Jump { rng, node: 0 }),
     ..PLAIN
 };
@@ -28,7 +28,7 @@ struct Jump {
 impl Fault for Jump {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         self.node = one(cluster, &mut self.rng)?;
-        let far = *[500, 5_000, MINUTE, HOUR].choose(&mut self.rng).expect("not empty");
+        let far = *[500, 5_000, MINUTE, HOUR].choose(&mut self.rng).expect("the list is not empty");
         let ms = self.rng.random_range(-far..far);
         cluster.nodes[&self.node].clock.jump(ms);
         Ok(format!("{}, {ms} ms", host(self.node)))
@@ -39,10 +39,10 @@ impl Fault for Jump {
     }
 }
 
-/// A node whose clock is far ahead leads.
+/// A node whose clock is far ahead becomes the leader of each shard.
 pub const AHEAD: Kind = Kind {
     name: "clock-ahead",
-    about: "a node's clock is minutes to weeks ahead, and the node comes to lead",
+    about: "a node's clock is minutes to weeks ahead, and the node is made leader",
     lasts: (2_000, 8_000),
     make: |rng| Box::new(Ahead { rng, node: 0, shard: 0 }),
     ..PLAIN
@@ -51,14 +51,16 @@ pub const AHEAD: Kind = Kind {
 struct Ahead {
     rng: SmallRng,
     node: u32,
-    /// Whose leadership it is given next.
+    /// The next shard whose leadership is transferred to the node.
     shard: u32,
 }
 
 impl Fault for Ahead {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         self.node = one(cluster, &mut self.rng)?;
-        let far = *[10 * MINUTE, HOUR, 8 * DAY, 40 * DAY].choose(&mut self.rng).expect("not empty");
+        let far = *[10 * MINUTE, HOUR, 8 * DAY, 40 * DAY]
+            .choose(&mut self.rng)
+            .expect("the list is not empty");
         cluster.nodes[&self.node].clock.jump(far);
         Ok(format!("{}, {far} ms", host(self.node)))
     }
@@ -79,10 +81,10 @@ impl Fault for Ahead {
     }
 }
 
-/// A clock runs at another speed for a while.
+/// A clock temporarily runs fast or slow.
 pub const DRIFT: Kind = Kind {
     name: "clock-drift",
-    about: "a node's clock runs up to a tenth faster or slower",
+    about: "a node's clock runs up to 10% fast or slow",
     make: |rng| Box::new(Drift { rng, node: 0 }),
     ..PLAIN
 };
@@ -97,7 +99,7 @@ impl Fault for Drift {
         self.node = one(cluster, &mut self.rng)?;
         let ppm = self.rng.random_range(-100_000..100_000);
         cluster.nodes[&self.node].clock.drift(ppm);
-        Ok(format!("{}, {ppm} millionths", host(self.node)))
+        Ok(format!("{}, {ppm} ppm", host(self.node)))
     }
 
     fn end(&mut self, cluster: &mut Cluster, _: usize) {
@@ -106,14 +108,17 @@ impl Fault for Drift {
     }
 }
 
-/// The node whose clock is wrong already, if there is one; else any.
+/// Returns the node whose clock is already wrong, if there is one, or else a random node.
 fn one(cluster: &Cluster, rng: &mut SmallRng) -> Result<u32, String> {
     let nodes: Vec<u32> = cluster.members().collect();
     let wrong = nodes.iter().find(|node| !cluster.nodes[node].clock.is_right());
-    wrong.or_else(|| nodes.choose(rng)).copied().ok_or_else(|| "there is no node".to_owned())
+    wrong
+        .or_else(|| nodes.choose(rng))
+        .copied()
+        .ok_or_else(|| "the cluster has no nodes".to_owned())
 }
 
-/// Mostly somebody notices, and sets the clock.
+/// Corrects the node's clock with a probability of 70%.
 fn set_right(cluster: &Cluster, node: u32, rng: &mut SmallRng) {
     if rng.random_bool(0.7) {
         cluster.nodes[&node].clock.correct();

@@ -1,4 +1,4 @@
-//! Processes that are killed and machines that lose power, at the worst moment where there is one.
+//! Process crashes and power losses, timed to hit unsynced writes or fresh snapshots.
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -7,27 +7,27 @@ use super::{Fault, Kind, PLAIN, victim};
 use crate::check::Deed;
 use crate::cluster::{Cluster, Ending, host};
 
-/// A process is killed; what it has written is there.
+/// A process is killed; all its writes survive.
 pub const CRASH: Kind = Kind {
     name: "crash",
-    about: "a node's process is killed, and started again",
+    about: "a node's process is killed and restarted",
     make: |rng| Box::new(Crash { rng, how: How::Kill, node: 0, since: 0 }),
     ..PLAIN
 };
 
-/// A process is killed and comes back so soon that others may not have noticed.
+/// A process is killed and restarts so quickly that its peers may not notice.
 pub const RESTART: Kind = Kind {
     name: "restart",
-    about: "a node's process is killed, and started again sooner than a lease ends",
+    about: "a node's process is killed and restarts before a leader lease expires",
     lasts: (1, 250),
     make: |rng| Box::new(Crash { rng, how: How::Kill, node: 0, since: 0 }),
     ..PLAIN
 };
 
-/// A machine loses power while something isn't synced yet.
+/// A machine loses power while it has unsynced writes.
 pub const POWER_LOSS: Kind = Kind {
     name: "power-loss",
-    about: "a node's machine loses power: some of what was not synced is lost",
+    about: "a node loses power, and some unsynced writes are lost",
     make: |rng| Box::new(Crash { rng, how: How::Power, node: 0, since: 0 }),
     ..PLAIN
 };
@@ -35,15 +35,15 @@ pub const POWER_LOSS: Kind = Kind {
 /// A machine loses power in the middle of a write.
 pub const TORN_WRITE: Kind = Kind {
     name: "torn-write",
-    about: "a node's machine loses power in the middle of its last write",
+    about: "a node loses power in the middle of a write",
     make: |rng| Box::new(Crash { rng, how: How::Torn, node: 0, since: 0 }),
     ..PLAIN
 };
 
-/// A machine loses power just after it has taken a snapshot over.
+/// A machine loses power right after it has installed a snapshot.
 pub const CRASH_IN_SNAPSHOT: Kind = Kind {
     name: "crash-in-snapshot",
-    about: "a node's machine loses power when it has just installed a snapshot",
+    about: "a node loses power right after installing a snapshot",
     lasts: (4_000, 10_000),
     make: |rng| Box::new(Crash { rng, how: How::InSnapshot, node: 0, since: 0 }),
     ..PLAIN
@@ -65,7 +65,8 @@ struct Crash {
 }
 
 impl Crash {
-    /// Whether the moment has come: something is at stake.
+    /// Whether the condition for this crash holds: unsynced writes exist, or a snapshot was just
+    /// installed. A plain kill has no condition.
     fn is_moment(&mut self, cluster: &Cluster) -> bool {
         match self.how {
             How::Kill => true,
@@ -74,7 +75,7 @@ impl Crash {
                 unsynced.writes + unsynced.appends > 0
             }
             How::InSnapshot => {
-                let probes = cluster.probes.lock().expect("no code panics under this lock");
+                let probes = cluster.probes.lock().expect("no code panics while holding this lock");
                 let new = &probes[self.since.min(probes.len())..];
                 let installed = new.iter().rev().find_map(|probe| match probe.deed {
                     Deed::Installed { .. } => Some(probe.node),
@@ -96,15 +97,16 @@ impl Fault for Crash {
             self.node = victim(cluster, &mut self.rng)?;
         }
         if self.how == How::InSnapshot && self.since == 0 {
-            self.since = cluster.probes.lock().expect("no code panics under this lock").len();
+            self.since =
+                cluster.probes.lock().expect("no code panics while holding this lock").len();
         }
         if !self.is_moment(cluster) {
-            return Err("nothing was at stake".to_owned());
+            return Err("no unsynced write or snapshot installation to interrupt".to_owned());
         }
         let node = self.node;
         if !cluster.up().any(|up| up == node) || !cluster.may_impair(node) {
             self.node = 0;
-            return Err("too many nodes would be out of order".to_owned());
+            return Err("too many nodes would be impaired".to_owned());
         }
         cluster.impair(node, number);
         let ending = match self.how {
@@ -124,7 +126,7 @@ impl Fault for Crash {
 /// All machines lose power at once.
 pub const CLUSTER_POWER_LOSS: Kind = Kind {
     name: "cluster-power-loss",
-    about: "all machines lose power at once, and come back one by one",
+    about: "all nodes lose power at once and restart one by one",
     lasts: (500, 3_000),
     make: |rng| Box::new(Blackout { rng, nodes: Vec::new() }),
     ..PLAIN

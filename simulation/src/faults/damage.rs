@@ -1,5 +1,5 @@
-//! Disks that lose what was promised to be on them. One node at a time, and only while the others
-//! are whole: what two of three replicas have lost, no cluster brings back.
+//! Disks that corrupt or lose synced data. These faults hit one node at a time, and only while the
+//! others are healthy: no cluster can recover data that two of three replicas have lost.
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -12,10 +12,10 @@ use kontiki_storage::memory::ReadError;
 use super::{Fault, Kind, PLAIN, victim};
 use crate::cluster::{Cluster, Ending, host};
 
-/// Bits change on a disk.
+/// Bits flip on a disk.
 pub const BIT_FLIP: Kind = Kind {
     name: "bit-flip",
-    about: "stored records or rows of a node are damaged",
+    about: "a stored payload or row on a node is corrupted",
     damages: true,
     disk: true,
     lasts: (3_000, 8_000),
@@ -23,35 +23,35 @@ pub const BIT_FLIP: Kind = Kind {
     ..PLAIN
 };
 
-/// A sector of a disk goes bad.
+/// A disk sector becomes unreadable.
 pub const READ_ERROR: Kind = Kind {
     name: "read-error",
-    about: "reads of a stored record or row of a node fail with an I/O error",
+    about: "reads of a stored payload or row on a node fail with an I/O error",
     make: |rng| Box::new(Damage { rng, read_error: Some(read_error()) }),
     ..BIT_FLIP
 };
 
-/// The error with which the simulated stores report a bad sector.
+/// Returns the error with which the simulated stores report a bad sector.
 pub(super) fn read_error() -> ReadError {
     if mutant::is(Mutant::IgnoreReadErrors) { ReadError::Io } else { ReadError::Unreadable }
 }
 
 struct Damage {
     rng: SmallRng,
-    /// `None`: bits flip, and reads fail their checksum.
+    /// The error that reads return; `None`: bits flip, and reads fail checksum verification.
     read_error: Option<ReadError>,
 }
 
 impl Fault for Damage {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         whole(cluster)?;
-        // Damage may lie there unnoticed: always the same node, so that others have it all.
+        // Corruption can stay undetected, so always hit the same node and keep the others intact.
         let node = match cluster.flipped.first() {
             Some(node) => *node,
             None => victim(cluster, &mut self.rng)?,
         };
         if !cluster.up().any(|up| up == node) {
-            return Err("the node whose bits flip is not up".to_owned());
+            return Err("the node chosen for corruption is not running".to_owned());
         }
         let faults = cluster.nodes[&node].disk().faults();
         let what = if self.rng.random_bool(0.5) {
@@ -64,13 +64,13 @@ impl Fault for Damage {
                 None => faults.corrupt_payload(*location),
             };
             if !is_damaged {
-                return Err("an empty payload".to_owned());
+                return Err("the chosen payload is empty".to_owned());
             }
             format!("payload {location:?}")
         } else {
             let family = if self.rng.random_bool(0.5) { Family::Log } else { Family::State };
             let mut keys = faults.row_keys(family);
-            // What belongs to the node and not to a shard can't be rebuilt by the others.
+            // Node-level rows belong to no shard, so they cannot be rebuilt from other replicas.
             keys.retain(|key| kontiki_raft::inspect::is_of_a_replica(key));
             let Some(key) = keys.choose(&mut self.rng) else {
                 return Err("no row is stored".to_owned());
@@ -86,10 +86,10 @@ impl Fault for Damage {
     }
 }
 
-/// A disk is gone.
+/// A disk is replaced by an empty one.
 pub const LOST_DISK: Kind = Kind {
     name: "lost-disk",
-    about: "a node loses power, and comes back with an empty disk",
+    about: "a node loses power and restarts with an empty disk",
     damages: true,
     disk: true,
     lasts: (500, 4_000),
@@ -97,10 +97,11 @@ pub const LOST_DISK: Kind = Kind {
     ..PLAIN
 };
 
-/// The disk of the only founder is gone: its settings tell it to found a cluster alone.
+/// The only bootstrap node loses its disk, while its configuration still tells it to bootstrap a
+/// single-node cluster.
 pub const FOUNDER_DISK_LOST: Kind = Kind {
     name: "founder-disk-lost",
-    about: "the node from which the cluster has grown comes back with an empty disk",
+    about: "the node that bootstrapped the cluster restarts with an empty disk",
     damages: true,
     dedicated: true,
     lasts: (500, 4_000),
@@ -120,7 +121,7 @@ impl Fault for LostDisk {
         whole(cluster)?;
         let node = self.only.map_or_else(|| victim(cluster, &mut self.rng), Ok)?;
         if cluster.flipped.iter().any(|flipped| *flipped != node) {
-            return Err("another node may be damaged".to_owned());
+            return Err("another node may have corrupt data".to_owned());
         }
         self.node = node;
         cluster.impair(node, number);

@@ -1,4 +1,4 @@
-//! Messages that take long, overtake each other or get lost, and nodes that are slow.
+//! Delayed, reordered and lost messages, and slow nodes.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use rand::seq::IndexedRandom as _;
 use super::{Fault, Kind, PLAIN, victim};
 use crate::cluster::{Cluster, host};
 
-/// Messages take long.
+/// A node's messages have high latency.
 pub const LATENCY: Kind = Kind {
     name: "latency-spike",
-    about: "messages of a node take up to a second",
+    about: "a node's messages are delayed by up to a second",
     make: |rng| Box::new(Delay { rng, node: 0, max_ms: 1_000 }),
     ..PLAIN
 };
@@ -20,7 +20,7 @@ pub const LATENCY: Kind = Kind {
 /// Messages on different connections overtake each other.
 pub const REORDER: Kind = Kind {
     name: "reordering",
-    about: "messages of a node take between half a millisecond and 150",
+    about: "a node's messages are delayed by 0.5 to 150 ms, which reorders them",
     make: |rng| Box::new(Delay { rng, node: 0, max_ms: 150 }),
     ..PLAIN
 };
@@ -48,10 +48,10 @@ impl Fault for Delay {
     }
 }
 
-/// Messages get lost, and their connections with them.
+/// Messages are lost, which breaks their connections.
 pub const LOSS: Kind = Kind {
     name: "loss",
-    about: "some messages of a node are lost, which breaks their connections",
+    about: "some of a node's messages are lost, which breaks their connections",
     make: |rng| Box::new(Loss { rng, node: 0 }),
     ..PLAIN
 };
@@ -65,10 +65,10 @@ impl Fault for Loss {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
         self.node = victim(cluster, &mut self.rng)?;
         cluster.impair(self.node, number);
-        let share = *[0.001, 0.01, 0.05].choose(&mut self.rng).expect("it isn't empty");
+        let share = *[0.001, 0.01, 0.05].choose(&mut self.rng).expect("the list is not empty");
         let (name, others) = (host(self.node), cluster.others(self.node));
         cluster.set_loss(&name, &others, share);
-        Ok(format!("{name}, {share} of all messages"))
+        Ok(format!("{name}, loss rate {share}"))
     }
 
     fn end(&mut self, cluster: &mut Cluster, _: usize) {
@@ -77,7 +77,7 @@ impl Fault for Loss {
     }
 }
 
-/// A node is slow in everything.
+/// A node's network and disk are both slow.
 pub const SLOW_NODE: Kind = Kind {
     name: "slow-node",
     about: "a node's network and disk are slow",
@@ -98,7 +98,7 @@ impl Fault for Slow {
         let (name, others) = (host(self.node), cluster.others(self.node));
         cluster.set_latency(&name, &others, Duration::from_millis(network));
         cluster.nodes[&self.node].set_sync_ms(disk);
-        Ok(format!("{name}, messages up to {network} ms, syncs {disk} ms"))
+        Ok(format!("{name}, latency up to {network} ms, syncs take {disk} ms"))
     }
 
     fn end(&mut self, cluster: &mut Cluster, _: usize) {

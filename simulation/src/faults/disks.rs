@@ -8,26 +8,26 @@ use kontiki_storage::memory::Device;
 use super::{Fault, Kind, PLAIN, victim};
 use crate::cluster::{Cluster, host};
 
-/// A disk has no space.
+/// A disk runs out of space.
 pub const FULL: Kind = Kind {
     name: "disk-full",
-    about: "a node's disk is suddenly full, for a while",
+    about: "a node's disk is temporarily full",
     disk: true,
     lasts: (500, 15_000),
     make: |rng| Box::new(Full { rng, node: 0, leads_ms: 0 }),
     ..PLAIN
 };
 
-/// How often the leaders are checked.
+/// Interval between checks whether the node with the full disk leads a shard.
 const LOOK_MS: u64 = 100;
 
-/// How long a node with a full disk may stay a leader while all others are in order.
+/// Maximum time that a node with a full disk may remain a leader while all others are healthy.
 const LEAVE_MS: u64 = 8_000;
 
 struct Full {
     rng: SmallRng,
     node: u32,
-    /// How long it has been a leader although others could lead.
+    /// Time for which the node has been a leader although other nodes could take over.
     leads_ms: u64,
 }
 
@@ -50,8 +50,8 @@ impl Fault for Full {
                 self.leads_ms += LOOK_MS;
                 if self.leads_ms == LEAVE_MS {
                     let text = format!(
-                        "{} has led shards (now {shard}) for {LEAVE_MS} ms with a full disk, while \
-                         all other nodes have space",
+                        "{} has led shards (currently {shard}) for {LEAVE_MS} ms with a full disk, \
+                         although all other nodes have free space",
                         host(self.node)
                     );
                     cluster.add_full_disk_incident(self.node, &text);
@@ -72,10 +72,10 @@ fn set_full(cluster: &Cluster, node: u32, full: bool) {
     faults.set_full(Device::Payloads, full);
 }
 
-/// A disk is slow.
+/// A disk's syncs are slow.
 pub const SLOW_DISK: Kind = Kind {
     name: "slow-disk",
-    about: "syncs of a node's disk take up to three seconds",
+    about: "a node's disk syncs take up to 3 seconds",
     disk: true,
     make: |rng| Box::new(SlowDisk { rng, node: 0 }),
     ..PLAIN
@@ -101,10 +101,10 @@ impl Fault for SlowDisk {
     }
 }
 
-/// A disk completes no sync.
+/// A disk's syncs hang.
 pub const STALL: Kind = Kind {
     name: "disk-stall",
-    about: "syncs of a node's disk hang for up to twelve seconds",
+    about: "a node's disk syncs hang for up to 12 seconds",
     disk: true,
     lasts: (2_000, 12_000),
     make: |rng| Box::new(Stall { rng, node: 0 }),
@@ -129,10 +129,10 @@ impl Fault for Stall {
     }
 }
 
-/// A sync fails: the node has to end, and what was not synced is lost.
+/// A sync fails: the node must exit, and its unsynced writes are lost.
 pub const SYNC_ERROR: Kind = Kind {
     name: "sync-error",
-    about: "a sync of a node's disk fails, and loses what it should have kept",
+    about: "a disk sync fails on a node, and the unsynced writes are lost",
     disk: true,
     lasts: (500, 2_000),
     make: |rng| Box::new(SyncError { rng }),

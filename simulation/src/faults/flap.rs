@@ -1,4 +1,4 @@
-//! Links that come and go.
+//! Flapping network links.
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -7,10 +7,10 @@ use super::{Fault, Kind, PLAIN, victim};
 use crate::cluster::{Cluster, host};
 use crate::history::Ms;
 
-/// A node's links are cut and mended, again and again.
+/// A node's links are repeatedly cut and restored.
 pub const FLAP: Kind = Kind {
     name: "flapping-link",
-    about: "the links of a node are cut and mended again and again",
+    about: "a node's links are repeatedly cut and restored",
     lasts: (2_000, 8_000),
     make: |rng| Box::new(Flap { rng, node: 0, cut: false, next: 0 }),
     ..PLAIN

@@ -1,4 +1,4 @@
-//! Nodes that start with another disk than the one that they stopped with.
+//! Nodes that restart with an older or empty disk.
 
 use kontiki_storage::memory::Disk;
 use rand::Rng as _;
@@ -16,7 +16,7 @@ const IDENTITY: Kind = Kind { damages: true, dedicated: true, ..PLAIN };
 /// A replica loses the tail of its log.
 pub const OLDER_DISK: Kind = Kind {
     name: "older-disk",
-    about: "a node comes back with an older copy of its disk",
+    about: "a node restarts with an older copy of its disk",
     lasts: (5_000, 8_000),
     make: |rng| Box::new(OlderDisk { rng, node: 0, copy: None, stop_at: 0 }),
     ..IDENTITY
@@ -29,7 +29,7 @@ struct OlderDisk {
     stop_at: Ms,
 }
 
-/// Longer than any message of the stopped node is under way.
+/// Longer than any message from the stopped node can stay in flight.
 const SETTLE_MS: Ms = 200;
 
 impl Fault for OlderDisk {
@@ -51,8 +51,9 @@ impl Fault for OlderDisk {
             self.stop_at = cluster.now();
             cluster.end(self.node, Ending::Killed);
         }
-        // The node can't know what it has forgotten. An entry that only one other node has could
-        // be voted away, and no implementation prevents that.
+        // Wait for full replication: the node cannot know which entries it has lost, so an election
+        // could discard an entry that only one other node has. No Raft implementation prevents
+        // that.
         if cluster.now() >= self.stop_at + SETTLE_MS
             && cluster.is_replicated_without(self.node)
             && let Some(copy) = self.copy.take()
@@ -69,11 +70,11 @@ impl Fault for OlderDisk {
     }
 }
 
-/// Two of three nodes start without their volumes. Those are mounted again in the end, because
-/// nothing else brings a quorum back.
+/// Two of three nodes start without their volumes. The volumes are mounted again when the fault
+/// ends, because nothing else can restore the quorum.
 pub const EMPTY_DISKS: Kind = Kind {
     name: "empty-disks",
-    about: "two of three nodes start with empty disks while the third one starts",
+    about: "all three nodes restart, two of them with empty disks",
     lasts: (3_000, 6_000),
     make: |rng| Box::new(EmptyDisks { rng, disks: Vec::new() }),
     ..IDENTITY
@@ -81,7 +82,7 @@ pub const EMPTY_DISKS: Kind = Kind {
 
 struct EmptyDisks {
     rng: SmallRng,
-    /// The nodes that have empty disks, with their real ones.
+    /// The nodes that run on empty disks, each with its original disk.
     disks: Vec<(u32, Disk)>,
 }
 
@@ -116,8 +117,8 @@ impl Fault for EmptyDisks {
     }
 
     fn end(&mut self, cluster: &mut Cluster, _: usize) {
-        // The member restarts too: a request to join that it still holds would be granted as soon
-        // as there is a quorum, and would replace two nodes at once.
+        // Restart the node that kept its disk too: its pending join requests would be granted as
+        // soon as there is a quorum, which would replace two nodes at once.
         let nodes: Vec<u32> = cluster.members().collect();
         for node in &nodes {
             cluster.end(*node, Ending::Killed);
@@ -132,11 +133,11 @@ impl Fault for EmptyDisks {
     }
 }
 
-/// No other fault is under way, and every replica has everything.
+/// Succeeds if no other fault is active and every replica has caught up.
 fn alone(cluster: &Cluster) -> Result<(), String> {
-    // No node has the number 0.
+    // No node has ID 0, so this checks all nodes.
     if !cluster.others_are_whole(0) {
-        return Err("another fault is under way".to_owned());
+        return Err("another fault is active".to_owned());
     }
     whole(cluster)
 }

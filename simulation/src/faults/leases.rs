@@ -1,5 +1,5 @@
-//! Leaders that serve reads by a lease while somebody else is elected, if anybody can be: followers
-//! that restart, leaderships that are handed over, leaders that are removed.
+//! Faults that try to get a new leader elected while the old one still serves reads under its
+//! lease: follower restarts, leadership transfers and leader removals.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +14,12 @@ use crate::history::Ms;
 
 const LEASES: Kind = Kind { leases: true, ..PLAIN };
 
-/// A follower forgets what it has promised to its leader.
+/// A follower restarts and loses its in-memory record of the leader's lease.
 pub const RESTART_IN_LEASE: Kind = Kind {
     name: "restart-in-lease",
-    about: "some nodes don't hear of a leader and want another one; a follower that refused them \
-            restarts sooner than the leader's lease ends, and doesn't hear of it either",
+    about: "some nodes lose contact with the leader and start an election; a follower that \
+            rejected their vote requests restarts within the leader's lease and is cut off from \
+            the leader too",
     lasts: (5_000, 8_000),
     make: |rng| Box::new(RestartInLease { rng, scene: None }),
     ..LEASES
@@ -32,9 +33,9 @@ struct RestartInLease {
 struct Scene {
     shard: u32,
     leader: u32,
-    /// Those that it needs for a quorum.
+    /// The followers that the leader needs for a quorum.
     followers: Vec<u32>,
-    /// When one of them restarts.
+    /// The time at which one of these followers restarts.
     at: Ms,
 }
 
@@ -42,7 +43,7 @@ impl Fault for RestartInLease {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
         let Group { shard, leader, mut others } = group(cluster, &mut self.rng)?;
         if !cluster.may_impair(leader) {
-            return Err("too many nodes would be out of order".to_owned());
+            return Err("too many nodes would be impaired".to_owned());
         }
         others.shuffle(&mut self.rng);
         others.truncate(others.len().div_ceil(2));
@@ -56,16 +57,17 @@ impl Fault for RestartInLease {
                 cluster.cut(&host(*rival), &host(leader), number);
             }
         }
-        // The log of a rival has to be as long as those of the others: nobody writes to them.
+        // A rival can only win if its log is up to date, so cut the writers off from the majority.
         for writer in cluster.writers() {
             for node in others.iter().chain([&leader]) {
                 cluster.cut(&writer, &host(*node), number);
             }
         }
-        // The lease of the rivals ends, and then the time for which they wait for a leader.
+        // Wait until the lease has expired on the rivals, and then for their election timeout.
         let raft = &cluster.shape.raft;
         let at = cluster.now() + 2 * raft.election_timeout_ms_max + raft.heartbeat_ms + 200;
-        let detail = format!("shard {shard}: n{leader} leads {others:?}, not {rivals:?}");
+        let detail =
+            format!("shard {shard}: leader n{leader} reaches {others:?} but not {rivals:?}");
         self.scene = Some(Scene { shard, leader, followers: others, at });
         Ok(detail)
     }
@@ -75,7 +77,7 @@ impl Fault for RestartInLease {
         let Scene { shard, leader, followers, .. } = scene;
         let node = followers[0];
         if cluster.leader(shard) != Some(leader) || !cluster.up().any(|up| up == node) {
-            cluster.note(Some(number), "restart-in-lease", "somebody else leads already");
+            cluster.note(Some(number), "restart-in-lease", "leader changed or follower is down");
             return;
         }
         for follower in followers {
@@ -93,10 +95,10 @@ impl Fault for RestartInLease {
     }
 }
 
-/// A leader hands over and isn't told what became of it.
+/// A leader transfers its leadership and never learns the outcome.
 pub const UNHEARD_TRANSFER: Kind = Kind {
     name: "unheard-transfer",
-    about: "a shard's leader hands over to another node, and hears of no node any more",
+    about: "a leader transfers its leadership and receives no more messages from peers",
     lasts: (1_500, 3_000),
     make: |rng| Box::new(UnheardTransfer { rng }),
     ..LEASES
@@ -111,7 +113,7 @@ impl Fault for UnheardTransfer {
         free(cluster)?;
         let Group { shard, leader, others } = group(cluster, &mut self.rng)?;
         if !cluster.may_impair(leader) {
-            return Err("too many nodes would be out of order".to_owned());
+            return Err("too many nodes would be impaired".to_owned());
         }
         cluster.impair(leader, number);
         let nodes: Vec<u32> = cluster.members().filter(|node| *node != leader).collect();
@@ -128,10 +130,11 @@ impl Fault for UnheardTransfer {
     }
 }
 
-/// A leader is removed, and whoever had it removed wants something else before that is done.
+/// A shard is moved away from its leader, and a second move is requested before the first one
+/// completes.
 pub const LEADER_REMOVED: Kind = Kind {
     name: "leader-removed",
-    about: "a shard moves away from its leader, and to other nodes while that is under way",
+    about: "a shard is moved off its leader's node, and moved again before that completes",
     lasts: (1_500, 4_000),
     make: |rng| Box::new(LeaderRemoved { rng, under_way: None }),
     ..LEASES
@@ -147,7 +150,7 @@ impl LeaderRemoved {
         let mut nodes: Vec<u32> = cluster.members().filter(|node| *node != leader).collect();
         let wanted = cluster.shape.cluster.replication_factor as usize;
         if nodes.len() < wanted {
-            return Err("the shard can't do without its leader's node".to_owned());
+            return Err("too few nodes to move the shard off its leader's node".to_owned());
         }
         nodes.shuffle(&mut self.rng);
         nodes.truncate(wanted);
@@ -174,33 +177,33 @@ impl Fault for LeaderRemoved {
         };
         let Some(group) = self.under_way.take_if(changes) else { return };
         if let Ok(nodes) = self.order(cluster, group.shard, group.leader) {
-            let detail = format!("shard {} to {nodes:?} instead", group.shard);
+            let detail = format!("shard {} moved to {nodes:?} instead", group.shard);
             cluster.note(Some(number), "leader-removed", &detail);
         }
     }
 }
 
-/// A shard with its leader, and the nodes of its other voters.
+/// A shard, its leader's node, and the nodes of its other voters.
 struct Group {
     shard: u32,
     leader: u32,
     others: Vec<u32>,
 }
 
-/// Any shard that has a leader; seldom the catalog.
+/// Picks a random shard (the catalog 10% of the time). Fails if it has no leader or no other voter.
 fn group(cluster: &Cluster, rng: &mut SmallRng) -> Result<Group, String> {
     let shards = cluster.shape.cluster.shards;
     let shard = if rng.random_bool(0.1) { 0 } else { rng.random_range(1..=shards) };
-    let leader = cluster.leader(shard).ok_or("nobody leads the shard")?;
+    let leader = cluster.leader(shard).ok_or("the shard has no leader")?;
     let mut others = voters(cluster, leader, shard);
     others.remove(&leader);
     if others.is_empty() {
-        return Err("the shard has one replica".to_owned());
+        return Err("the shard has only one replica".to_owned());
     }
     Ok(Group { shard, leader, others: others.into_iter().collect() })
 }
 
-/// The nodes of a shard's voters, as one of them knows.
+/// Returns the nodes of a shard's voters, as known to `node`.
 fn voters(cluster: &Cluster, node: u32, shard: u32) -> BTreeSet<u32> {
     let statuses = cluster.nodes[&node].broker().map(|broker| broker.shard_statuses());
     let status = statuses.into_iter().flatten().find(|status| status.shard.0 == shard);

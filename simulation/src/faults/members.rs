@@ -1,4 +1,5 @@
-//! Nodes that come and go, shards and leaderships that move: what operators do, at bad times.
+//! Administrative operations at random times: adding and removing nodes, moving shards and
+//! transferring leadership.
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -7,9 +8,9 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use super::{Fault, Kind, PLAIN};
 use crate::cluster::{CLIENT_PORT, Cluster, Order, PEER_PORT, host};
 
-/// A node more is the most.
+/// Maximum cluster size; no node is added beyond it.
 const NODES_MAX: usize = 7;
-/// A node less is the least.
+/// Minimum cluster size; no node is removed below it.
 const NODES_MIN: usize = 3;
 
 const MEMBERS: Kind = Kind { membership: true, lasts: (3_000, 6_000), ..PLAIN };
@@ -30,7 +31,7 @@ impl Fault for AddNode {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         free(cluster)?;
         if cluster.members().count() >= NODES_MAX {
-            return Err(format!("there are {NODES_MAX} nodes already"));
+            return Err(format!("the cluster already has {NODES_MAX} nodes"));
         }
         let node = cluster.nodes.keys().last().map_or(1, |last| last + 1);
         cluster.add_node(node, false);
@@ -46,10 +47,10 @@ impl Fault for AddNode {
     }
 }
 
-/// A node leaves; what is on it moves away first.
+/// A node is drained and removed.
 pub const REMOVE_NODE: Kind = Kind {
     name: "remove-node",
-    about: "a node leaves the cluster; what is on it moves away first",
+    about: "a node is drained and removed from the cluster",
     make: |rng| Box::new(RemoveNode { rng }),
     ..MEMBERS
 };
@@ -63,9 +64,9 @@ impl Fault for RemoveNode {
         free(cluster)?;
         let members: Vec<u32> = cluster.members().collect();
         if members.len() <= NODES_MIN {
-            return Err(format!("there are no more than {NODES_MIN} nodes"));
+            return Err(format!("the cluster is at its minimum of {NODES_MIN} nodes"));
         }
-        let node = *members.choose(&mut self.rng).expect("it isn't empty");
+        let node = *members.choose(&mut self.rng).expect("the cluster has members");
         cluster.operator.order(Order::RemoveNode { node });
         Ok(host(node))
     }
@@ -74,7 +75,7 @@ impl Fault for RemoveNode {
 /// A shard moves to other nodes.
 pub const MOVE_SHARD: Kind = Kind {
     name: "move-shard",
-    about: "a shard moves to other nodes, or all are spread anew",
+    about: "a shard moves to other nodes, or all shards are rebalanced",
     make: |rng| Box::new(MoveShard { rng }),
     ..MEMBERS
 };
@@ -88,7 +89,7 @@ impl Fault for MoveShard {
         free(cluster)?;
         if self.rng.random_bool(0.3) {
             cluster.operator.order(Order::Rebalance);
-            return Ok("all shards are spread anew".to_owned());
+            return Ok("rebalance all shards".to_owned());
         }
         let mut nodes: Vec<u32> = cluster.members().collect();
         nodes.shuffle(&mut self.rng);
@@ -100,10 +101,10 @@ impl Fault for MoveShard {
     }
 }
 
-/// A leadership is handed over.
+/// A shard's leadership is transferred.
 pub const TRANSFER: Kind = Kind {
     name: "transfer-leadership",
-    about: "a shard's leadership is handed to another node",
+    about: "a shard's leadership is transferred to another node",
     lasts: (500, 1_500),
     make: |rng| Box::new(Transfer { rng }),
     ..MEMBERS
@@ -117,14 +118,14 @@ impl Fault for Transfer {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         free(cluster)?;
         let nodes: Vec<u32> = cluster.members().collect();
-        let to = *nodes.choose(&mut self.rng).ok_or("there is no node")?;
+        let to = *nodes.choose(&mut self.rng).ok_or("the cluster has no nodes")?;
         let shard = self.rng.random_range(0..=cluster.shape.cluster.shards);
         cluster.operator.order(Order::Transfer { shard, to, through: None });
         Ok(format!("shard {shard} to n{to}"))
     }
 }
 
-/// An order can be given now.
+/// Succeeds if the operator has no queued or running command.
 pub(super) fn free(cluster: &Cluster) -> Result<(), String> {
     if cluster.operator.is_busy() { Err("the operator is busy".to_owned()) } else { Ok(()) }
 }

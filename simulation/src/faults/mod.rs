@@ -1,8 +1,9 @@
-//! What goes wrong, one file for each family of faults.
+//! Fault injection, with one file for each family of faults.
 //!
-//! The seed decides when which kind of fault begins; what it hits is decided when it begins, by
-//! random numbers of its own, so that leaving one out changes no other. A fault that would put more
-//! nodes out of order than the cluster may survive is left out, and says so in the trace.
+//! The seed determines the kind and start time of each fault. A fault picks its target when it
+//! begins, from its own random stream, so that dropping one fault does not change the others. A
+//! fault that would impair more nodes than the profile allows is skipped, and the trace records
+//! that.
 
 mod addresses;
 mod clocks;
@@ -28,50 +29,51 @@ use crate::history::Ms;
 use crate::profile::Shape;
 use crate::report::PlannedFault;
 
-/// A fault, from its beginning to its end.
+/// The lifecycle of one injected fault.
 pub trait Fault {
-    /// It begins, if it may. Says what exactly happens; or why nothing does, and then it may be
-    /// tried again until it is over.
+    /// Injects the fault and returns a description of its effect. After an error, the call is
+    /// retried until the fault's planned end.
     ///
     /// # Errors
-    /// Why it can't begin now.
+    /// Returns the reason why the fault cannot begin now.
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String>;
 
-    /// A millisecond has passed while it lasts.
+    /// Called once per simulated millisecond while the fault is active.
     fn tick(&mut self, _: &mut Cluster, _: usize) {}
 
-    /// Whether it is over before its planned end.
+    /// Whether the fault has finished before its planned end.
     fn is_done(&self) -> bool {
         false
     }
 
-    /// It is over.
+    /// Ends the fault.
     fn end(&mut self, _: &mut Cluster, _: usize) {}
 }
 
 /// A kind of fault.
 pub struct Kind {
-    /// Its name.
+    /// The name in `kontiki sim list`, traces and reports.
     pub name: &'static str,
-    /// What happens.
+    /// A one-line description.
     pub about: &'static str,
-    /// A replica loses what it has promised to keep.
+    /// Whether a replica loses data that it has synced.
     pub damages: bool,
-    /// It is about disks.
+    /// Whether this is a disk fault.
     pub disk: bool,
-    /// It is about who is a member, and what is where.
+    /// Whether the fault changes membership, replica placement or leadership.
     pub membership: bool,
-    /// It is about what followers have promised to their leader.
+    /// Whether the fault targets leader leases.
     pub leases: bool,
-    /// Only profiles that name it have it: it can't be combined with every other kind.
+    /// Whether only profiles that name this kind use it, because it cannot be combined with all
+    /// others.
     pub dedicated: bool,
-    /// It lasts between so many milliseconds ...
+    /// Minimum and maximum duration in milliseconds.
     pub lasts: (u64, u64),
-    /// One of them, with random numbers of its own.
+    /// Creates a fault of this kind with its own random number generator.
     pub make: fn(SmallRng) -> Box<dyn Fault>,
 }
 
-/// All kinds.
+/// All fault kinds.
 pub const KINDS: &[Kind] = &[
     partition::ISOLATE,
     partition::SPLIT,
@@ -112,7 +114,7 @@ pub const KINDS: &[Kind] = &[
     SCENARIO,
 ];
 
-/// Most kinds are none of these.
+/// Default field values for the definitions of fault kinds.
 const PLAIN: Kind = Kind {
     name: "",
     about: "",
@@ -122,7 +124,7 @@ const PLAIN: Kind = Kind {
     leases: false,
     dedicated: false,
     lasts: (500, 6_000),
-    make: |_| unreachable!("every kind says how it is made"),
+    make: |_| unreachable!("every fault kind overrides the constructor"),
 };
 
 struct Scheduled {
@@ -138,13 +140,14 @@ enum State {
     Over,
 }
 
-/// Who makes faults happen when their time has come.
+/// The fault scheduler: begins and ends each fault at its planned time.
 pub struct Nemesis {
     scheduled: Vec<Scheduled>,
 }
 
 impl Nemesis {
-    /// The faults that a seed has decided on, between two times, without those that are dropped.
+    /// Plans the seed's faults for the work phase that starts at `from`, except those whose numbers
+    /// are in `dropped`.
     #[must_use]
     pub fn new(shape: &Shape, from: Ms, dropped: &[usize]) -> Self {
         let mut rng = SmallRng::seed_from_u64(fork(shape.seed, "nemesis"));
@@ -177,13 +180,13 @@ impl Nemesis {
         Self { scheduled }
     }
 
-    /// What is planned; what has happened already says exactly what.
+    /// Returns the planned faults. Those that have begun include the description of their effect.
     #[must_use]
     pub fn plan(&self) -> Vec<PlannedFault> {
         self.scheduled.iter().map(|scheduled| scheduled.planned.clone()).collect()
     }
 
-    /// It is so late now.
+    /// Begins, advances and ends faults according to the current simulated time.
     pub fn tick(&mut self, cluster: &mut Cluster) {
         let now = cluster.now();
         for scheduled in &mut self.scheduled {
@@ -218,23 +221,23 @@ impl Nemesis {
         }
     }
 
-    /// Whether none is left.
+    /// Whether all faults have ended or were skipped.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.scheduled.iter().all(|scheduled| scheduled.state == State::Over)
     }
 }
 
-/// A node that may be put out of order for a fault.
+/// Picks a running node that the fault budget allows impairing.
 fn victim(cluster: &Cluster, rng: &mut SmallRng) -> Result<u32, String> {
     let up: Vec<u32> = cluster.up().collect();
-    let node = *up.choose(rng).ok_or("no node is up")?;
-    // Half of the time the one that leads something: there is more to lose.
+    let node = *up.choose(rng).ok_or("no node is running")?;
+    // Pick a shard leader half of the time, because its failure exposes more bugs.
     let shard = rng.random_range(0..=cluster.shape.cluster.shards);
     let node = if rng.random_bool(0.5) { cluster.leader(shard).unwrap_or(node) } else { node };
     if cluster.may_impair(node) {
         Ok(node)
     } else {
-        Err("too many nodes would be out of order".to_owned())
+        Err("too many nodes would be impaired".to_owned())
     }
 }

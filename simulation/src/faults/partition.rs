@@ -1,4 +1,4 @@
-//! Hosts that don't hear of each other.
+//! Network partitions.
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -7,10 +7,10 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use super::{Fault, Kind, PLAIN, victim};
 use crate::cluster::{Cluster, host};
 
-/// One node and all others don't hear of each other.
+/// One node is isolated from all other nodes.
 pub const ISOLATE: Kind = Kind {
     name: "partition",
-    about: "one node is cut off from the others, and maybe from clients",
+    about: "one node is isolated from the other nodes, and sometimes from clients",
     make: |rng| Box::new(Isolate { rng }),
     ..PLAIN
 };
@@ -29,7 +29,7 @@ impl Fault for Isolate {
             cluster.cut(&name, &other, number);
             cluster.cut(&other, &name, number);
         }
-        Ok(format!("{name} alone{}", if from_clients { ", without clients" } else { "" }))
+        Ok(format!("{name} isolated{}", if from_clients { ", also from clients" } else { "" }))
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
@@ -37,10 +37,10 @@ impl Fault for Isolate {
     }
 }
 
-/// Two halves of the nodes don't hear of each other.
+/// The nodes are split into two groups that cannot reach each other.
 pub const SPLIT: Kind = Kind {
     name: "split",
-    about: "the nodes fall into two groups that don't hear of each other",
+    about: "the nodes are split into two groups that cannot reach each other",
     make: |rng| Box::new(Split { rng }),
     ..PLAIN
 };
@@ -56,7 +56,7 @@ impl Fault for Split {
         let most = cluster.shape.budget().min(nodes.len() / 2).max(1);
         let (few, many) = nodes.split_at(self.rng.random_range(1..=most));
         if !few.iter().all(|node| cluster.may_impair(*node)) {
-            return Err("too many nodes would be out of order".to_owned());
+            return Err("too many nodes would be impaired".to_owned());
         }
         for one in few {
             cluster.impair(*one, number);
@@ -73,10 +73,10 @@ impl Fault for Split {
     }
 }
 
-/// Messages go in one direction only.
+/// Messages to or from one node are dropped in one direction only.
 pub const ONE_WAY: Kind = Kind {
     name: "one-way-partition",
-    about: "one node hears the others and isn't heard, or the other way round",
+    about: "one node can receive but not send, or send but not receive",
     make: |rng| Box::new(OneWay { rng }),
     ..PLAIN
 };
@@ -102,7 +102,7 @@ impl Fault for OneWay {
                 cluster.cut(&name, &other, number);
             }
         }
-        Ok(format!("{name} {}", if deaf { "hears nothing" } else { "is not heard" }))
+        Ok(format!("{name} {}", if deaf { "cannot receive" } else { "cannot send" }))
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
@@ -110,10 +110,10 @@ impl Fault for OneWay {
     }
 }
 
-/// One node reaches a single other node, which reaches all.
+/// One node can reach only a single other node, which can reach all nodes.
 pub const PARTIAL: Kind = Kind {
     name: "partial-partition",
-    about: "one node is cut off from all other nodes but one",
+    about: "one node is cut off from all other nodes except one",
     make: |rng| Box::new(Partial { rng }),
     ..PLAIN
 };
@@ -126,7 +126,7 @@ impl Fault for Partial {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
         let node = victim(cluster, &mut self.rng)?;
         let peers: Vec<u32> = cluster.members().filter(|peer| *peer != node).collect();
-        let bridge = *peers.choose(&mut self.rng).ok_or("there is no other node")?;
+        let bridge = *peers.choose(&mut self.rng).ok_or("the cluster has no other node")?;
         cluster.impair(node, number);
         cut_all_but(cluster, node, bridge, number);
         Ok(format!("n{node} reaches only n{bridge}"))

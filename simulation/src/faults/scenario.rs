@@ -1,8 +1,8 @@
-//! The scenarios of the profile `liveness`: one scripted fault under load, during which a sound
-//! majority stays connected. Each leaves a record for `liveness_during_faults`.
+//! The scenarios of the `liveness` profile: one scripted fault under load, during which a healthy
+//! majority stays connected. Each produces a record for the `liveness_during_faults` check.
 //!
-//! A scenario injects its fault, holds it, removes whatever prevents a recovery, and waits until
-//! the cluster is whole. Slow links stay until the end.
+//! A scenario injects its fault, holds it, removes everything that prevents recovery, and waits
+//! until the cluster is healthy. Slow links stay slow until the end.
 
 use std::time::Duration;
 
@@ -21,21 +21,22 @@ use crate::workload::{BALLAST_RECORDS, Kind as Work};
 
 /// The only data shard of these runs.
 const SHARD: u32 = 1;
-/// Covers a stall's detection, several elections, and a write that times out meanwhile.
+/// Maximum time without an acknowledged write. Covers detecting a stall, several elections, and a
+/// write that times out meanwhile.
 const WRITE_BOUND_MS: Ms = 12_000;
-/// Writes are observed for at least this long, so that they can exceed their bound.
+/// Minimum time for which writes are observed, so that a violation of their bound can show.
 const INTERVAL_MS_MIN: Ms = WRITE_BOUND_MS + 2_000;
-/// About four times the transfer of the largest snapshot.
+/// Maximum recovery time: about four times the transfer time of the largest snapshot.
 const RECOVERY_BOUND_MS: Ms = 40_000;
-/// How often the cluster is inspected.
+/// Interval between inspections of the cluster.
 const POLL_MS: Ms = 100;
 
-/// Runs the scenario of the seed.
+/// Runs the scenario that the seed selects.
 pub const SCENARIO: Kind = Kind {
     name: "scenario",
-    about: "one scripted fault under load, while a sound majority stays connected",
+    about: "one scripted fault under load, while a healthy majority stays connected",
     dedicated: true,
-    // An upper limit: a scenario ends by itself.
+    // An upper limit: a scenario ends as soon as the cluster has recovered.
     lasts: (90_000, 90_000),
     make: |rng| Box::new(Script { rng, obstacle: String::new(), running: None }),
     ..PLAIN
@@ -50,18 +51,18 @@ pub enum Scenario {
     LeaderStall,
     /// A follower's syncs hang.
     FollowerStall,
-    /// A follower's syncs hang, while it stores a vote, for more ticks than openraft's
-    /// notification channel holds.
+    /// A follower's sync of a vote hangs for more ticks than openraft's notification channel can
+    /// hold.
     LongStall,
     /// All payloads on the leader's disk become unreadable.
     UnreadableLeader,
-    /// A stopped follower's address leads to the other follower.
+    /// A stopped follower's address resolves to the other follower.
     WrongPeer,
     /// Two nodes restart with each other's address.
     SwappedAddresses,
-    /// Of five replicas one is down, and the leader reaches only one of the other three.
+    /// One of five replicas is down, and the leader reaches only one of the other three.
     MinorityLeader,
-    /// A follower loses its disk, and its snapshot takes longer than the log is kept.
+    /// A follower loses its disk, and the snapshot transfer takes longer than the log is retained.
     SlowRebuild,
 }
 
@@ -78,13 +79,14 @@ impl Scenario {
         Self::SlowRebuild,
     ];
 
-    /// Consecutive seeds run all scenarios in turn.
+    /// Returns the scenario for a seed. Consecutive seeds cycle through all scenarios.
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        Self::ALL[usize::try_from(seed % Self::ALL.len() as u64).expect("it is an index")]
+        Self::ALL[usize::try_from(seed % Self::ALL.len() as u64)
+            .expect("the remainder is a valid index")]
     }
 
-    /// Its name in reports.
+    /// Returns the scenario's name in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -100,7 +102,7 @@ impl Scenario {
         }
     }
 
-    /// Time from the injection until nothing prevents a recovery.
+    /// Returns the time from the injection of the fault until recovery is allowed to begin.
     fn hold_ms(self) -> Ms {
         match self {
             Self::UnreadableLeader => 0,
@@ -114,7 +116,7 @@ impl Scenario {
 
 struct Script {
     rng: SmallRng,
-    /// Why the scenario could not begin at the last inspection.
+    /// The reason why the scenario could not begin at the last inspection.
     obstacle: String,
     running: Option<Running>,
 }
@@ -123,7 +125,7 @@ struct Running {
     scenario: Scenario,
     /// The nodes that the fault hits; the first is the main victim.
     victims: Vec<u32>,
-    /// The replica that must be replaced before the cluster counts as whole.
+    /// The replica that must be replaced before the cluster counts as healthy.
     damaged: Option<ReplicaId>,
     record: ScenarioRecord,
     is_held: bool,
@@ -150,7 +152,7 @@ impl Fault for Script {
         let damaged = status(cluster, leader).filter(|_| needs_rebuild).map(|it| it.replica);
         let record = ScenarioRecord {
             name: scenario.name().to_owned(),
-            writer: u32::try_from(writer).expect("there are a few") + 1,
+            writer: u32::try_from(writer).expect("the client count fits in u32") + 1,
             sound_nodes: cluster.members().filter(|node| !victims.contains(node)).collect(),
             from: now,
             write_bound_ms: WRITE_BOUND_MS,
@@ -158,7 +160,7 @@ impl Fault for Script {
             recovery_bound_ms: RECOVERY_BOUND_MS,
             ..ScenarioRecord::default()
         };
-        let detail = format!("{}: n{leader} leads, victims {victims:?}", scenario.name());
+        let detail = format!("{}: leader n{leader}, victims {victims:?}", scenario.name());
         cluster.note(None, scenario.name(), "");
         self.running =
             Some(Running { scenario, victims, damaged, record, is_held: true, is_done: false });
@@ -197,7 +199,7 @@ impl Fault for Script {
 }
 
 impl Running {
-    /// Removes whatever prevents a recovery.
+    /// Removes everything that prevents recovery.
     fn release(&mut self, cluster: &mut Cluster, number: usize) {
         self.is_held = false;
         cluster.note(Some(number), "recovery begins", self.scenario.name());
@@ -221,23 +223,23 @@ impl Running {
         if let Some(replica) = self.damaged
             && status(cluster, replica.node().0).is_none_or(|it| it.replica == replica)
         {
-            ailments.push(format!("the unreadable replica {replica} is not replaced"));
+            ailments.push(format!("the unreadable replica {replica} was not replaced"));
         }
         ailments
     }
 
-    /// Why the scenario has not tested what it is for.
+    /// Returns the reason why the scenario did not exercise its intended behavior, if it did not.
     fn missing_effect(&self, cluster: &Cluster) -> Option<&'static str> {
         if !self.is_done {
-            return Some("it began too late to finish");
+            return Some("the scenario began too late to finish");
         }
         match self.scenario {
             Scenario::WrongPeer | Scenario::SwappedAddresses => {
                 let dials = cluster.addresses.redirected_dials();
-                (dials == 0).then_some("no node dialled a changed address")
+                (dials == 0).then_some("no node dialed a changed address")
             }
             Scenario::SlowRebuild => {
-                let probes = cluster.probes.lock().expect("no code panics under this lock");
+                let probes = cluster.probes.lock().expect("no code panics while holding this lock");
                 let has_installed = probes.iter().any(|probe| {
                     (probe.node, probe.shard) == (self.victims[0], SHARD)
                         && probe.at > self.record.from
@@ -256,7 +258,7 @@ impl Running {
     }
 }
 
-/// The shard's leader, once the cluster is in the state that the scenario starts from.
+/// Returns the shard's leader if the cluster meets the scenario's preconditions.
 fn ready_leader(cluster: &Cluster, scenario: Scenario) -> Result<u32, String> {
     let leader = cluster.leader(SHARD).ok_or("the shard has no leader")?;
     let disk = cluster.nodes[&leader].disk();
@@ -277,7 +279,7 @@ fn ready_leader(cluster: &Cluster, scenario: Scenario) -> Result<u32, String> {
     cluster.ailments(LAG_MAX).into_iter().next().map_or(Ok(leader), Err)
 }
 
-/// Begins the fault, and returns the nodes that are not sound.
+/// Injects the fault and returns the impaired nodes.
 fn inject(
     cluster: &mut Cluster,
     scenario: Scenario,
@@ -303,7 +305,7 @@ fn inject(
         }
         Scenario::LongStall => {
             cluster.nodes[&follower].set_stalled(true);
-            // openraft's core waits for the sync of a vote, and takes no ticks meanwhile.
+            // openraft's core waits for the sync of a vote and processes no ticks meanwhile.
             let transfer = Order::Transfer { shard: SHARD, to: other, through: Some(leader) };
             cluster.operator.order(transfer);
             vec![follower]
@@ -329,7 +331,8 @@ fn inject(
             vec![follower, partner]
         }
         Scenario::MinorityLeader => {
-            // With one node down, no election succeeds without the follower that the leader holds.
+            // With one node down, no election succeeds without the follower that still follows the
+            // leader.
             cluster.end(other, Ending::Killed);
             cut_all_but(cluster, leader, follower, number);
             vec![leader, other]

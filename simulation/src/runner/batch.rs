@@ -1,4 +1,4 @@
-//! `run`: many seeds.
+//! The `run` command: runs a batch of seeds.
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -15,66 +15,65 @@ use super::scene::Variant;
 use super::{Verdict, clock, names, terminal};
 use crate::report::{Failure, Finished, Totals};
 
-/// What form results have.
+/// Output format of the results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// Text.
+    /// Human-readable text.
     Human,
     /// One JSON object.
     Json,
 }
 
-/// Seeds, where neither their number nor a time is given.
+/// Number of seeds if neither `--seeds` nor `--minutes` is given.
 const SEEDS: u64 = 100;
-/// Fewer seeds than that need not have seen everything.
+/// Minimum batch size for warning about required states that no run reached.
 const SEEDS_TO_SEE_ALL: u64 = 50;
 
-/// Many seeds.
+/// Arguments of the `run` command.
 #[derive(Debug, Clone, Args)]
 pub struct BatchArgs {
-    /// How many seeds. By default 100.
+    /// Number of seeds to run (default: 100).
     #[arg(long, value_name = "NUMBER", conflicts_with = "minutes")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: Option<u64>,
-    /// Begins new seeds for so long instead.
+    /// Keep starting new seeds for this many minutes, instead of running a fixed number.
     #[arg(long, value_parser = parse_minutes)]
     pub minutes: Option<f64>,
-    /// The first seed; the others follow. By default fresh ones that the time decides, and that are
-    /// shown.
+    /// First of the consecutive seeds to run (default: a random seed, which is printed).
     #[arg(long, value_name = "NUMBER")]
     pub first_seed: Option<u64>,
-    /// What the runs have in common.
+    /// Settings shared by all runs.
     #[command(flatten)]
     pub variant: Variant,
-    /// Their processes.
+    /// Limits for the child processes.
     #[command(flatten)]
     pub children: ChildArgs,
-    /// Doesn't stop at the first failure.
+    /// Continue after the first failure.
     #[arg(long)]
     pub keep_going: bool,
-    /// Reports the first failure as it is, without leaving faults out.
+    /// Report failures without shrinking their list of faults.
     #[arg(long)]
     pub no_shrink: bool,
-    /// How many runs may be made to find out which faults a failure needs.
+    /// Maximum number of runs for shrinking a failure to the faults that cause it.
     #[arg(long, value_name = "NUMBER", default_value_t = 60)]
     pub shrink_runs: usize,
-    /// The form of the results.
+    /// Output format.
     #[arg(long, value_enum, default_value_t = Output::Human)]
     pub output: Output,
-    /// The folder for what is known of failures. It is made where one happens.
-    #[arg(long, value_name = "FOLDER", default_value = "sim-failures")]
+    /// Directory for failure reports, created on the first failure.
+    #[arg(long, value_name = "DIR", default_value = "sim-failures")]
     pub failures: PathBuf,
 }
 
-/// Runs them.
+/// Runs the batch and reports its results.
 ///
 /// # Errors
-/// The simulation can't run at all, or what is known of a failure can't be written.
+/// Fails if the simulation cannot be run or a failure report cannot be written.
 pub fn run(args: &BatchArgs) -> anyhow::Result<Verdict> {
     let children = Children::new(&args.children)?;
     let first_seed = args.first_seed.unwrap_or_else(clock::fresh_seed);
     terminal::aside(&format!(
-        "profile {}, seeds from {first_seed}, {} at a time",
+        "profile {}, first seed {first_seed}, {} parallel runs",
         args.variant.profile,
         args.children.jobs()
     ));
@@ -138,12 +137,12 @@ fn run_all(
     });
     progress.end();
     match unable {
-        Some(why) => Err(anyhow::anyhow!("no run can be made: {why}")),
+        Some(why) => Err(anyhow::anyhow!("failed to run the simulation: {why}")),
         None => Ok((totals, failed, progress.elapsed())),
     }
 }
 
-/// What should have been seen and wasn't.
+/// Returns the required states that no run of the batch reached.
 fn unseen(args: &BatchArgs, totals: &Totals) -> Vec<&'static str> {
     if totals.seeds < SEEDS_TO_SEE_ALL || args.variant.profile == "calm" {
         return Vec::new();
@@ -164,7 +163,7 @@ fn tell(
         Output::Human => {
             terminal::say(&totals.summary(wall));
             for state in unseen {
-                terminal::say(&format!("warning: never seen in any run: {state}"));
+                terminal::say(&format!("warning: no run reached this state: {state}"));
             }
         }
         Output::Json => {
@@ -181,9 +180,9 @@ fn tell(
 }
 
 fn parse_minutes(text: &str) -> Result<f64, String> {
-    /// A year.
+    /// One year in minutes.
     const MAX: f64 = 60.0 * 24.0 * 365.0;
     let minutes = text.parse::<f64>().ok();
     let minutes = minutes.filter(|minutes| *minutes > 0.0 && *minutes <= MAX);
-    minutes.ok_or_else(|| "a number of minutes, such as 0.5 or 30".to_owned())
+    minutes.ok_or_else(|| "expected a positive number of minutes, such as 0.5 or 30".to_owned())
 }

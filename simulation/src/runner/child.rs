@@ -1,5 +1,4 @@
-//! The process of a run, seen from outside: it is started, listened to, and ended where it takes
-//! too long.
+//! The parent's side of a run: spawns the child process, reads its output, and kills it on timeout.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Read};
@@ -17,20 +16,20 @@ use super::one::{Announced, OneArgs};
 use super::parallel::Stop;
 use crate::report::{Finished, Plan};
 
-/// How many processes, and how long each may take.
+/// Concurrency and time limits for the child processes.
 #[derive(Debug, Clone, Args)]
 pub struct ChildArgs {
-    /// How many runs at a time. By default as many as there are cores.
+    /// Number of parallel runs (default: number of CPU cores).
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1_024))]
     pub jobs: Option<u16>,
-    /// Real seconds after which a run is ended, and has failed.
+    /// Wall-clock timeout for each run, in seconds; a run that exceeds it fails.
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub seed_timeout: u64,
 }
 
 impl ChildArgs {
-    /// How many runs at a time.
+    /// Returns the number of parallel runs.
     #[must_use]
     pub fn jobs(&self) -> usize {
         let cores = || thread::available_parallelism().map_or(1, usize::from);
@@ -38,40 +37,40 @@ impl ChildArgs {
     }
 }
 
-/// How a process ended.
+/// The outcome of a child process.
 #[derive(Debug, Clone)]
 pub enum Ended {
-    /// It has run what it was told to, or died of it.
+    /// The run completed, crashed or timed out.
     Finished(Box<Finished>),
-    /// It was ended because nobody wants to know any more.
+    /// The process was killed because its result is no longer needed.
     Stopped,
-    /// It can't run anything. No other one will.
+    /// The process cannot run the simulation at all, so no other one can either.
     Unable(String),
 }
 
-/// Lines of its standard error that are kept.
+/// Number of trailing stderr lines kept from a child process.
 const STDERR_LINES: usize = 100;
-/// Letters of each that are kept.
+/// Number of characters kept from each stderr line.
 const STDERR_LETTERS: usize = 1_000;
-/// How soon it is noticed that nobody wants to know any more.
+/// Interval between checks for cancellation and timeout.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Whoever starts processes.
+/// Spawns the child processes that run seeds.
 #[derive(Debug, Clone)]
 pub struct Children {
     program: PathBuf,
-    /// What comes before the words that say which run.
+    /// Arguments that precede those of the run.
     first: Vec<String>,
     limit: Duration,
 }
 
 impl Children {
-    /// Processes of this program.
+    /// Creates a spawner for the current executable.
     ///
     /// # Errors
-    /// Nobody knows where it is.
+    /// Fails if the path of the current executable cannot be determined.
     pub fn new(args: &ChildArgs) -> anyhow::Result<Self> {
-        let program = std::env::current_exe().context("where this program is")?;
+        let program = std::env::current_exe().context("failed to locate the current executable")?;
         Ok(Self {
             program,
             first: vec!["one".to_owned()],
@@ -79,14 +78,14 @@ impl Children {
         })
     }
 
-    /// A script in place of this program; it is given the words that say which run.
+    /// Creates a spawner that passes the run's arguments to a shell script instead of this program.
     #[cfg(test)]
     pub(super) fn of_script(script: &str, limit: Duration) -> Self {
         let first = ["-c", script, "one"].map(str::to_owned).to_vec();
         Self { program: PathBuf::from("/bin/sh"), first, limit }
     }
 
-    /// Runs one, to its end.
+    /// Runs one seed in a child process and waits for it to exit.
     #[must_use]
     pub fn run(&self, args: &OneArgs, stop: &Stop) -> Ended {
         let watch = Stopwatch::start();
@@ -95,22 +94,27 @@ impl Children {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = match command.spawn() {
             Ok(child) => child,
-            Err(error) => return Ended::Unable(format!("{}: {error}", self.program.display())),
+            Err(error) => {
+                return Ended::Unable(format!(
+                    "failed to start {}: {error}",
+                    self.program.display()
+                ));
+            }
         };
         let heard = self.listen(&mut child, watch, stop);
         let status = child.wait();
         let end = match (heard.end, status) {
             (End::Stopped, _) => return Ended::Stopped,
-            (End::Late, _) => format!("no end within {} s: ended", self.limit.as_secs()),
+            (End::Late, _) => format!("killed after the timeout of {} s", self.limit.as_secs()),
             (End::Closed, Ok(status)) if status.success() => match heard.finished {
                 Some(finished) => return Ended::Finished(Box::new(finished)),
-                None => "it ended without a word of how".to_owned(),
+                None => "the process exited without printing a result".to_owned(),
             },
             (End::Closed, Ok(status)) if is_unable(status) => {
                 return Ended::Unable(heard.stderr);
             }
             (End::Closed, Ok(status)) => status.to_string(),
-            (End::Closed, Err(error)) => format!("nobody knows how it ended: {error}"),
+            (End::Closed, Err(error)) => format!("failed to wait for the process: {error}"),
         };
         Ended::Finished(Box::new(dead(
             args,
@@ -123,8 +127,8 @@ impl Children {
     }
 
     fn listen(&self, child: &mut Child, watch: Stopwatch, stop: &Stop) -> Heard {
-        let stdout = child.stdout.take().expect("it is piped");
-        let stderr = child.stderr.take().expect("it is piped");
+        let stdout = child.stdout.take().expect("stdout is piped");
+        let stderr = child.stderr.take().expect("stderr is piped");
         thread::scope(|scope| {
             let (closed, closings) = sync_channel(2);
             let also_closed = closed.clone();
@@ -140,7 +144,7 @@ impl Children {
             });
             let end = loop {
                 match closings.recv_timeout(LOOK_EVERY) {
-                    // The other one still speaks, or none does.
+                    // One pipe has closed; wait for the other one.
                     Ok(()) => {}
                     Err(RecvTimeoutError::Disconnected) => break End::Closed,
                     Err(RecvTimeoutError::Timeout) if stop.is_set() => break End::Stopped,
@@ -151,7 +155,7 @@ impl Children {
                 }
             };
             if end != End::Closed {
-                // It fails only where the process has ended by itself.
+                // This fails only if the process has already exited.
                 let _ended = child.kill();
             }
             let (finished, plan) = said.join().unwrap_or_default();
@@ -179,7 +183,7 @@ fn is_unable(status: ExitStatus) -> bool {
     status.code() == Some(i32::from(super::UNABLE))
 }
 
-/// The plan, where it was announced, and the outcome, where there is one.
+/// Parses the run's result and its announced plan from the child's stdout; either may be missing.
 fn said(stdout: impl Read) -> (Option<Finished>, Option<Plan>) {
     let (mut finished, mut plan) = (None, None);
     for line in BufReader::new(stdout).lines().map_while(Result::ok) {
@@ -203,7 +207,7 @@ fn last_lines(stderr: impl Read) -> String {
     Vec::from(lines).join("\n")
 }
 
-/// The outcome of a run whose process ended before it could say it, or while it said it.
+/// Builds the result of a run whose process crashed or timed out before or while printing it.
 fn dead(
     args: &OneArgs,
     said: Option<Finished>,

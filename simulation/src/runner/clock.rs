@@ -1,31 +1,31 @@
-//! Real time, for limits and for speeds.
+//! Wall-clock time, for timeouts, speed measurements and random seeds.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::trace::Fnv;
 
-/// Measures real time.
+/// Measures wall-clock time.
 #[derive(Debug, Clone, Copy)]
 pub struct Stopwatch(Instant);
 
 impl Stopwatch {
-    /// Starts now.
+    /// Starts the stopwatch.
     #[must_use]
     pub fn start() -> Self {
         Self(Instant::now())
     }
 
-    /// Time since the start.
+    /// Returns the time since the start.
     #[must_use]
     pub fn elapsed(self) -> Duration {
         self.0.elapsed()
     }
 }
 
-/// Twelve digits are enough never to run the same seeds again, and can be read aloud.
+/// Twelve digits make repeated seeds unlikely and are still easy to read.
 const FRESH_SEED_MAX: u64 = 1_000_000_000_000;
 
-/// A first seed that most likely nobody has begun with before.
+/// Returns a random first seed, derived from the current time and the process ID.
 #[must_use]
 pub fn fresh_seed() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

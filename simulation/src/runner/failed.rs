@@ -1,5 +1,4 @@
-//! What is done about a failure: faults that it doesn't need are left out, it is written down, and
-//! a report is made of it.
+//! Failure analysis: shrinks a failing run to the faults that cause it, and writes its report.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,40 +16,40 @@ use super::shrink::{Shrunk, shrink};
 use super::{names, terminal};
 use crate::report::{Details, Failure, Finished, timeline};
 
-/// How faults are left out, and where what is known goes.
+/// Settings for shrinking failures and writing their reports.
 #[derive(Debug, Clone)]
 pub struct ShrinkArgs {
-    /// How many runs may be made; 0: none is left out.
+    /// Maximum number of runs for shrinking; 0 disables it.
     pub runs: usize,
-    /// How many at a time.
+    /// Number of parallel runs.
     pub at_a_time: usize,
-    /// The folder for what is known.
+    /// Directory for failure reports.
     pub folder: PathBuf,
 }
 
-/// Whoever looks at failures, one after the other.
+/// Analyzes failures one at a time.
 pub struct Aftermath<'a> {
     children: &'a Children,
     args: ShrinkArgs,
-    /// Ways of failing that one failure has been looked at closely for.
+    /// Failure signatures (check name or panic location) that have already been analyzed.
     known: BTreeSet<String>,
-    /// What has been found out.
+    /// The reports of all failures so far.
     pub failures: Vec<Failure>,
 }
 
 impl<'a> Aftermath<'a> {
-    /// None has failed yet.
+    /// Creates an analyzer without any failures.
     #[must_use]
     pub fn new(children: &'a Children, args: ShrinkArgs) -> Self {
         Self { children, args, known: BTreeSet::new(), failures: Vec::new() }
     }
 
-    /// Looks at a failure. Only the first one of its way of failing is looked at closely.
+    /// Reports a failure. Only the first failure with each signature is shrunk and written to disk.
     ///
     /// # Errors
-    /// What is known can't be written down.
+    /// Fails if the report cannot be written.
     pub fn examine(&mut self, scene: Scene, finished: Finished) -> anyhow::Result<&Failure> {
-        let way = finished.failure().context("this run has not failed")?;
+        let way = finished.failure().context("the run did not fail")?;
         let is_new = self.known.insert(way.clone());
         let found = finished.plan.faults.len();
         let mut failure = Failure {
@@ -70,17 +69,17 @@ impl<'a> Aftermath<'a> {
             write(&self.args.folder, &mut failure)?;
         }
         self.failures.push(failure);
-        Ok(self.failures.last().expect("it was just put there"))
+        Ok(self.failures.last().expect("a failure was just pushed"))
     }
 
-    /// The scene without the faults that it fails without.
+    /// Returns the run's configuration with all faults dropped that the failure does not need.
     fn shrunk(&self, scene: Scene, finished: &Finished, way: &str) -> (Scene, Option<Shrunk>) {
         let faults = &finished.plan.faults;
         if faults.is_empty() || self.args.runs == 0 {
             return (scene, None);
         }
         terminal::aside(&format!(
-            "seed {} fails: {way}; trying which of {} faults it needs, at most {} runs",
+            "seed {} failed: {way}; shrinking {} faults in at most {} runs",
             scene.seed,
             faults.len(),
             self.args.runs
@@ -121,7 +120,7 @@ impl<'a> Aftermath<'a> {
         fail
     }
 
-    /// Once more, for the events.
+    /// Reruns the failing configuration to collect its events for the report.
     fn run_again(&self, scene: &Scene, way: &str, failure: &mut Failure) -> anyhow::Result<()> {
         match watched(self.children, scene.clone(), None)? {
             (Ended::Finished(again), details) if again.failure().as_deref() == Some(way) => {
@@ -136,7 +135,7 @@ impl<'a> Aftermath<'a> {
     }
 }
 
-/// The sentence that a failure is about.
+/// Returns the description of the invariant that a failed run violated.
 #[must_use]
 pub fn promise(finished: &Finished) -> String {
     match &finished.violation {
@@ -145,10 +144,10 @@ pub fn promise(finished: &Finished) -> String {
     }
 }
 
-/// Runs a scene, and brings its events. They may be missing where the process died.
+/// Runs a configuration and returns its events too. They may be missing if the process crashed.
 ///
 /// # Errors
-/// There is no room for files.
+/// Fails if the temporary directory cannot be created or the events cannot be parsed.
 pub fn watched(
     children: &Children,
     scene: Scene,
@@ -159,15 +158,17 @@ pub fn watched(
     let args = OneArgs { scene, trace, evidence: None, details: Some(file.clone()) };
     let ended = children.run(&args, &Stop::default());
     let details = match fs::read(&file) {
-        Ok(bytes) => Some(serde_json::from_slice(&bytes).context("the events are no JSON")?),
+        Ok(bytes) => {
+            Some(serde_json::from_slice(&bytes).context("invalid JSON in the events file")?)
+        }
         Err(_) => None,
     };
     Ok((ended, details))
 }
 
-/// Writes what is known of a failure into the folder.
+/// Writes a failure's JSON report and HTML timeline to the directory.
 fn write(folder: &Path, failure: &mut Failure) -> anyhow::Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("{} can't be made", folder.display()))?;
+    fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
     let mut name = format!("seed-{}-{}", failure.finished.seed, failure.finished.profile);
     if let Some(mutant) = &failure.finished.mutant {
         name = format!("{name}-{mutant}");
@@ -176,9 +177,10 @@ fn write(folder: &Path, failure: &mut Failure) -> anyhow::Result<()> {
     let shown = failure.details.as_ref().map_or(&[][..], |details| &details.shown);
     let page = timeline::page(&failure.finished, shown, &failure.replay);
     failure.written = vec![json.clone(), html.clone()];
-    let text = serde_json::to_string_pretty(&failure).context("a failure is plain data")?;
+    let text =
+        serde_json::to_string_pretty(&failure).context("failed to serialize the failure report")?;
     for (path, text) in [(json, text), (html, page)] {
-        fs::write(&path, text).with_context(|| format!("{} can't be written", path.display()))?;
+        fs::write(&path, text).with_context(|| format!("failed to write {}", path.display()))?;
     }
     Ok(())
 }

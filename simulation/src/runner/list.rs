@@ -1,19 +1,19 @@
-//! `list`: what there is.
+//! The `list` command.
 
 use std::fmt::Write as _;
 
 use super::names::{self, Named};
 
-/// Profiles, kinds of faults, promises, deliberate bugs.
+/// Returns the list of profiles, fault kinds, checks and mutants as text.
 #[must_use]
 pub fn list() -> String {
     let mut text = String::new();
     let mutants = names::mutants().into_iter().map(|name| Named { name, about: "" }).collect();
     let tables: [(&str, Vec<Named>); 4] = [
         ("Profiles (--profile)", names::profiles()),
-        ("Kinds of faults", names::fault_kinds()),
-        ("Checks, with the promises that they hold us to", names::checks()),
-        ("Deliberate bugs (--mutant)", mutants),
+        ("Fault kinds", names::fault_kinds()),
+        ("Checks and their invariants", names::checks()),
+        ("Mutants: deliberate bugs (--mutant)", mutants),
     ];
     for (title, rows) in tables {
         let width = rows.iter().map(|row| row.name.len()).max().unwrap_or_default();

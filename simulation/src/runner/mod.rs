@@ -1,14 +1,13 @@
-//! Many runs, each in a process of its own: much of what a process has (task numbers, the seeds of
-//! hash tables) is counted from its start, so a second run in one process would not be the same as
-//! in a fresh one.
+//! Runs many seeds, each in its own process. Process-wide state (task IDs, hash table seeds)
+//! affects a run, so a second run in the same process would differ from one in a fresh process.
 //!
-//! * [`Scene`]: what decides a run; `one` is the run in its own process, `child` the other side
-//! * `parallel`: several children at a time
-//! * `batch`, `replay`, `twice`, `mutants`, `list`: the commands
-//! * `failed`: what is done about a failure, with `shrink`
-//! * `names`: what can be chosen on the command line
+//! * [`Scene`]: the inputs of a run; `one` runs in the child process, `child` in the parent
+//! * `parallel`: runs several child processes concurrently
+//! * `batch`, `replay`, `determinism`, `mutants`, `list`: the commands
+//! * `analysis`: failure analysis, which uses `shrink`
+//! * `names`: the names accepted on the command line
 //!
-//! What runs in these threads is the real world: real time, real files. Nothing of it is simulated.
+//! Nothing in this module is simulated: it uses real time, threads and files.
 
 mod batch;
 mod child;
@@ -41,15 +40,15 @@ pub use self::scene::{Scene, Variant};
 pub use self::shrink::{Shrunk, shrink};
 pub use self::twice::{DeterminismArgs, run as check_determinism};
 
-/// What came of a command.
+/// The result of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// As it should be.
+    /// All runs passed.
     Passed,
-    /// A promise was broken, or a run died.
+    /// A run violated an invariant or crashed, or a mutant was not detected.
     Failed,
 }
 
-/// The exit status of a process that can't run the simulation at all. It is that of a wrong command
-/// line as well.
+/// Exit status of a process that cannot run the simulation at all; also used for an invalid command
+/// line.
 pub const UNABLE: u8 = 2;

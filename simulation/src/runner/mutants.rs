@@ -1,8 +1,8 @@
-//! `mutants`: is each deliberate bug noticed? A seed that fails in the same way without the bug has
-//! noticed something else, and doesn't count.
+//! The `mutants` command: verifies that the checks detect each mutant (deliberate bug). A seed that
+//! fails in the same way without the mutant does not count as detecting it.
 //!
-//! Each bug is first replayed with its seed from `mutant-seeds.txt`. Any change to the code can
-//! change the run of a seed, so a bug that its seed no longer detects is searched for.
+//! Each mutant is first replayed with its seed from `mutant-seeds.txt`. Any code change can alter
+//! the run of a seed, so if that seed no longer detects the mutant, other seeds are searched.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,41 +21,41 @@ use super::scene::Variant;
 use super::{Verdict, terminal};
 use crate::report::Finished;
 
-/// One line for each bug: its name, and a seed that detects it with the bug's default profile.
+/// One line per mutant: its name, and a seed that detects it with the mutant's default profile.
 const KNOWN_SEEDS: &str = include_str!("../../mutant-seeds.txt");
 
-/// Which deliberate bugs, and how long they may stay unnoticed.
+/// Arguments of the `mutants` command.
 #[derive(Debug, Clone, Args)]
 pub struct MutantsArgs {
-    /// In how many seeds each must be noticed.
+    /// Maximum number of seeds to try for each mutant.
     #[arg(long, value_name = "NUMBER", default_value_t = 40)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: u64,
-    /// The first seed; the others follow.
+    /// First of the consecutive seeds to try.
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub first_seed: u64,
-    /// Which faults happen, and how often; without it, those that show each bug soonest.
+    /// Fault profile (default: the profile that detects each mutant soonest).
     #[arg(long, value_parser = profile_parser())]
     pub profile: Option<String>,
-    /// Only this one; may be repeated.
+    /// Test only this mutant; may be repeated.
     #[arg(long, value_name = "NAME", value_parser = mutant_parser())]
     pub mutant: Vec<String>,
     /// Search from the first seed, without replaying the known seeds. Implied by --profile.
     #[arg(long)]
     pub search: bool,
-    /// Write the known seeds, with those found by this run, to a file:
+    /// Write the known seeds, including newly found ones, to a file such as
     /// simulation/mutant-seeds.txt.
     #[arg(long, value_name = "FILE", conflicts_with = "profile")]
     pub save: Option<PathBuf>,
-    /// Their processes.
+    /// Limits for the child processes.
     #[command(flatten)]
     pub children: ChildArgs,
 }
 
-/// Looks for them.
+/// Finds a detecting seed for each mutant and prints the results.
 ///
 /// # Errors
-/// The simulation can't run at all.
+/// Fails if the simulation cannot be run.
 pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
     let children = Children::new(&args.children)?;
     let mut mutants = args.mutant.clone();
@@ -74,7 +74,7 @@ pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
             None => search(args, &children, mutant)?,
         };
         let Some(finished) = noticed else {
-            terminal::say(&format!("{mutant:width$}  NOT NOTICED in {seeds} seeds"));
+            terminal::say(&format!("{mutant:width$}  NOT DETECTED in {seeds} seeds"));
             verdict = Verdict::Failed;
             continue;
         };
@@ -83,7 +83,7 @@ pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
     }
     if let Some(path) = &args.save {
         std::fs::write(path, format_seeds(&known))
-            .with_context(|| format!("cannot write {}", path.display()))?;
+            .with_context(|| format!("failed to write {}", path.display()))?;
     } else if use_known && known != known_seeds() {
         terminal::say("note: some known seeds are outdated; update them with `make mutant-seeds`");
     }
@@ -92,7 +92,7 @@ pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
 
 fn noticed_by(finished: &Finished, seeds: u64) -> String {
     let way = finished.failure().unwrap_or_default();
-    format!("noticed after {seeds} seeds, by {way} (seed {})", finished.seed)
+    format!("detected after {seeds} seeds by {way} (seed {})", finished.seed)
 }
 
 fn known_seeds() -> BTreeMap<&'static str, u64> {
@@ -113,7 +113,7 @@ fn format_seeds(seeds: &BTreeMap<&str, u64>) -> String {
     text
 }
 
-/// Runs each bug with its known seed, and returns the runs that detected their bug.
+/// Runs each mutant with its known seed, and returns the runs that detected their mutant.
 fn replay<'a>(
     args: &MutantsArgs,
     children: &Children,
@@ -124,7 +124,7 @@ fn replay<'a>(
         .iter()
         .filter_map(|name| Some((name.as_str(), *known.get(name.as_str())?)))
         .collect();
-    // Bugs with the same profile and seed share the run without a bug.
+    // Mutants with the same profile and seed share one control run without a mutant.
     let key = |(name, seed): (&str, u64)| (names::profile_of(name), seed);
     let controls: BTreeMap<_, _> = jobs.iter().map(|job| (key(*job), OnceLock::new())).collect();
     let work = |(name, seed): (&'a str, u64), stop: &Stop| {
@@ -146,20 +146,21 @@ fn replay<'a>(
     noticed
 }
 
-/// What a seed says of a deliberate bug.
+/// The result of running one seed with a mutant.
 enum Trial {
-    /// It fails because of it.
+    /// The run fails because of the mutant.
     Noticed(Box<Finished>),
-    /// It passes, or fails in the same way without it.
+    /// The run passes, or fails in the same way without the mutant.
     Silent,
-    /// It was ended because nobody wants to know any more.
+    /// The run was canceled because its result is no longer needed.
     Stopped,
-    /// It can't be run.
+    /// The simulation cannot be run.
     Unable(String),
 }
 
 impl Trial {
-    /// Judges a run with the bug. `control` runs the same seed without it, if that is needed.
+    /// Classifies a run with the mutant. If it failed, `control` runs the same seed without the
+    /// mutant.
     fn judge(with: Ended, control: impl FnOnce() -> Ended) -> Self {
         match with {
             Ended::Finished(with) if with.failure().is_some() => Self::of(with, control()),
@@ -169,7 +170,7 @@ impl Trial {
         }
     }
 
-    /// Of a run that failed with the bug, and the same one without it.
+    /// Compares a run that failed with the mutant to the same run without it.
     fn of(with: Box<Finished>, without: Ended) -> Self {
         match without {
             Ended::Finished(without) if without.failure() == with.failure() => Self::Silent,
@@ -180,7 +181,7 @@ impl Trial {
     }
 }
 
-/// How many seeds were run, and the one that noticed.
+/// Returns the number of seeds tried and the run that detected the mutant, if any.
 fn search(
     args: &MutantsArgs,
     children: &Children,
@@ -215,7 +216,7 @@ fn search(
         if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
     match unable {
-        Some(why) => bail!("no run can be made: {why}"),
+        Some(why) => bail!("failed to run the simulation: {why}"),
         None => Ok((seeds, noticed)),
     }
 }

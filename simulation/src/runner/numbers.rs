@@ -1,4 +1,4 @@
-//! A set of numbers as it is written on a command line: `0-3,7`.
+//! A set of fault numbers in command-line notation: `0-3,7`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,38 +6,38 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// No plan has as many faults; a typing error must not cost all memory.
+/// Far more faults than any plan has; keeps a mistyped range from exhausting memory.
 const NUMBER_MAX: usize = 1_000_000;
 
-/// Numbers of faults, in order.
+/// A sorted set of fault numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Numbers(BTreeSet<usize>);
 
 impl Numbers {
-    /// Whether there are none.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many there are.
+    /// Returns the size of the set.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// All of them, in order.
+    /// Iterates over the numbers in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = usize> + '_ {
         self.0.iter().copied()
     }
 
-    /// All of them, in order.
+    /// Returns the numbers in ascending order.
     #[must_use]
     pub fn to_vec(&self) -> Vec<usize> {
         self.iter().collect()
     }
 
-    /// These and those.
+    /// Returns the union of this set and `more`.
     #[must_use]
     pub fn with(&self, more: impl IntoIterator<Item = usize>) -> Self {
         self.iter().chain(more).collect()
@@ -77,14 +77,16 @@ impl FromStr for Numbers {
     fn from_str(text: &str) -> Result<Self, String> {
         let number = |text: &str| {
             let number = text.trim().parse().ok().filter(|number| *number <= NUMBER_MAX);
-            number.ok_or_else(|| format!("`{text}` is no number of a fault: such as 0-3,7"))
+            number.ok_or_else(|| {
+                format!("invalid fault number `{text}`: expected a list such as 0-3,7")
+            })
         };
         let mut all = BTreeSet::new();
         for part in text.split(',').filter(|part| !part.trim().is_empty()) {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
             let (first, last): (usize, usize) = (number(first)?, number(last)?);
             if first > last {
-                return Err(format!("{first}-{last}: the smaller number comes first"));
+                return Err(format!("invalid range {first}-{last}: the start exceeds the end"));
             }
             all.extend(first..=last);
         }
@@ -99,10 +101,10 @@ mod tests {
     #[test]
     fn they_are_written_as_they_are_read() {
         for text in ["", "3", "3,4", "0-3,7", "1,3,5-9,11,12"] {
-            let numbers: Numbers = text.parse().expect("they are numbers");
+            let numbers: Numbers = text.parse().expect("the list is valid");
             assert_eq!(numbers.to_string(), text);
         }
-        let numbers: Numbers = "7, 1-3,2".parse().expect("they are numbers");
+        let numbers: Numbers = "7, 1-3,2".parse().expect("the list is valid");
         assert_eq!(numbers.to_vec(), [1, 2, 3, 7]);
         for text in ["a", "1-", "-1", "4-2", "1-999999999999"] {
             assert!(text.parse::<Numbers>().is_err(), "{text}");

@@ -1,4 +1,4 @@
-//! `one`: a run in the process of its own. Not for people: `replay` is.
+//! The internal `one` command: runs a seed in the child process. Users run `replay` instead.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -12,25 +12,25 @@ use super::scene::Scene;
 use super::{Verdict, orphan, terminal};
 use crate::report::Plan;
 
-/// What a process is to run, and what it writes.
+/// Arguments of the `one` command.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct OneArgs {
-    /// What decides the run.
+    /// The inputs of the run.
     #[command(flatten)]
     pub scene: Scene,
-    /// Everything that happens goes there, one JSON object on each line.
+    /// Write all events to this file, one JSON object per line.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
-    /// What the checks are given goes there, as JSON.
+    /// Write the input of the checks to this file, as JSON.
     #[arg(long, value_name = "FILE")]
     pub evidence: Option<PathBuf>,
-    /// What a report needs of the events goes there, as JSON.
+    /// Write the events needed for a report to this file, as JSON.
     #[arg(long, value_name = "FILE")]
     pub details: Option<PathBuf>,
 }
 
 impl OneArgs {
-    /// As it is written on a command line.
+    /// Returns the equivalent command-line arguments.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let mut words = self.scene.arguments();
@@ -45,24 +45,25 @@ impl OneArgs {
     }
 }
 
-/// What a run says before it begins.
+/// The line that a child process prints before its faults begin.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Announced {
-    /// What the seed has decided.
+    /// The fault plan derived from the seed.
     pub plan: Plan,
 }
 
-/// Says what the seed has decided, before it happens: whoever waits then knows which faults there
-/// are, even if this process dies of them.
+/// Prints the plan before the faults begin, so that the parent knows them even if this process
+/// crashes.
 pub fn announce(plan: &Plan) {
     let line = serde_json::to_string(&Announced { plan: plan.clone() });
-    terminal::say(&line.expect("a plan is plain data"));
+    terminal::say(&line.expect("a plan always serializes"));
 }
 
-/// Runs it here. The outcome is in what is printed: a broken promise is a success of this process.
+/// Runs the seed in this process and prints its result. An invariant violation is part of that
+/// result and does not make this process fail.
 ///
 /// # Errors
-/// The run can't be made, or a file can't be written.
+/// Fails if the run cannot be started or a file cannot be written.
 pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
     orphan::end_with_parent();
     let (finished, details) = crate::run::one(args)?;
@@ -72,8 +73,8 @@ pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
             serde_json::to_writer(&mut file, &details)?;
             Ok(file.flush()?)
         };
-        write().with_context(|| format!("{} can't be written", path.display()))?;
+        write().with_context(|| format!("failed to write {}", path.display()))?;
     }
-    terminal::say(&serde_json::to_string(&finished).context("the outcome is no JSON")?);
+    terminal::say(&serde_json::to_string(&finished).context("failed to serialize the result")?);
     Ok(Verdict::Passed)
 }

@@ -1,15 +1,14 @@
-//! A run whose parent is gone: nobody hears what it says, so it must not go on, least of all if it
-//! hangs.
+//! Kills a child process when its parent exits, so that a hung run does not continue as an orphan.
 
-/// From now on, this process ends with the thread that started it.
+/// Makes the kernel kill this process when the thread that spawned it exits.
 #[cfg(target_os = "linux")]
 pub fn end_with_parent() {
-    // SAFETY: this sets a number of the kernel's for this process, and touches no memory.
-    #[expect(unsafe_code, reason = "libc has no safe function for it")]
+    // SAFETY: this call only sets a kernel attribute of the process and accesses no memory.
+    #[expect(unsafe_code, reason = "libc has no safe wrapper for prctl")]
     let done = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
-    assert_eq!(done, 0, "SIGKILL is a signal");
+    assert_eq!(done, 0, "SIGKILL is a valid signal");
 }
 
-/// Elsewhere it runs to its end.
+/// Does nothing: on other systems, an orphaned run continues to its end.
 #[cfg(not(target_os = "linux"))]
 pub fn end_with_parent() {}

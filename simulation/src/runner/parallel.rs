@@ -1,4 +1,4 @@
-//! Several things at a time, each in a thread that mostly waits for a process.
+//! Runs jobs concurrently on worker threads, each of which mostly waits for a child process.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,37 +7,37 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-/// Whether what is under way is still wanted.
+/// A cancellation flag for running jobs.
 #[derive(Debug, Default)]
 pub struct Stop(AtomicBool);
 
 impl Stop {
-    /// It isn't any more.
+    /// Requests cancellation.
     pub fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it isn't.
+    /// Whether cancellation was requested.
     #[must_use]
     pub fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// What whoever waits is told.
+/// An event passed to the callback of [`in_parallel`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Heard<T> {
-    /// One is done.
+    /// A job has completed.
     Done(T),
-    /// Some time has passed without that.
+    /// No job has completed within the tick interval.
     Tick,
 }
 
-/// How often one hears something, at least.
+/// Maximum time between two calls of the event callback.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Does all jobs, at most so many at a time. What comes of them is heard in the order in which they
-/// end, on this thread; a break ends what is under way.
+/// Runs all jobs with limited concurrency. The callback receives their results on this thread, in
+/// order of completion; returning `Break` cancels the running jobs.
 pub fn in_parallel<J: Send, T: Send>(
     at_a_time: usize,
     jobs: impl Iterator<Item = J> + Send,
@@ -69,7 +69,7 @@ pub fn in_parallel<J: Send, T: Send>(
             };
             if hear(heard).is_break() {
                 stop.set();
-                // Whoever wants to tell something now learns that nobody listens.
+                // Dropping the receiver unblocks workers that are sending a result.
                 drop(results);
                 break;
             }

@@ -1,4 +1,4 @@
-//! How far a batch is: a line that is replaced, or a line now and then where none can be.
+//! Batch progress: a line that is updated in place on a terminal, or periodic lines otherwise.
 
 use std::time::Duration;
 
@@ -6,21 +6,21 @@ use super::clock::Stopwatch;
 use super::terminal;
 use crate::report::Totals;
 
-/// How often a line is replaced.
+/// Interval between updates of the progress line on a terminal.
 const REPLACE_EVERY: Duration = Duration::from_millis(250);
-/// How often there is a new line where none can be replaced.
+/// Interval between progress lines when stderr is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
-/// How many seeds there are.
+/// The limit on the size of a batch.
 #[derive(Debug, Clone, Copy)]
 pub enum Amount {
-    /// So many.
+    /// A fixed number of seeds.
     Seeds(u64),
-    /// As many as fit into this time.
+    /// As many seeds as start within this time.
     Time(Duration),
 }
 
-/// Shows how far a batch is.
+/// Prints the progress of a batch.
 #[derive(Debug)]
 pub struct Progress {
     amount: Amount,
@@ -30,20 +30,20 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Nothing is done yet.
+    /// Starts tracking a batch.
     #[must_use]
     pub fn new(amount: Amount) -> Self {
         let replaces = terminal::is_terminal();
         Self { amount, watch: Stopwatch::start(), shown: Duration::ZERO, replaces }
     }
 
-    /// Time since the beginning.
+    /// Returns the time since the batch started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.watch.elapsed()
     }
 
-    /// Shows it, if it is time for that.
+    /// Prints the progress if the update interval has elapsed.
     pub fn show(&mut self, totals: &Totals) {
         let now = self.elapsed();
         let every = if self.replaces { REPLACE_EVERY } else { LINE_EVERY };
@@ -59,7 +59,7 @@ impl Progress {
         }
     }
 
-    /// Nothing more is shown.
+    /// Clears the progress line.
     pub fn end(&self) {
         if self.replaces {
             terminal::in_place("");

@@ -1,4 +1,4 @@
-//! `replay`: one seed again, exactly as it was.
+//! The `replay` command: reruns one seed exactly.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,41 +12,41 @@ use super::scene::Scene;
 use super::{Verdict, terminal};
 use crate::report::{Details, Failure, Finished, timeline};
 
-/// One seed.
+/// Arguments of the `replay` command.
 #[derive(Debug, Clone, Args)]
 pub struct ReplayArgs {
-    /// What decides the run.
+    /// The inputs of the run.
     #[command(flatten)]
     pub scene: Scene,
-    /// Everything that happens goes there, one JSON object on each line.
+    /// Write all events to this file, one JSON object per line.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
-    /// A page that shows the run goes there: nodes, leaders, faults, clients. For a browser.
+    /// Write an HTML timeline of the nodes, leaders, faults and clients to this file.
     #[arg(long, value_name = "FILE")]
     pub timeline: Option<PathBuf>,
-    /// Real seconds after which the run is ended, and has failed.
+    /// Wall-clock timeout for the run, in seconds; a run that exceeds it fails.
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub seed_timeout: u64,
 }
 
-/// Runs it.
+/// Replays the seed and reports its result.
 ///
 /// # Errors
-/// The simulation can't run at all, or a file can't be written.
+/// Fails if the simulation cannot be run or a file cannot be written.
 pub fn run(args: &ReplayArgs) -> anyhow::Result<Verdict> {
     let seed_timeout = args.seed_timeout;
     let children = Children::new(&ChildArgs { jobs: None, seed_timeout })?;
     let (finished, details) = match watched(&children, args.scene.clone(), args.trace.clone())? {
         (Ended::Finished(finished), details) => (*finished, details),
-        (Ended::Unable(why), _) => bail!("the run can't be made: {why}"),
-        (Ended::Stopped, _) => bail!("the run was stopped"),
+        (Ended::Unable(why), _) => bail!("failed to run the simulation: {why}"),
+        (Ended::Stopped, _) => bail!("the run was canceled"),
     };
     let replay = args.scene.replay_command();
     if let Some(path) = &args.timeline {
         let shown = details.as_ref().map_or(&[][..], |details| &details.shown);
         fs::write(path, timeline::page(&finished, shown, &replay))
-            .with_context(|| format!("{} can't be written", path.display()))?;
+            .with_context(|| format!("failed to write {}", path.display()))?;
     }
     tell(args, finished, details, replay)
 }

@@ -1,4 +1,4 @@
-//! What decides a run: the seed, and what is given besides.
+//! The inputs that determine a run: the seed and the accompanying flags.
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
@@ -6,26 +6,26 @@ use serde::{Deserialize, Serialize};
 use super::names::{mutant_parser, profile_parser};
 use super::numbers::Numbers;
 
-/// What the runs of a batch have in common.
+/// The settings shared by all runs of a batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct Variant {
-    /// Which faults happen, and how often.
+    /// Profile that selects the faults, their rate and the workloads.
     #[arg(long, default_value = "default", value_parser = profile_parser())]
     pub profile: String,
-    /// How many nodes found the cluster: 3, 5 or 7. By default the seed decides.
+    /// Initial number of nodes: 3, 5 or 7 (default: chosen by the seed).
     #[arg(long, value_parser = parse_nodes)]
     pub nodes: Option<u32>,
-    /// A deliberate bug to arm.
+    /// Mutant (deliberate bug) to enable.
     #[arg(long, value_name = "NAME", value_parser = mutant_parser())]
     pub mutant: Option<String>,
-    /// How long faults and clients go on, in simulated milliseconds, where it is not the usual
-    /// time.
+    /// Duration of the client workload and fault injection, in simulated milliseconds (default:
+    /// depends on the profile).
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     pub duration_ms: Option<u64>,
 }
 
 impl Variant {
-    /// One of the runs.
+    /// Returns the configuration for one seed of the batch.
     #[must_use]
     pub fn scene(&self, seed: u64) -> Scene {
         Scene {
@@ -39,33 +39,33 @@ impl Variant {
     }
 }
 
-/// What decides a run: two with the same scene are the same, event for event.
+/// The inputs that determine a run: equal configurations produce identical events.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 pub struct Scene {
-    /// The seed.
+    /// Seed of the run.
     #[arg(long, value_name = "NUMBER")]
     pub seed: u64,
-    /// Which faults happen, and how often.
+    /// Profile that selects the faults, their rate and the workloads.
     #[arg(long, default_value = "default", value_parser = profile_parser())]
     pub profile: String,
-    /// How many nodes found the cluster: 3, 5 or 7. By default the seed decides.
+    /// Initial number of nodes: 3, 5 or 7 (default: chosen by the seed).
     #[arg(long, value_parser = parse_nodes)]
     pub nodes: Option<u32>,
-    /// Faults of the plan that are left out, by number, such as 0-3,7.
+    /// Numbers of the planned faults to skip, such as 0-3,7.
     #[arg(long, value_name = "NUMBERS", default_value = "", hide_default_value = true)]
     pub drop: Numbers,
-    /// A deliberate bug to arm.
+    /// Mutant (deliberate bug) to enable.
     #[arg(long, value_name = "NAME", value_parser = mutant_parser())]
     pub mutant: Option<String>,
-    /// How long faults and clients go on, in simulated milliseconds, where it is not the usual
-    /// time.
+    /// Duration of the client workload and fault injection, in simulated milliseconds (default:
+    /// depends on the profile).
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     pub duration_ms: Option<u64>,
 }
 
 impl Scene {
-    /// As it is written on a command line. What the seed decides is not written: given, it could
-    /// be another run.
+    /// Returns the equivalent command-line arguments. Values that the seed chooses are omitted,
+    /// because passing them explicitly could change the run.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let mut words = Vec::new();
@@ -87,7 +87,7 @@ impl Scene {
         words
     }
 
-    /// The command that runs it again. No word of it needs quotes.
+    /// Returns the command that replays this run. None of its arguments needs shell quoting.
     #[must_use]
     pub fn replay_command(&self) -> String {
         format!("kontiki sim replay {}", self.arguments().join(" "))
@@ -99,6 +99,6 @@ fn parse_nodes(text: &str) -> Result<u32, String> {
         "3" => Ok(3),
         "5" => Ok(5),
         "7" => Ok(7),
-        _ => Err("clusters of 3, 5 and 7 nodes are simulated".to_owned()),
+        _ => Err("expected 3, 5 or 7 nodes".to_owned()),
     }
 }

@@ -1,30 +1,30 @@
-//! A folder for files that only this program needs, removed in the end.
+//! A temporary directory for the runner's internal files.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Context as _;
 
-/// The folder.
+/// A temporary directory that is removed on drop.
 #[derive(Debug)]
 pub struct Scratch(PathBuf);
 
 impl Scratch {
-    /// An empty one.
+    /// Creates an empty directory.
     ///
     /// # Errors
-    /// It can't be made.
+    /// Fails if the directory cannot be created.
     pub fn new() -> anyhow::Result<Self> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("kontiki-sim-{}-{count}", std::process::id());
         let folder = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&folder)
-            .with_context(|| format!("{} can't be made", folder.display()))?;
+            .with_context(|| format!("failed to create {}", folder.display()))?;
         Ok(Self(folder))
     }
 
-    /// A file in it.
+    /// Returns the path of a file in the directory.
     #[must_use]
     pub fn file(&self, name: impl AsRef<Path>) -> PathBuf {
         self.0.join(name)
@@ -33,7 +33,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // What stays behind is in the folder for such things.
+        // Errors are ignored: leftovers are in the system's temporary directory.
         let _stays = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -1,25 +1,26 @@
-//! Which faults are needed for a failure: the others are left out, as long as it still fails.
+//! Shrinks a failure to the faults that cause it, by dropping faults as long as the run still
+//! fails.
 //!
 //! This is delta debugging (Zeller, Hildebrandt: Simplifying and Isolating Failure-Inducing Input,
-//! 2002), with several trials at a time.
+//! 2002), with several trials in parallel.
 
 use std::collections::BTreeSet;
 
-/// What is left.
+/// The result of shrinking.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shrunk {
-    /// The faults that are needed, by number.
+    /// Numbers of the faults that the failure needs.
     pub kept: Vec<usize>,
-    /// How many trials that took.
+    /// Number of trials that were run.
     pub trials: usize,
-    /// No single one of them can be left out. Otherwise there were no more trials to make.
+    /// Whether no single remaining fault can be dropped; false if the trial budget ran out first.
     pub is_minimal: bool,
 }
 
 /// Finds a short list of faults that still fails.
 ///
-/// `guesses` are tried first. `fails` is given at most `at_a_time` lists, and says of each whether
-/// it fails as the whole does; it is asked for at most `budget` lists in total.
+/// `guesses` are tried first. `fails` receives at most `at_a_time` lists per call, and returns for
+/// each whether it reproduces the original failure. It receives at most `budget` lists in total.
 pub fn shrink(
     all: &[usize],
     guesses: Vec<Vec<usize>>,
@@ -52,11 +53,11 @@ pub fn shrink(
     Shrunk { kept, trials: trials.made, is_minimal }
 }
 
-/// The list without its first part, without its second part, and so on.
+/// Splits the list into `parts` chunks and returns, for each chunk, the list without it.
 fn without_each_part(list: &[usize], parts: usize) -> Vec<Vec<usize>> {
     let bound = |part: usize| part * list.len() / parts;
     let rest = |part: usize| [&list[..bound(part)], &list[bound(part + 1)..]].concat();
-    // Later faults are needed less often than earlier ones.
+    // Drop later faults first: they are needed less often than earlier ones.
     (0..parts).rev().map(rest).collect()
 }
 
@@ -67,7 +68,7 @@ enum Found {
 }
 
 struct Trials<F> {
-    /// Lists that don't fail.
+    /// Fault lists that are known not to fail.
     known: BTreeSet<Vec<usize>>,
     made: usize,
     at_a_time: usize,
@@ -85,7 +86,7 @@ impl<F: FnMut(&[Vec<usize>]) -> Vec<bool>> Trials<F> {
             }
             self.made += group.len();
             let answers = (self.fails)(group);
-            assert_eq!(answers.len(), group.len(), "each list has its answer");
+            assert_eq!(answers.len(), group.len(), "there is one result per list");
             if let Some(place) = answers.iter().position(|fails| *fails) {
                 return Found::Fails(group[place].clone());
             }

@@ -32,7 +32,7 @@ fn few_needed_faults_need_few_trials() {
 fn a_good_guess_saves_trials() {
     let guesses = vec![Vec::new(), vec![3]];
     let shrunk = shrink(&all(), guesses, 1, 60, needs(&[3]));
-    // The two guesses; that none fails is known already.
+    // Only the two guesses are run: the empty list is then known not to fail.
     assert_eq!(shrunk, Shrunk { kept: vec![3], trials: 2, is_minimal: true });
     let shrunk = shrink(&all(), vec![Vec::new()], 4, 60, needs(&[]));
     assert_eq!(shrunk, Shrunk { kept: Vec::new(), trials: 1, is_minimal: true });
@@ -43,12 +43,12 @@ fn there_are_no_more_trials_than_allowed_and_what_is_left_still_fails() {
     for budget in 0..30 {
         let mut asked = 0;
         let fails = |lists: &[Vec<usize>]| {
-            assert!(lists.len() <= 4, "{} at a time", lists.len());
+            assert!(lists.len() <= 4, "{} lists in one call", lists.len());
             asked += lists.len();
             needs(&[2, 21, 38])(lists)
         };
         let shrunk = shrink(&all(), vec![Vec::new()], 4, budget, fails);
-        assert!(asked <= budget, "{asked} trials of {budget}");
+        assert!(asked <= budget, "{asked} trials with a budget of {budget}");
         assert_eq!(asked, shrunk.trials);
         assert!(!shrunk.is_minimal);
         assert!([2, 21, 38].iter().all(|needed| shrunk.kept.contains(needed)));
@@ -57,7 +57,7 @@ fn there_are_no_more_trials_than_allowed_and_what_is_left_still_fails() {
 
 #[test]
 fn no_single_one_that_is_left_can_be_left_out() {
-    // Any two that are next to each other.
+    // Any two adjacent faults cause the failure.
     let fails = |lists: &[Vec<usize>]| -> Vec<bool> {
         let pair = |list: &Vec<usize>| list.windows(2).any(|two| two[0] + 1 == two[1]);
         lists.iter().map(pair).collect()

@@ -1,5 +1,5 @@
-//! `check-determinism`: each seed twice, in two processes; everything that happens must be the
-//! same.
+//! The `check-determinism` command: runs each seed twice, in separate processes, and requires
+//! identical events.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Lines};
@@ -17,38 +17,38 @@ use super::scratch::Scratch;
 use super::{Verdict, clock, terminal};
 use crate::report::Finished;
 
-/// Which seeds.
+/// Arguments of the `check-determinism` command.
 #[derive(Debug, Clone, Args)]
 pub struct DeterminismArgs {
-    /// How many seeds.
+    /// Number of seeds to run.
     #[arg(long, value_name = "NUMBER", default_value_t = 20)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: u64,
-    /// The first seed; the others follow. By default fresh ones.
+    /// First of the consecutive seeds to run (default: a random seed).
     #[arg(long, value_name = "NUMBER")]
     pub first_seed: Option<u64>,
-    /// What the runs have in common.
+    /// Settings shared by all runs.
     #[command(flatten)]
     pub variant: Variant,
-    /// Their processes.
+    /// Limits for the child processes.
     #[command(flatten)]
     pub children: ChildArgs,
 }
 
-/// How often both are run again to find the place where they differ.
+/// Number of times a pair of runs is repeated to locate their first difference.
 const TRIES: usize = 3;
-/// Letters of a line that are shown.
+/// Number of characters shown from each differing trace line.
 const LETTERS: usize = 300;
 
-/// Compares them.
+/// Runs each seed twice and compares the results.
 ///
 /// # Errors
-/// The simulation can't run at all.
+/// Fails if the simulation cannot be run.
 pub fn run(args: &DeterminismArgs) -> anyhow::Result<Verdict> {
     let children = Children::new(&args.children)?;
     let first = args.first_seed.unwrap_or_else(clock::fresh_seed);
     terminal::aside(&format!(
-        "profile {}, {} seeds from {first}",
+        "profile {}, {} seeds starting at {first}",
         args.variant.profile, args.seeds
     ));
     let seeds = (0..args.seeds).map(|count| first.wrapping_add(count));
@@ -76,18 +76,19 @@ pub fn run(args: &DeterminismArgs) -> anyhow::Result<Verdict> {
         ControlFlow::Continue(())
     });
     if let Some(why) = unable {
-        bail!("no run can be made: {why}");
+        bail!("failed to run the simulation: {why}");
     }
     let Some(scene) = different else {
-        terminal::say(&format!("{same} seeds, each run twice: the same {events} events"));
+        terminal::say(&format!("{same} seeds ran twice with identical results ({events} events)"));
         return Ok(Verdict::Passed);
     };
-    terminal::say(&format!("seed {} is not the same twice", scene.seed));
+    terminal::say(&format!("seed {} is not deterministic", scene.seed));
     terminal::say(&where_they_differ(&children, &scene)?);
     Ok(Verdict::Failed)
 }
 
-/// What must be equal. The words of a process that died may hold addresses of memory.
+/// Returns the fields that must be equal in both runs. The crash message is excluded because it may
+/// contain memory addresses.
 fn what_decides(finished: &Finished) -> (u64, u64, u64, &Option<crate::check::Violation>, bool) {
     let Finished { hash, events, simulated_ms, violation, died, .. } = finished;
     (*hash, *events, *simulated_ms, violation, died.is_some())
@@ -103,16 +104,17 @@ fn where_they_differ(children: &Children, scene: &Scene) -> anyhow::Result<Strin
             let _how = children.run(&args, &Stop::default());
         }
         if let Some((number, one, other)) = first_difference(&files[0], &files[1])? {
-            return Ok(format!("line {number} of their traces:\n  {one}\n  {other}"));
+            return Ok(format!("the traces first differ at line {number}:\n  {one}\n  {other}"));
         }
     }
-    Ok(format!("run {TRIES} times again with traces, it is the same each time"))
+    Ok(format!("the difference did not recur in {TRIES} traced reruns"))
 }
 
-/// The first line in which two files differ, from 1, with both.
+/// Returns the number (from 1) and both versions of the first line in which two files differ.
 fn first_difference(one: &Path, other: &Path) -> anyhow::Result<Option<(u64, String, String)>> {
     let open = |path: &Path| {
-        let file = File::open(path).with_context(|| format!("no trace {}", path.display()))?;
+        let file =
+            File::open(path).with_context(|| format!("failed to open trace {}", path.display()))?;
         anyhow::Ok(BufReader::new(file).lines())
     };
     let (mut one, mut other) = (open(one)?, open(other)?);
@@ -124,7 +126,7 @@ fn first_difference(one: &Path, other: &Path) -> anyhow::Result<Option<(u64, Str
         }
         if lines.0 != lines.1 {
             let shown = |line: Option<String>| -> String {
-                let line = line.unwrap_or_else(|| "(it has ended)".to_owned());
+                let line = line.unwrap_or_else(|| "(end of trace)".to_owned());
                 line.chars().take(LETTERS).collect()
             };
             return Ok(Some((number, shown(lines.0), shown(lines.1))));
@@ -138,20 +140,20 @@ mod tests {
     use super::*;
 
     fn difference(one: &str, other: &str) -> Option<(u64, String, String)> {
-        let scratch = Scratch::new().expect("there is room");
+        let scratch = Scratch::new().expect("the temporary directory is writable");
         let (a, b) = (scratch.file("a"), scratch.file("b"));
-        std::fs::write(&a, one).expect("there is room");
-        std::fs::write(&b, other).expect("there is room");
-        first_difference(&a, &b).expect("both are there")
+        std::fs::write(&a, one).expect("the file is writable");
+        std::fs::write(&b, other).expect("the file is writable");
+        first_difference(&a, &b).expect("both files exist")
     }
 
     #[test]
     fn the_first_difference_is_found() {
         assert_eq!(difference("a\nb\n", "a\nb\n"), None);
-        let found = difference("a\nb\nc\n", "a\nx\nc\n").expect("they differ");
+        let found = difference("a\nb\nc\n", "a\nx\nc\n").expect("the files differ");
         assert_eq!(found, (2, "b".to_owned(), "x".to_owned()));
-        let found = difference("a\n", "a\nb\n").expect("they differ");
-        assert_eq!(found, (2, "(it has ended)".to_owned(), "b".to_owned()));
+        let found = difference("a\n", "a\nb\n").expect("the files differ");
+        assert_eq!(found, (2, "(end of trace)".to_owned(), "b".to_owned()));
     }
 
     #[test]

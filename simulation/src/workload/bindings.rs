@@ -1,5 +1,5 @@
-//! Bindings that come and go, each of them once, while messages are published to them through one
-//! node or another. Everything is asked once: what is not answered may be done at any time.
+//! Creates and deletes bindings, each once, while messages are published to them through random
+//! nodes. Binding requests are not retried: one without a response may take effect at any time.
 
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use kontiki_checks::routes;
 use super::{Context, record};
 use crate::history::{Answer, Bound, Call, RecordName};
 
-/// Each number has its time, so that who binds and who publishes mean the same without a word.
+/// Duration of a round. The binder and the publisher both derive the round from the clock, so they
+/// agree on the current bindings without communicating.
 const TURN_MS: u64 = 2_000;
 
-/// The number whose time it is.
+/// Returns the number of the current round.
 fn number(context: &Context) -> u64 {
     context.trace.now() / TURN_MS
 }
@@ -32,7 +33,7 @@ fn binding(bound: &Bound) -> v1::Binding {
     }
 }
 
-/// Binds when the time of a number comes, and takes that back when it is over; now and then later.
+/// Creates each round's bindings when the round begins, and deletes most of them after it ends.
 pub(super) async fn bind(mut context: Context) {
     let mut bound: Vec<(u64, Bound)> = Vec::new();
     let mut last = 0;
@@ -79,7 +80,7 @@ async fn change(context: &mut Context, bound: Bound, binds: bool) {
     context.op(call, work).await;
 }
 
-/// Publishes what the bindings of now, of a moment ago and of soon lead on.
+/// Publishes messages that match the bindings of the current, the next or a recent round.
 pub(super) async fn publish(mut context: Context) {
     let mut count = 0;
     while !context.stopped() {

@@ -1,4 +1,4 @@
-//! Makes, changes, looks at and deletes topics.
+//! Creates, alters, describes and deletes topics.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::history::{Answer, Call};
 pub(super) async fn run(mut context: Context) {
     while !context.stopped() {
         let names = &context.topics.churned;
-        let topic = names.choose(&mut context.rng).expect("there are some").clone();
+        let topic = names.choose(&mut context.rng).expect("the list is not empty").clone();
         let kept = context.rng.random_range(60_000..10_000_000_u64);
         let settings = BTreeMap::from([("retention_ms".to_owned(), kept.to_string())]);
         let partitions = context.rng.random_range(1..4);
@@ -54,7 +54,8 @@ pub(super) async fn ask(client: &Client, call: Call) -> Result<Answer, Error> {
             let found = admin.describe_topic(v1::DescribeTopicRequest { topic }).await?;
             Ok(Answer::Topic {
                 id: found.topic_id,
-                partitions: u32::try_from(found.partitions.len()).expect("there are a few"),
+                partitions: u32::try_from(found.partitions.len())
+                    .expect("the partition count fits in u32"),
                 settings: found.settings.into_iter().collect(),
             })
         }
@@ -81,6 +82,6 @@ pub(super) async fn ask(client: &Client, call: Call) -> Result<Answer, Error> {
         | Call::Amqp(_)
         | Call::Ledger(_)
         | Call::Group { .. }
-        | Call::DeleteRecords { .. } => unreachable!("these are not about topics"),
+        | Call::DeleteRecords { .. } => unreachable!("not a topic administration call"),
     }
 }

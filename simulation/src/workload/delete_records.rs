@@ -1,4 +1,4 @@
-//! Deletes records of one topic, up to an offset that it has seen.
+//! Deletes the records of one topic up to an offset near its observed end.
 
 use kontiki_client::{Client, Error, v1};
 use rand::Rng as _;
@@ -32,9 +32,9 @@ async fn delete(client: &Client, at: &Part, before: u64) -> Result<Answer, Error
     };
     let request = v1::DeleteRecordsRequest { targets: vec![target] };
     let mut response = client.admin().delete_records(request).await?;
-    let result = response.results.pop().expect("one was asked for");
+    let result = response.results.pop().expect("one result per requested partition");
     match result.error {
-        // The client may have asked before, without an answer: a failure says nothing of that.
+        // An earlier attempt by the client may have succeeded, so the outcome is unknown.
         Some(error) => {
             let mut error = Error::from(error);
             error.kind = v1::ErrorKind::Unknown;

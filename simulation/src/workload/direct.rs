@@ -1,5 +1,5 @@
-//! Calls to one node, made once: through which it went, and what became of the attempt, is known
-//! then. The shipped client asks one node after the other, and again.
+//! Single-attempt requests to a specific node, for workloads that must know which node handled a
+//! request and how the attempt ended. The production client retries on other nodes instead.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -15,12 +15,12 @@ use tonic::{Response, Status};
 
 use crate::cluster::{CLIENT_PORT, Connector, Traced, host};
 
-/// How long a node may take.
+/// Timeout for a request to a node.
 pub(super) const PATIENCE: Duration = Duration::from_secs(4);
-/// How long a connection may take, and a ping on it.
+/// Timeout for connecting; also the keepalive interval and timeout.
 const CONNECT: Duration = Duration::from_millis(500);
 
-/// The nodes that founded the cluster, one by one.
+/// A client for sending requests to individual initial nodes of the cluster.
 pub struct Direct {
     connector: Connector,
     nodes: u32,
@@ -28,55 +28,56 @@ pub struct Direct {
 }
 
 impl Direct {
-    /// Over these connections, to so many nodes.
+    /// Creates a client for the nodes with IDs 1 to `nodes`.
     #[must_use]
     pub fn new(connector: Connector, nodes: u32) -> Self {
         Self { connector, nodes, channels: Mutex::default() }
     }
 
-    /// Any of the nodes, whether it is there or not.
+    /// Returns a random node, which may be down.
     pub(super) fn any(&self, rng: &mut SmallRng) -> u32 {
         rng.random_range(1..=self.nodes)
     }
 
-    /// All of them.
+    /// Returns the IDs of all initial nodes.
     pub(super) fn all(&self) -> impl Iterator<Item = u32> + use<> {
         1..=self.nodes
     }
 
     fn channels(&self) -> std::sync::MutexGuard<'_, BTreeMap<u32, Channel>> {
-        self.channels.lock().expect("nothing panics under this lock")
+        self.channels.lock().expect("no code panics while holding this lock")
     }
 
-    /// A connection to a node.
+    /// Returns the cached channel to a node, connecting if there is none.
     pub(super) async fn channel(&self, node: u32) -> Result<Channel, Error> {
         if let Some(channel) = self.channels().get(&node) {
             return Ok(channel.clone());
         }
         let address = format!("http://{}:{CLIENT_PORT}", host(node));
         let endpoint = Endpoint::from_shared(address)
-            .expect("addresses of nodes are host:port")
+            .expect("node addresses are valid host:port pairs")
             .connect_timeout(CONNECT)
             .http2_keep_alive_interval(CONNECT)
             .keep_alive_timeout(CONNECT)
             .keep_alive_while_idle(true);
         let connected = timeout(CONNECT, self.connector.at_once(&endpoint)).await;
         let Ok(Ok(channel)) = connected else {
-            return Err(failure(v1::ErrorKind::Unavailable, "it can't be reached"));
+            return Err(failure(v1::ErrorKind::Unavailable, "node is unreachable"));
         };
         self.channels().insert(node, channel.clone());
         Ok(channel)
     }
 
-    /// A bare connection to a port of a node.
+    /// Opens a plain TCP connection to a port of a node.
     pub(super) async fn stream(&self, node: u32, port: u16) -> std::io::Result<Traced> {
         timeout(CONNECT, self.connector.stream(&format!("{}:{port}", host(node)))).await?
     }
 
-    /// One call to a node.
+    /// Sends one request to a node, without retries.
     ///
     /// # Errors
-    /// What the node says; or that nobody knows.
+    /// Returns the node's error, `Unavailable` if connecting fails, or `Unknown` if no response
+    /// arrives.
     pub async fn call<A>(
         &self,
         node: u32,
@@ -86,13 +87,13 @@ impl Direct {
         let error = match timeout(PATIENCE, work(channel)).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status)) => self::error(&status),
-            Err(_) => failure(v1::ErrorKind::Unknown, "no answer in time"),
+            Err(_) => failure(v1::ErrorKind::Unknown, "request timed out"),
         };
         self.broke(node, &error);
         Err(error)
     }
 
-    /// What is known of a connection after a failure: one that may be dead is made anew.
+    /// Drops the cached channel to a node if the error suggests that its connection is dead.
     pub(super) fn broke(&self, node: u32, error: &Error) {
         if error.kind == v1::ErrorKind::Unknown && error.code == 0 {
             self.channels().remove(&node);
@@ -100,7 +101,8 @@ impl Direct {
     }
 }
 
-/// What a node said with a status. Where it said nothing, nobody knows what became of it.
+/// Converts a gRPC status to a client error. Without error details from the node, the outcome is
+/// unknown.
 pub(super) fn error(status: &Status) -> Error {
     let said = details::error(status).map(Error::from);
     said.unwrap_or_else(|| failure(v1::ErrorKind::Unknown, status.message()))

@@ -1,5 +1,5 @@
-//! Writes through every node and reads from every node at once, with little patience: a node that
-//! still serves what another one has changed meanwhile is found out.
+//! Writes and reads through all nodes concurrently, with short timeouts, to detect a node that
+//! serves stale data after another node has accepted a write.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -20,17 +20,17 @@ use super::direct::failure;
 use super::{Context, record};
 use crate::history::{Answer, Call, Part, Producer, RecordName};
 
-/// How long a node may take.
+/// Timeout for a request to a node.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// Pauses between two operations of one node, from and to.
+/// Minimum and maximum pause between two operations on the same node.
 const PAUSE_MS: (u64, u64) = (5, 40);
 
-/// One partition, so that each write matters to each read.
+/// Returns the single partition that these clients use, so that every write affects every read.
 pub(super) fn part(context: &Context) -> Part {
     Part { topic: context.topics.stable[0].0.clone(), partition: 0 }
 }
 
-/// Appends a record through each node, again and again.
+/// Repeatedly appends a record through each node.
 pub(super) async fn write(context: Context) {
     let (at, number) = (part(&context), Cell::new(0));
     let (context, at, number) = (&context, &at, &number);
@@ -42,7 +42,7 @@ pub(super) async fn write(context: Context) {
     .await;
 }
 
-/// Appends one record through one node, in one attempt; whether it was acknowledged.
+/// Appends one record through one node, without retries. Returns whether it was acknowledged.
 pub(super) async fn produce(
     context: &Context,
     node: u32,
@@ -65,14 +65,14 @@ pub(super) async fn produce(
         data: Some(Data::Records(records)),
     };
     let request = v1::ProduceRequest {
-        timeout_ms: u32::try_from(patience.as_millis()).expect("it is short"),
+        timeout_ms: u32::try_from(patience.as_millis()).expect("the timeout fits in u32"),
         partitions: vec![partition],
         ..v1::ProduceRequest::default()
     };
     let produce = async |channel: Channel| LogClient::new(channel).produce(request).await;
     let work = async {
         let mut response = patiently(patience, context.direct.call(node, produce)).await?;
-        let result = response.results.pop().expect("one was asked for");
+        let result = response.results.pop().expect("one result per requested partition");
         match result.error {
             Some(error) => Err(error.into()),
             None => {
@@ -83,7 +83,7 @@ pub(super) async fn produce(
     context.op(call, work).await.is_some()
 }
 
-/// Asks each node where the partition ends, again and again.
+/// Repeatedly requests the partition's latest offset from each node.
 pub(super) async fn read(context: Context) {
     let at = part(&context);
     let (context, at) = (&context, &at);
@@ -94,7 +94,7 @@ pub(super) async fn read(context: Context) {
         let list = async |channel: Channel| LogClient::new(channel).list_offsets(request).await;
         let work = async {
             let mut response = patiently(PATIENCE, context.direct.call(node, list)).await?;
-            let result = response.results.pop().expect("one was asked for");
+            let result = response.results.pop().expect("one result per requested partition");
             match result.error {
                 Some(error) => Err(error.into()),
                 None => Ok(Answer::Offset(result.offset)),
@@ -105,7 +105,7 @@ pub(super) async fn read(context: Context) {
     .await;
 }
 
-/// Does something with each node until the client is told to stop; none waits for another one.
+/// Runs `work` in an independent loop for each node until the client is stopped.
 pub(super) async fn each_node(
     context: &Context,
     pause_ms: (u64, u64),
@@ -127,6 +127,6 @@ async fn patiently<A>(
     patience: Duration,
     call: impl Future<Output = Result<A, Error>>,
 ) -> Result<A, Error> {
-    let late = |_| failure(v1::ErrorKind::Unknown, "no answer in time");
+    let late = |_| failure(v1::ErrorKind::Unknown, "request timed out");
     tokio::time::timeout(patience, call).await.map_err(late)?
 }

@@ -1,5 +1,4 @@
-//! Publishes messages to exchanges. What may have been published is published again, under the same
-//! id.
+//! Publishes messages to exchanges. A failed publish is retried with the same deduplication ID.
 
 use std::time::Duration;
 
@@ -17,10 +16,10 @@ use kontiki_checks::routes::{
     self, BY_HASH, BY_HEADER, BY_KEY, BY_TOPIC, FIXED, KIND, SPARE, TINT, TO_SOME,
 };
 
-/// How often a message is published that may have been published.
+/// Maximum number of attempts to publish a message.
 pub(super) const TIMES_MAX: u32 = 6;
 
-/// Makes exchanges and bindings.
+/// Creates the exchanges and their bindings.
 pub(super) async fn set_up(client: &Client) -> Result<(), Error> {
     let exchanges = [
         (BY_TOPIC, Topic, None),
@@ -77,7 +76,8 @@ pub(super) async fn run(mut context: Context) {
         let message = RecordName { client: context.id.0, number };
         number += 1;
         let body = record::value(message, &mut context.rng);
-        let (exchange, key) = routes::PUBLISHED.choose(&mut context.rng).expect("there are some");
+        let (exchange, key) =
+            routes::PUBLISHED.choose(&mut context.rng).expect("the list is not empty");
         for _ in 0..TIMES_MAX {
             let request = request(exchange, key, message, body.clone());
             let (exchange, key) = ((*exchange).to_owned(), (*key).to_owned());
@@ -94,7 +94,7 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-/// One message for an exchange. Its headers say what exchanges of all kinds look at.
+/// Builds a publish request for one message, with the headers that the bindings match on.
 pub(super) fn request(
     exchange: &str,
     key: &str,
@@ -122,11 +122,11 @@ pub(super) fn request(
 }
 
 pub(super) fn published(mut response: v1::PublishResponse) -> Result<Answer, Error> {
-    let result = response.results.pop().expect("one was published");
+    let result = response.results.pop().expect("one result per published message");
     match result.error {
         None => Ok(Answer::Published { queues: result.queues }),
         Some(mut error) => {
-            // One queue did not take it; others may have it.
+            // One queue failed, but others may have stored the message: the outcome is unknown.
             error.set_kind(v1::ErrorKind::Unknown);
             Err(error.into())
         }

@@ -1,4 +1,4 @@
-//! The load of the profile `liveness`: continuous writes through every node, and large records
+//! The workload of the `liveness` profile: continuous writes through every node, and large records
 //! that make a snapshot slow.
 
 use std::cell::Cell;
@@ -10,9 +10,9 @@ use crate::history::RecordName;
 
 /// Number of large records.
 pub const BALLAST_RECORDS: usize = 50;
-/// A record of this size fits into the smallest payload segment of any seed.
+/// Size of a large record; fits into the smallest payload segment of any seed.
 const BALLAST_RECORD_BYTES: usize = 100_000;
-/// Timeout of one write: many slow round trips, and a small part of the bound for writes.
+/// Timeout for one write: many slow round trips, but well below the scenario's write bound.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Appends small records through each node, one at a time, without retries.
@@ -26,7 +26,7 @@ pub(super) async fn write(context: Context) {
     .await;
 }
 
-/// Stores the large records in random partitions, and ends.
+/// Writes the large records to random partitions, then returns.
 pub(super) async fn store_ballast(mut context: Context) {
     let (mut number, mut stored) = (0, 0);
     while stored < BALLAST_RECORDS && !context.stopped() {

@@ -1,5 +1,5 @@
-//! What clients do, through the client that is shipped, one file for each kind of operation. Every
-//! operation is taken down, with its beginning, its end and its outcome.
+//! Client workloads, with one file for each kind of operation. Most use the production client.
+//! Every operation is recorded with its start time, end time and outcome.
 
 mod amqp;
 mod bindings;
@@ -49,60 +49,60 @@ use crate::cluster::Connector;
 use crate::history::{Answer, Call, ClientId, Ms, OpId, Outcome, Part, Recorder, Refusal};
 use crate::trace::{Event, Trace};
 
-/// What a client does all the time.
+/// The workload that a client runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Sends records, each of which must be stored once.
+    /// Produces records that must be stored exactly once.
     IdempotentProducer,
-    /// Sends records, each of which must be stored at least once.
+    /// Produces records that must be stored at least once.
     PlainProducer,
-    /// Reads all that comes.
+    /// Reads partitions from the beginning and follows new records.
     TailingConsumer,
-    /// Reads from anywhere.
+    /// Fetches from random offsets.
     RewindingConsumer,
-    /// Makes, changes, looks at and deletes topics.
+    /// Creates, alters, describes and deletes topics.
     TopicChurn,
-    /// Changes how long records are kept.
+    /// Changes a topic's retention settings.
     Retention,
     /// Deletes records.
     RecordDeleter,
-    /// Asks where partitions begin and end.
+    /// Requests the earliest and latest offsets of partitions.
     Prober,
     /// Sends messages to queues.
     QueueSender,
-    /// Receives messages of queues, and settles most of them.
+    /// Receives messages from queues and settles most of them.
     QueueWorker,
     /// Publishes messages to exchanges.
     Publisher,
-    /// Publishes to exchanges whose bindings come and go, through one node or another.
+    /// Publishes through random nodes to exchanges whose bindings keep changing.
     PublisherThrough,
-    /// Makes bindings, and takes them back.
+    /// Creates and deletes bindings.
     Binder,
-    /// Sends messages to the queues of a side.
+    /// Sends messages to the queues of an optional workload suite.
     SideSender(Side),
-    /// Receives messages of the queues of a side, and settles most of them.
+    /// Receives messages from the queues of an optional workload suite and settles most of them.
     SideWorker(Side),
-    /// Sends messages of all sizes, several at a time.
+    /// Sends batches of messages of widely varying sizes.
     BulkSender,
-    /// Receives them over streams, and by calls to any node.
+    /// Receives the bulk sender's messages over streams and with unary requests to random nodes.
     StreamWorker,
-    /// Lets dead letters go back to where they came from.
+    /// Redrives dead letters to their source queue.
     Redriver,
-    /// Follows a topic with a durable subscription.
+    /// Reads a topic through a durable subscription.
     Subscriber,
-    /// Writes what groups read, and gives their topics more partitions.
+    /// Produces the records that consumer groups read, and adds partitions to their topics.
     GroupFeeder,
-    /// Takes part in consumer groups.
+    /// Joins consumer groups, using the group protocol directly.
     GroupMember,
-    /// The same, as an application does.
+    /// Joins consumer groups through the production client, as an application does.
     GroupReader,
     /// Publishes over AMQP, with confirms.
     AmqpPublisher,
     /// Consumes over AMQP.
     AmqpConsumer,
-    /// Appends to one partition through every node at once.
+    /// Appends to one partition through all nodes concurrently.
     WriterEverywhere,
-    /// Asks every node at once where that partition ends.
+    /// Requests one partition's latest offset from all nodes concurrently.
     ReaderEverywhere,
     /// Overfills queues that have limits.
     Overfiller,
@@ -112,18 +112,18 @@ pub enum Kind {
     BindingPublisher,
     /// Writes as an idempotent producer to a topic with `durability=leader`.
     LeaderOnlyProducer,
-    /// Keeps its receipts and producer ids through a backup and a restore.
+    /// Keeps its receipts and producer IDs across a backup and a restore.
     Restorer,
     /// Appends to one partition through each node, about ten times a second.
     SteadyWriter,
-    /// The same, about fifty times a second.
+    /// Appends to one partition through each node, about fifty times a second.
     BusyWriter,
-    /// Stores some megabytes, once.
+    /// Writes a few megabytes once, to make snapshots large.
     BallastWriter,
 }
 
 impl Kind {
-    /// Whether it changes nothing.
+    /// Whether this workload is read-only.
     #[must_use]
     pub fn only_reads(self) -> bool {
         matches!(
@@ -133,35 +133,35 @@ impl Kind {
     }
 }
 
-/// The topics of a run.
+/// The topics and queues of a run.
 #[derive(Debug, Clone)]
 pub struct Topics {
-    /// Those that are there from the beginning to the end, with their partitions.
+    /// Topics that exist for the entire run, with their partition counts.
     pub stable: Vec<(String, u32)>,
-    /// Whose records expire.
+    /// The topic whose retention settings are changed.
     pub retained: String,
-    /// Whose records are deleted.
+    /// The topic whose records are deleted by request.
     pub trimmed: String,
-    /// Those that consumer groups read, with the partitions that they begin with.
+    /// Topics that consumer groups read, with their initial partition counts.
     pub shared: Vec<(String, u32)>,
-    /// Names of those that come and go.
+    /// Topics that are repeatedly created and deleted.
     pub churned: Vec<String>,
     /// Queues, with their settings.
     pub queues: Vec<Queue>,
-    /// What there is besides.
+    /// The optional workload suites of this run.
     pub sides: Vec<Side>,
 }
 
 /// A queue of a run.
 #[derive(Debug, Clone)]
 pub struct Queue {
-    /// Its name.
+    /// The queue's name.
     pub name: String,
-    /// Its settings.
+    /// The queue's settings.
     pub settings: Vec<(String, String)>,
-    /// Messages have groups.
+    /// Whether its messages have a group key.
     pub grouped: bool,
-    /// Clients send to it. Where they don't, other queues do.
+    /// Whether clients send to it directly; otherwise messages come from exchanges or other queues.
     pub sent_to: bool,
 }
 
@@ -183,7 +183,7 @@ fn queues() -> Vec<Queue> {
         queue(ORDERED, &[("fifo", "true")]),
         queue(NARROW, &[("length_max", &length)]),
         queue(SPILLING, &spilling),
-        // The last one, so that it is found empty after those whose messages come here.
+        // Keep this queue last, so that it is drained after the queues that dead-letter into it.
         queue(DEAD, &[]),
     ]
 }
@@ -204,7 +204,7 @@ impl Default for Topics {
 }
 
 impl Topics {
-    /// Those of a run with these clients.
+    /// Returns the topics and queues for a run with these clients.
     #[must_use]
     pub fn of(clients: &[Kind]) -> Self {
         let sides = Side::ALL
@@ -218,34 +218,34 @@ impl Topics {
     }
 }
 
-/// What a client has.
+/// A client's connections, recorders and random state.
 pub struct Context {
-    /// Who it is.
+    /// The client's ID.
     pub id: ClientId,
-    /// Its connection to the cluster.
+    /// The production client, which routes and retries requests.
     pub client: Client,
-    /// Its connections to single nodes.
+    /// The client for single-attempt requests to individual nodes.
     pub direct: Direct,
-    /// Where its operations are taken down.
+    /// Records the client's operations in the history.
     pub recorder: Recorder,
-    /// Where everything is taken down.
+    /// The trace of all events.
     pub trace: Trace,
-    /// Its random numbers.
+    /// The client's random number generator.
     pub rng: SmallRng,
-    /// True: begin nothing new, and end.
+    /// Becomes true when the client must finish its current operations and return.
     pub stop: watch::Receiver<bool>,
-    /// What there is to work with.
+    /// The topics and queues of the run.
     pub topics: Topics,
-    /// Pauses between two operations, from and to.
+    /// Minimum and maximum pause between two operations.
     pub pace_ms: (u64, u64),
-    /// Set by a client to have all disks replaced by empty ones; cleared when that is done.
+    /// Set by a client to have all disks wiped; the harness clears it when that is done.
     pub replace_cluster: Arc<AtomicBool>,
 }
 
-/// Does what its kind does until it is told to stop.
+/// Runs a workload until the client is stopped.
 ///
 /// # Errors
-/// Something that no fault explains.
+/// Fails on behavior that no injected fault can explain.
 pub async fn run(kind: Kind, context: Context) -> Result<(), String> {
     match kind {
         Kind::IdempotentProducer => produce::run(context, true).await,
@@ -288,10 +288,10 @@ pub async fn run(kind: Kind, context: Context) -> Result<(), String> {
     Ok(())
 }
 
-/// A client that connects over the simulated network.
+/// Creates a production client that connects over the simulated network.
 ///
 /// # Panics
-/// If its options can't work.
+/// Panics if the client options are invalid.
 #[must_use]
 pub fn client(addresses: &[String], connector: Connector) -> Client {
     let options = Options {
@@ -303,7 +303,7 @@ pub fn client(addresses: &[String], connector: Connector) -> Client {
         metadata_max_age_ms: 10_000,
         ..Options::default()
     };
-    Client::with_connect(options, Arc::new(Network(connector))).expect("the options are in range")
+    Client::with_connect(options, Arc::new(Network(connector))).expect("the options are valid")
 }
 
 #[derive(Debug)]
@@ -321,7 +321,7 @@ impl Context {
         *self.stop.borrow()
     }
 
-    /// A pause, shorter where the client is told to stop.
+    /// Sleeps for a random time within `pace_ms`, or until the client is stopped.
     async fn pause(&mut self) {
         let ms = self.rng.random_range(self.pace_ms.0..=self.pace_ms.1);
         tokio::select! {
@@ -331,12 +331,15 @@ impl Context {
         }
     }
 
-    /// Any partition of the stable topics; more often one of the first.
+    /// Returns a random partition of the stable topics, with a bias toward the first topic.
     fn any_part(&mut self) -> Part {
         let topics = &self.topics.stable;
         let first = self.rng.random_bool(0.6);
-        let (topic, partitions) =
-            if first { &topics[0] } else { topics.choose(&mut self.rng).expect("there are some") };
+        let (topic, partitions) = if first {
+            &topics[0]
+        } else {
+            topics.choose(&mut self.rng).expect("the list is not empty")
+        };
         Part { topic: topic.clone(), partition: self.rng.random_range(0..*partitions) }
     }
 
@@ -355,7 +358,7 @@ impl Context {
         self.trace.add(Event::Return { op, outcome });
     }
 
-    /// One operation, taken down; the answer, if it was done.
+    /// Runs and records one operation. Returns its response if it succeeded.
     async fn op(
         &self,
         call: Call,

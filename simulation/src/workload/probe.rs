@@ -1,4 +1,4 @@
-//! Asks where partitions begin and end.
+//! Requests the earliest and latest offsets of partitions.
 
 use kontiki_client::{Client, Error, v1};
 use rand::Rng as _;
@@ -23,7 +23,7 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-/// The first offset of a partition, or one after the last.
+/// Returns a partition's earliest offset, or its high watermark if `latest` is set.
 pub(super) async fn list(client: &Client, at: &Part, latest: bool) -> Result<Answer, Error> {
     let query = Query {
         topic: at.topic.clone(),
@@ -32,7 +32,7 @@ pub(super) async fn list(client: &Client, at: &Part, latest: bool) -> Result<Ans
     };
     let request = v1::ListOffsetsRequest { queries: vec![query], ..Default::default() };
     let mut response = client.admin().list_offsets(request).await?;
-    let result = response.results.pop().expect("one was asked for");
+    let result = response.results.pop().expect("one result per requested partition");
     match result.error {
         Some(error) => Err(error.into()),
         None => Ok(Answer::Offset(result.offset)),

@@ -1,4 +1,4 @@
-//! Sends records.
+//! Produces records with the production client's producer.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use rand::Rng as _;
 use super::{Context, outcome, record};
 use crate::history::{self, Answer, Call, OpId, RecordName};
 
-/// Records that a client has under way at most.
+/// Maximum number of records that a client has in flight.
 const IN_FLIGHT_MAX: usize = 60;
 
 pub(super) async fn run(mut context: Context, idempotent: bool) {
@@ -21,7 +21,7 @@ pub(super) async fn run(mut context: Context, idempotent: bool) {
     }
 }
 
-/// Sends with a producer of its own until that is used up; how many there were.
+/// Creates a producer and runs one session with it. Returns the number of sessions run: 0 or 1.
 pub(super) async fn send(
     context: &mut Context,
     idempotent: bool,
@@ -42,13 +42,14 @@ pub(super) async fn send(
             1
         }
         Err(error) => {
-            tracing::info!(%error, "a client has no producer yet");
+            tracing::info!(%error, "failed to create a producer");
             0
         }
     }
 }
 
-/// Sends until the producer is used up, or the client has to stop; waits for all answers.
+/// Sends a random number of records, or until an error or the stop signal, and waits for all
+/// results.
 async fn send_session(
     context: &mut Context,
     producer: &Producer,
@@ -81,13 +82,13 @@ async fn send_session(
         }
         let more = context.rng.random_bool(0.7);
         while !under_way.is_empty() && (under_way.len() >= IN_FLIGHT_MAX || !more) {
-            let (op, delivered) = under_way.next().await.expect("it isn't empty");
+            let (op, delivered) = under_way.next().await.expect("a record is in flight");
             failed |= settle(context, op, delivered);
             if more || context.rng.random_bool(0.5) {
                 break;
             }
         }
-        // Bursts, and pauses between them.
+        // Alternate between bursts and pauses.
         if context.rng.random_bool(0.6) {
             context.pause().await;
         } else {
@@ -99,7 +100,8 @@ async fn send_session(
     }
 }
 
-/// Takes an outcome down; whether the producer had better be replaced.
+/// Records the outcome of a send. Returns whether it failed, in which case the producer is
+/// replaced.
 fn settle(
     context: &Context,
     op: OpId,

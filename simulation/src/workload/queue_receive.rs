@@ -1,4 +1,4 @@
-//! Receives messages of queues and settles them, mostly; and in the end settles what is left.
+//! Receives messages from queues and settles most of them; drains the queues at the end of a run.
 
 use std::time::Duration;
 
@@ -11,28 +11,28 @@ use kontiki_checks::names::LEASE_MS;
 use super::{AGAIN, AGAIN_DEAD, Context, Queue, SINGLE, Side, amqp, record};
 use crate::history::{Action, Answer, Call, Counts, DeadLetter, Delivery};
 
-/// How long the end of all messages may take, and how often it is looked.
+/// Maximum number of passes over all queues while draining them.
 const DRAIN_LOOKS: u32 = 250;
-/// Receives of one look from a queue: an answer has few messages where they are large.
+/// Maximum receives per queue and drain pass; a response holds few messages if they are large.
 const RECEIVES: u32 = 50;
 
 pub(super) async fn run(mut context: Context) {
     let names: Vec<String> = context.topics.queues.iter().map(|queue| queue.name.clone()).collect();
     while !context.stopped() {
-        let queue = names.choose(&mut context.rng).expect("there are some").clone();
+        let queue = names.choose(&mut context.rng).expect("the list is not empty").clone();
         let max = context.rng.random_range(1..6);
         let wait_ms = context.rng.random_range(0..1_500);
         let received = receive(&context, &queue, max, wait_ms, 0).await;
         for (delivery, receipt) in received {
             let action = match context.rng.random_range(0..100) {
-                // Its lease ends by itself.
+                // Let the lease expire.
                 0..6 => continue,
                 6..12 => Action::Extend,
                 12..22 => Action::Release,
                 22..40 => Action::Fail,
                 _ => Action::Acknowledge,
             };
-            // Sometimes it takes longer than the lease.
+            // Sometimes settle after the lease has expired.
             if context.rng.random_bool(0.05) {
                 let late = LEASE_MS + context.rng.random_range(0..1_000);
                 tokio::time::sleep(Duration::from_millis(late)).await;
@@ -46,19 +46,19 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-/// The same for the queues of a side, as a consumer that says who it is.
+/// Receives and settles messages from the queues of an optional workload suite.
 pub(super) async fn run_side(mut context: Context, side: Side) {
-    // What is dead stays so until it is redriven.
+    // Skip the dead-letter queue: its messages must stay there until they are redriven.
     let names = side.queues().into_iter().map(|queue| queue.name).filter(|name| name != AGAIN_DEAD);
     let names: Vec<String> = names.collect();
     while !context.stopped() {
-        let queue = names.choose(&mut context.rng).expect("there are some").clone();
+        let queue = names.choose(&mut context.rng).expect("the list is not empty").clone();
         let max = context.rng.random_range(1..6);
         let wait_ms = context.rng.random_range(0..1_000);
         let priority = context.rng.random_range(0..2);
         let received = receive(&context, &queue, max, wait_ms, priority).await;
         if queue == SINGLE && !received.is_empty() {
-            // Others have some time to be served by mistake.
+            // Keep the lease for a while, so that a wrong delivery to another consumer can show.
             let ms = context.rng.random_range(50..600);
             tokio::time::sleep(Duration::from_millis(ms)).await;
         }
@@ -93,7 +93,7 @@ async fn receive(
         max_messages: max,
         lease_ms: LEASE_MS,
         wait_ms,
-        // Only where it matters: all others are one consumer without a name.
+        // Only the single-active-consumer queue needs a name; elsewhere consumers are anonymous.
         consumer: if is_single { format!("c{}", context.id.0) } else { String::new() },
         priority,
     };
@@ -114,9 +114,9 @@ async fn receive(
     }
 }
 
-/// A message that was leased for [`LEASE_MS`].
+/// Converts a message that was leased for [`LEASE_MS`] to its history record.
 pub(super) fn delivery(message: &v1::IncomingMessage) -> Delivery {
-    let lease_ms = i64::try_from(LEASE_MS).expect("small");
+    let lease_ms = i64::try_from(LEASE_MS).expect("the lease duration fits in i64");
     Delivery {
         message_id: message.message_id.clone(),
         message: record::name(Some(&message.body)),
@@ -186,7 +186,7 @@ async fn act(
             admin.extend(v1::ExtendRequest { queue, receipts, lease_ms: LEASE_MS }).await?
         }
     };
-    let result = answer.results.into_iter().next().expect("one was settled");
+    let result = answer.results.into_iter().next().expect("one result per receipt");
     let until_ms = result.lease_until_ms;
     match result.error {
         None => Ok(Answer::Settled { done: true, until_ms }),
@@ -222,10 +222,10 @@ async fn count(context: &Context, queue: &str) -> Option<(Counts, u64)> {
     }
 }
 
-/// Settles everything that is left, until every queue is empty.
+/// Acknowledges all remaining messages until every queue is empty.
 ///
 /// # Errors
-/// Queues don't become empty.
+/// Fails if the queues are still not empty after the last pass.
 pub async fn drain(mut context: Context) -> Result<(), String> {
     if context.topics.sides.contains(&Side::Amqp) {
         amqp::drain(&mut context).await?;
@@ -248,7 +248,7 @@ pub async fn drain(mut context: Context) -> Result<(), String> {
                 }
             }
             let Some((counts, bytes)) = count(&context, name).await else {
-                left += &format!("{name} can't be counted; ");
+                left += &format!("failed to describe {name}; ");
                 continue;
             };
             if counts.waiting + counts.leased + counts.moving > 0 || bytes > 0 {
@@ -260,5 +260,5 @@ pub async fn drain(mut context: Context) -> Result<(), String> {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    Err(format!("messages are left: {left}"))
+    Err(format!("failed to drain the queues: {left}"))
 }

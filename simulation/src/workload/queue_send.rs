@@ -1,5 +1,5 @@
-//! Sends messages to queues, by calls and over streams. What may have been sent is sent again,
-//! under the same id.
+//! Sends messages to queues, with unary requests and over streams. A failed send is retried with
+//! the same deduplication ID.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use rand::seq::IndexedRandom as _;
 use super::{Context, JOBS, Queue, record};
 use crate::history::{Answer, Call, RecordName};
 
-/// How often a message is sent that may have been sent.
+/// Maximum number of attempts to send a message.
 const TIMES_MAX: u32 = 6;
-/// How long a node may take.
+/// Timeout for a send request.
 const TIMEOUT_MS: u32 = 3_000;
-/// Groups of FIFO queues.
+/// Number of message groups in FIFO and fair queues.
 const GROUPS: u64 = 4;
 
 pub(super) async fn run(mut context: Context, queues: Vec<Queue>) {
@@ -23,7 +23,7 @@ pub(super) async fn run(mut context: Context, queues: Vec<Queue>) {
     let mut number = 0;
     let mut senders: BTreeMap<String, Sender> = BTreeMap::new();
     while !context.stopped() {
-        let queue = queues.choose(&mut context.rng).expect("there are some");
+        let queue = queues.choose(&mut context.rng).expect("the list is not empty");
         let message = RecordName { client: context.id.0, number };
         number += 1;
         let body = record::value(message, &mut context.rng);
@@ -61,16 +61,16 @@ pub(super) async fn run(mut context: Context, queues: Vec<Queue>) {
                     Some(sender) => sender.send(request.messages).await?.await?,
                     None => admin.send(request).await?.results,
                 };
-                let sent = results.pop().expect("one was sent");
+                let sent = results.pop().expect("one result per sent message");
                 let v1::send_response::Result { message_id, duplicate } = sent;
                 Ok(Answer::Sent { message_id, duplicate })
             };
             let done = context.op(call, work).await;
-            // Now and then it is sent again although it needn't.
+            // Sometimes resend an acknowledged message, to exercise deduplication.
             if done.is_some() && context.rng.random_bool(0.9) {
                 break;
             }
-            // A queue that is full stays so when nobody receives from it any more.
+            // Stop retrying: a full queue stays full once the consumers have stopped.
             if done.is_none() && context.stopped() {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Records whose values say which they are.
+//! Record values that embed the record's identity.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kontiki_client::ConsumedRecord;
@@ -9,8 +9,8 @@ use crate::history::{RecordName, Seen};
 
 const MAGIC: u32 = 0x6b6f_6e74;
 
-/// A value for a record: its name and some random bytes; mostly a few, sometimes so many that they
-/// are stored outside of the log.
+/// Returns a record value: the record's name followed by random padding. The padding is usually
+/// short, but sometimes long enough for the payload to be stored outside the Raft log.
 pub(super) fn value(name: RecordName, rng: &mut SmallRng) -> Bytes {
     let more = match rng.random_range(0..100) {
         0 => rng.random_range(10_000..100_000),
@@ -20,7 +20,7 @@ pub(super) fn value(name: RecordName, rng: &mut SmallRng) -> Bytes {
     padded(name, more, rng)
 }
 
-/// The same where large ones are no exception.
+/// Returns a record value like `value`, but with long padding much more often.
 pub(super) fn bulky(name: RecordName, rng: &mut SmallRng) -> Bytes {
     let more = match rng.random_range(0..100) {
         0..=14 => rng.random_range(6_000..20_000),
@@ -49,12 +49,12 @@ pub(super) fn name(value: Option<&Bytes>) -> Option<RecordName> {
     Some(RecordName { client: value.get_u32(), number: value.get_u64() })
 }
 
-/// A record as it was read.
+/// Converts a consumed record to its history entry.
 pub(super) fn seen(record: &ConsumedRecord) -> Seen {
     found(record.offset, record.timestamp_ms, record.value.as_ref())
 }
 
-/// A record as it was read.
+/// Builds the history entry for a record that was read.
 pub(super) fn found(offset: u64, timestamp_ms: i64, value: Option<&Bytes>) -> Seen {
     let checksum = value.map_or(0, |value| crc32c::crc32c(value));
     Seen { offset, record: name(value), checksum, timestamp_ms }

@@ -1,4 +1,4 @@
-//! Lets dead letters go back to where they came from, by tasks that go on by themselves.
+//! Starts redrive tasks, which move dead letters back to their source queue in the background.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use v1::RedriveStatus;
 use super::{AGAIN, AGAIN_DEAD, Context};
 use crate::history::{Answer, Call};
 
-/// How often it is looked at whether the last one has ended.
+/// Interval between checks whether all redrives have finished.
 const LOOK_MS: u64 = 300;
 
 pub(super) async fn run(mut context: Context) {
@@ -36,7 +36,7 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-/// Whether a redrive has not ended, or may not have.
+/// Whether a redrive is still running, or its status is unknown.
 async fn is_under_way(context: &Context) -> bool {
     let queue = AGAIN_DEAD.to_owned();
     let call = Call::ListRedrives { queue: queue.clone() };

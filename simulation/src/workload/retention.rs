@@ -1,4 +1,4 @@
-//! Changes how long the records of one topic are kept.
+//! Repeatedly changes the retention settings of one topic.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Reads from anywhere, one request at a time.
+//! Fetches from random offsets, one request at a time.
 
 use std::collections::BTreeMap;
 
@@ -26,14 +26,14 @@ pub(super) async fn run(mut context: Context) {
         if let Some(Answer::Fetched { high_watermark, log_start, .. }) = answer {
             known.insert(at, (log_start, high_watermark));
         } else {
-            // It may be out of range: the prober of this partition knows better.
+            // The offset may have been out of range, so discard the cached bounds.
             known.remove(&at);
         }
         context.pause().await;
     }
 }
 
-/// One fetch from one partition.
+/// Sends one fetch request for one partition.
 pub(super) async fn fetch(
     client: &Client,
     at: &Part,
@@ -55,7 +55,7 @@ pub(super) async fn fetch(
         ..v1::FetchRequest::default()
     };
     let mut response = client.admin().fetch(request).await?;
-    let part = response.partitions.pop().expect("one was asked for");
+    let part = response.partitions.pop().expect("one result per requested partition");
     if let Some(error) = part.error {
         return Err(error.into());
     }

@@ -1,4 +1,4 @@
-//! What comes before and after: the topics are made, and in the end everything is read.
+//! Setup and final read: creates the topics and queues before a run, and reads all topics after it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use crate::check::FinalLog;
 use crate::history::{Answer, Call, ClientId, Outcome, Part, Recorder};
 use crate::trace::Trace;
 
-/// How often something is tried before it counts as impossible; each try has retries of its own.
+/// Maximum number of attempts; each includes the production client's own retries.
 const TRIES: usize = 4;
 
-/// Makes the topics that are there from the beginning to the end.
+/// Creates the topics, queues, exchanges and subscription that exist for the entire run.
 ///
 /// # Errors
-/// They can't be made.
+/// Fails if any of them cannot be created.
 pub async fn set_up(
     client: &Client,
     topics: &Topics,
@@ -38,7 +38,7 @@ pub async fn set_up(
             client.admin().create_topic(request).await
         })
         .await
-        .map_err(|error| format!("topic {topic}: {error}"))?;
+        .map_err(|error| format!("failed to create topic {topic}: {error}"))?;
         let (id, partitions) = (made.topic_id, made.partitions);
         let answer = Answer::Topic { id, partitions, settings: BTreeMap::new() };
         recorder.complete(trace.now(), op, Outcome::Ok(answer));
@@ -55,21 +55,25 @@ pub async fn set_up(
             client.admin().create_queue(request).await
         })
         .await
-        .map_err(|error| format!("queue {}: {error}", queue.name))?;
+        .map_err(|error| format!("failed to create queue {}: {error}", queue.name))?;
     }
     if topics.sides.contains(&Side::Exchanges) {
-        exchanges::set_up(client).await.map_err(|error| format!("exchanges: {error}"))?;
+        exchanges::set_up(client)
+            .await
+            .map_err(|error| format!("failed to create the exchanges: {error}"))?;
     }
     if topics.sides.contains(&Side::Subscription) {
-        subscribe::set_up(client).await.map_err(|error| format!("subscription: {error}"))?;
+        subscribe::set_up(client)
+            .await
+            .map_err(|error| format!("failed to create the subscription: {error}"))?;
     }
     Ok(())
 }
 
-/// Reads everything that the topics have which were there all the time.
+/// Reads all records of the topics that exist for the entire run.
 ///
 /// # Errors
-/// It can't be read.
+/// Fails if a topic cannot be read to its end.
 pub async fn final_logs(
     client: &Client,
     topics: &Topics,
@@ -94,12 +98,12 @@ pub(super) async fn read(client: &Client, part: &Part) -> Result<FinalLog, Strin
     let bound = |latest| again(move || probe::list(client, part, latest));
     let text = |error: Error| error.to_string();
     let Answer::Offset(high_watermark) = bound(true).await.map_err(text)? else {
-        return Err("no offset was answered".to_owned());
+        return Err("the response contains no offset".to_owned());
     };
-    // Records may expire while they are read: then it is begun anew.
+    // Records may expire during the read; in that case, start over.
     for _ in 0..TRIES {
         let Answer::Offset(log_start) = bound(false).await.map_err(text)? else {
-            return Err("no offset was answered".to_owned());
+            return Err("the response contains no offset".to_owned());
         };
         let mut log = FinalLog { log_start, high_watermark, records: Vec::new() };
         let mut from = log_start;
@@ -107,7 +111,9 @@ pub(super) async fn read(client: &Client, part: &Part) -> Result<FinalLog, Strin
             let fetched = again(|| rewind::fetch(client, part, from, 1 << 20, 0)).await;
             let Ok(Answer::Fetched { records, next, .. }) = fetched else { break };
             if next <= from {
-                return Err(format!("nothing is read at {from}, below {high_watermark}"));
+                return Err(format!(
+                    "empty fetch at offset {from}, below the high watermark {high_watermark}"
+                ));
             }
             from = next;
             log.records.extend(records);
@@ -116,7 +122,7 @@ pub(super) async fn read(client: &Client, part: &Part) -> Result<FinalLog, Strin
             return Ok(log);
         }
     }
-    Err(format!("not read to the end, {high_watermark}"))
+    Err(format!("failed to read up to the high watermark {high_watermark}"))
 }
 
 pub(super) async fn again<T, F>(mut ask: impl FnMut() -> F) -> Result<T, Error>

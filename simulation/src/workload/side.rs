@@ -1,34 +1,34 @@
-//! What some runs have besides: queues with clients of their own, so that those of all runs are the
-//! same without them.
+//! Optional workload suites. Each has its own queues and clients, so that enabling it does not
+//! change the base workload of a run.
 
 use kontiki_checks::names::*;
 
 use super::{Kind, Queue};
 
-/// A part of the broker that only some runs use.
+/// An optional workload suite: clients and queues that exercise one broker feature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// Exchanges, and the queues that they lead to.
+    /// Exchanges, and the queues that they route to.
     Exchanges,
-    /// A queue whose dead letters come back.
+    /// A queue whose dead letters are redriven.
     Redrives,
     /// A queue with a single active consumer, and one with fair groups.
     Consumers,
     /// A durable subscription.
     Subscription,
-    /// A queue whose messages are received over streams, large ones among small ones.
+    /// A queue with both large and small messages, which are received over streams.
     Streams,
-    /// Consumer groups, and topics that they read.
+    /// Consumer groups, and the topics that they read.
     Groups,
-    /// A queue that clients of AMQP declare and use.
+    /// A queue that AMQP clients declare and use.
     Amqp,
 }
 
-/// How long ids are remembered: longer than a run, whatever clocks do in it.
+/// The deduplication window: longer than a run, even with clock faults.
 const WINDOW: (&str, &str) = ("deduplication_window_ms", "86400000");
 
 impl Side {
-    /// All of them.
+    /// All suites.
     pub const ALL: [Self; 7] = [
         Self::Exchanges,
         Self::Redrives,
@@ -39,7 +39,7 @@ impl Side {
         Self::Amqp,
     ];
 
-    /// Its clients.
+    /// Returns the workloads of the suite's clients.
     #[must_use]
     pub fn clients(self) -> &'static [Kind] {
         match self {
@@ -80,7 +80,7 @@ impl Side {
         }
     }
 
-    /// Its queues; those that messages are moved to come after those that they are moved from.
+    /// Returns the suite's queues. Each dead-letter target comes after its source queue.
     #[must_use]
     pub fn queues(self) -> Vec<Queue> {
         let queue = |name: &str, settings: &[(&str, &str)], sent_to: bool| {
@@ -118,8 +118,9 @@ impl Side {
 }
 
 impl Kind {
-    /// Pauses between two operations, from and to, where the others have so long ones at most.
-    /// Those of the sides are longer, for there are many.
+    /// Returns the minimum and maximum pause between two operations, given the base workload's
+    /// maximum `most`. Clients of optional suites mostly pause longer, because there are many of
+    /// them.
     #[must_use]
     pub fn pace_ms(self, most: u64) -> (u64, u64) {
         match self {

@@ -1,6 +1,7 @@
-//! Messages of all sizes, sent several at a time and received over streams whose credit runs out
-//! and comes again, and by calls to nodes of which most don't lead. Consumers settle on the stream
-//! and elsewhere, and go with messages in hand: they close their stream, drop it, or read no more.
+//! Sends batches of messages of all sizes, and receives them over credit-based streams and with
+//! unary requests to random nodes, most of which are not the leader. Consumers settle on the stream
+//! or with separate requests, and stop with unsettled messages by closing, dropping or ignoring
+//! their stream.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,16 +22,16 @@ use super::queue_receive::{delivery, settle};
 use super::{BULKY, BULKY_DEAD, Context, LEASE_MS, outcome, record};
 use crate::history::{Action, Answer, Call, Delivery, OpId, Outcome, RecordName};
 
-/// How long it is waited for what comes next.
+/// Timeout for the next response on a stream.
 const WAIT: Duration = Duration::from_millis(500);
-/// Credit is not made more than this.
+/// Outstanding credit at which no more is granted.
 const CREDIT_MAX: u32 = 40;
-/// Requests that wait for the connection.
+/// Maximum number of requests buffered for the stream.
 const REQUESTS_MAX: usize = 64;
-/// How often messages are sent that may have been sent.
+/// Maximum number of attempts to send a batch.
 const TIMES_MAX: u32 = 6;
 
-/// Sends several messages at a time: all of them are stored, or none.
+/// Repeatedly sends batches of messages; each batch is stored atomically.
 pub(super) async fn send(mut context: Context) {
     let mut number = 0;
     while !context.stopped() {
@@ -76,10 +77,10 @@ pub(super) async fn send(mut context: Context) {
     }
 }
 
-/// Receives until it is told to stop.
+/// Receives messages until the client is stopped.
 ///
 /// # Errors
-/// A node has said something that it can't.
+/// Fails if a node returns settlement results out of order.
 pub(super) async fn run(mut context: Context) -> Result<(), String> {
     while !context.stopped() {
         if context.rng.random_bool(0.3) {
@@ -92,7 +93,7 @@ pub(super) async fn run(mut context: Context) -> Result<(), String> {
     Ok(())
 }
 
-/// What is to become of a message; `None`: nothing, for now.
+/// Picks a random settlement for a message; `None` leaves it unsettled for now.
 fn verdict(context: &mut Context) -> Option<Action> {
     match context.rng.random_range(0..100) {
         0..8 => None,
@@ -127,7 +128,7 @@ async fn by_call(context: &mut Context) {
     let Some(Answer::Received(deliveries)) = done else { return };
     for (delivery, receipt) in deliveries.into_iter().zip(receipts) {
         if let Some(action) = verdict(context) {
-            // There is nowhere to go from there.
+            // The dead-letter queue has no dead-letter queue of its own, so acknowledge instead.
             let is_last = queue == BULKY_DEAD && action == Action::Reject;
             let action = if is_last { Action::Acknowledge } else { action };
             settle(context, queue, &delivery, receipt, action).await;
@@ -153,7 +154,7 @@ async fn by_stream(context: &mut Context) -> Result<(), String> {
         0..5 => session.close(context).await?,
         5..8 => session.drop_all(context),
         _ => {
-            // It is there and does nothing any more, maybe longer than its leases last.
+            // Keep the stream open without reading it, possibly until the leases have expired.
             let ms = context.rng.random_range(500..5_000);
             tokio::time::sleep(Duration::from_millis(ms)).await;
             session.drop_all(context);
@@ -162,17 +163,17 @@ async fn by_stream(context: &mut Context) -> Result<(), String> {
     Ok(())
 }
 
-/// A stream that is open.
+/// An open receive stream.
 struct Session {
     requests: mpsc::Sender<v1::StreamingReceiveRequest>,
     answers: Streaming<v1::StreamingReceiveResponse>,
-    /// Messages that may come.
+    /// Number of messages that the node may still deliver.
     credit: u32,
-    /// Messages that are not settled, with their receipts.
+    /// Unsettled messages with their receipts.
     in_hand: Vec<(Delivery, String)>,
-    /// Settlements without a result, in the order in which they were asked for.
+    /// In-flight settlements, oldest first.
     asked: VecDeque<Asked>,
-    /// The stream has ended with an error.
+    /// Whether the stream ended with an error.
     has_failed: bool,
 }
 
@@ -188,7 +189,8 @@ fn receive(max: u32) -> Call {
 }
 
 impl Session {
-    /// What may have come without anybody seeing it counts as a receive whose answer is lost.
+    /// Opens a stream. Recorded as a receive, because a failed attempt may have leased messages
+    /// that the client never saw.
     async fn open(context: &Context, node: u32, credit: u32) -> Option<Self> {
         let op = context.invoke(receive(credit));
         match Self::open_at(context, node, credit).await {
@@ -217,13 +219,14 @@ impl Session {
         let mut client = QueueClient::new(channel);
         let opened = client.streaming_receive(ReceiverStream::new(received));
         let opened = timeout(PATIENCE, opened).await;
-        let late = |_| failure(v1::ErrorKind::Unknown, "no answer in time");
+        let late = |_| failure(v1::ErrorKind::Unknown, "request timed out");
         let answers = opened.map_err(late)?.map_err(|status| direct::error(&status))?.into_inner();
         let (in_hand, asked) = (Vec::new(), VecDeque::new());
         Ok(Self { requests, answers, credit, in_hand, asked, has_failed: false })
     }
 
-    /// Takes what comes next, if something does; whether the stream goes on.
+    /// Processes the next response, if one arrives within `wait`. Returns whether the stream is
+    /// still open.
     async fn next(&mut self, context: &Context, wait: Duration) -> Result<bool, String> {
         let op = context.invoke(receive(self.credit));
         let nothing = || Outcome::Ok(Answer::Received(Vec::new()));
@@ -239,7 +242,7 @@ impl Session {
             }
             Ok(Err(status)) => {
                 self.has_failed = true;
-                // Without credit nothing can have come that wasn't seen.
+                // Without credit, no message can have been delivered unseen.
                 let unseen = Outcome::Unknown(direct::error(&status).to_string());
                 context.complete(op, if self.credit > 0 { unseen } else { nothing() });
                 return Ok(false);
@@ -258,7 +261,7 @@ impl Session {
         Ok(true)
     }
 
-    /// The result of the settlement that was asked for first.
+    /// Records a settlement result, which must belong to the oldest in-flight settlement.
     fn settled(
         &mut self,
         context: &Context,
@@ -267,7 +270,7 @@ impl Session {
         let v1::settle_response::Result { receipt, error, lease_until_ms } = result;
         let asked = self.asked.pop_front().filter(|asked| asked.receipt == receipt);
         let Some(Asked { op, delivery, receipt, action }) = asked else {
-            return Err(format!("the result of {receipt} is not the next one of its stream"));
+            return Err(format!("settlement result for receipt {receipt} is out of order"));
         };
         let settled = |done| Answer::Settled { done, until_ms: lease_until_ms };
         let (outcome, ended) = match error {
@@ -284,7 +287,7 @@ impl Session {
         Ok(())
     }
 
-    /// Allows more now and then, and settles some of what is there.
+    /// Randomly grants more credit, and settles some of the unsettled messages.
     async fn work(&mut self, context: &mut Context) {
         if context.rng.random_bool(0.5) && self.credit < CREDIT_MAX {
             let more = context.rng.random_range(1..12);
@@ -301,7 +304,7 @@ impl Session {
                 continue;
             };
             if context.rng.random_bool(0.1) {
-                // The stream hears of it when it is over.
+                // Settle with a separate request; the stream still tracks the message as unsettled.
                 settle(context, BULKY, &delivery, receipt.clone(), action).await;
                 self.in_hand.push((delivery, receipt));
                 continue;
@@ -321,13 +324,13 @@ impl Session {
             return;
         }
         for Asked { op, delivery, receipt, .. } in some {
-            let error = failure(v1::ErrorKind::Unavailable, "the stream has ended");
+            let error = failure(v1::ErrorKind::Unavailable, "the stream ended");
             context.complete(op, outcome(Err(error)));
             self.in_hand.push((delivery, receipt));
         }
     }
 
-    /// Says that it is over, and reads what is on its way.
+    /// Closes the request side of the stream and reads the remaining responses.
     async fn close(mut self, context: &Context) -> Result<(), String> {
         let (requests, _) = mpsc::channel(1);
         drop(std::mem::replace(&mut self.requests, requests));
@@ -342,7 +345,7 @@ impl Session {
         Ok(())
     }
 
-    /// Goes without a word. What had come, or comes now, is not seen.
+    /// Drops the stream without closing it. Buffered and in-flight messages are never seen.
     fn drop_all(mut self, context: &Context) {
         while let Some(answer) = self.answers.message().now_or_never() {
             self.has_failed |= answer.is_err();
@@ -352,16 +355,16 @@ impl Session {
         }
         if self.credit > 0 {
             let op = context.invoke(receive(self.credit));
-            context.complete(op, Outcome::Unknown("nobody reads it".to_owned()));
+            context.complete(op, Outcome::Unknown("the stream was dropped".to_owned()));
         }
         self.end(context);
     }
 
-    /// The node gives back unsettled messages: as failed, unless the node itself has ended
-    /// the stream. The client can't tell that from a broken connection.
+    /// Records that the node may release the unsettled messages: as failed attempts, unless the
+    /// node itself ended the stream. The client cannot distinguish that from a broken connection.
     fn end(self, context: &Context) {
         let mut in_hand = self.in_hand;
-        let unknown = || Outcome::Unknown("the stream has ended".to_owned());
+        let unknown = || Outcome::Unknown("the stream ended".to_owned());
         for Asked { op, delivery, receipt, .. } in self.asked {
             context.complete(op, unknown());
             in_hand.push((delivery, receipt));

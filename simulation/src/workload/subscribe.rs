@@ -1,6 +1,6 @@
-//! Follows a topic with a durable subscription that wants every other record, acknowledges most of
-//! what comes, and goes away now and then. Consumers take it from one another, and some begin it
-//! anew, at the first records or at the end.
+//! Reads a topic through a durable subscription that matches every other record, acknowledges most
+//! records, and sometimes disconnects. Consumers take the subscription over from each other, and
+//! some reset it to the earliest or latest offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::history::{Answer, Call, Part, Reset};
 
 const NAME: &str = "follower";
 const FILTER: &str = "meta.offset % 2 == 0";
-/// How long it is waited for records.
+/// Timeout for the next batch of records.
 const WAIT: Duration = Duration::from_millis(500);
-/// How often it is looked whether everything was given, in the end.
+/// Maximum number of passes when draining the subscription at the end of a run.
 const DRAIN_LOOKS: u32 = 100;
 
 /// Creates the subscription.
@@ -64,7 +64,7 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-/// A subscription that is open.
+/// An open subscription.
 struct Session {
     subscription: Subscription,
     acknowledged: BTreeMap<Part, u64>,
@@ -93,7 +93,7 @@ impl Session {
         opened.map(|subscription| Self { subscription, acknowledged: BTreeMap::new() })
     }
 
-    /// Whether records came; `None`: it is over.
+    /// Reads the next batch and returns whether one arrived; `None` if the subscription has failed.
     async fn follow(&mut self, context: &Context, acknowledges: bool) -> Option<bool> {
         let Self { subscription, acknowledged } = self;
         let work = async move {
@@ -120,15 +120,15 @@ impl Session {
     }
 }
 
-/// Follows until nothing is left.
+/// Reads the subscription until it has no lag.
 ///
 /// # Errors
-/// It doesn't come to an end.
+/// Fails if the subscription does not exist, or still lags after the last pass.
 pub async fn drain_subscription(context: &Context) -> Result<(), String> {
     if !context.topics.sides.contains(&Side::Subscription) {
         return Ok(());
     }
-    let mut left = "it can't be opened".to_owned();
+    let mut left = "failed to open the subscription".to_owned();
     for _ in 0..DRAIN_LOOKS {
         let Some(mut session) = Session::open(context, 1_000, None).await else {
             tokio::time::sleep(WAIT).await;
@@ -145,7 +145,7 @@ pub async fn drain_subscription(context: &Context) -> Result<(), String> {
             Err(error) => left = error.to_string(),
             Ok(list) => {
                 let Some(known) = list.durable.first() else {
-                    return Err("the subscription isn't there any more".to_owned());
+                    return Err("the subscription no longer exists".to_owned());
                 };
                 let unknown = known.partitions.iter().any(|one| one.error.is_some());
                 if known.lag == 0 && !unknown && !known.partitions.is_empty() {
@@ -155,5 +155,5 @@ pub async fn drain_subscription(context: &Context) -> Result<(), String> {
             }
         }
     }
-    Err(format!("the subscription is behind: {left}"))
+    Err(format!("failed to drain the subscription: {left}"))
 }

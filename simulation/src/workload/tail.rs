@@ -1,4 +1,4 @@
-//! Reads all that comes, in streams.
+//! Reads partitions from the beginning with a streaming consumer, and follows new records.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use rand::Rng as _;
 use super::{Context, record};
 use crate::history::{Answer, Call, Ms, Outcome, Part};
 
-/// Where a partition's stream began, and where it is.
+/// The time at which a partition was assigned, and the next offset to read.
 struct Stream {
     since: Ms,
     next: Option<u64>,
@@ -19,7 +19,7 @@ pub(super) async fn run(mut context: Context) {
         let options =
             ConsumerOptions { on_out_of_range: OutOfRange::Earliest, ..ConsumerOptions::default() };
         let consumer = context.client.consumer(options);
-        let mut consumer = consumer.expect("the options are in range");
+        let mut consumer = consumer.expect("the options are valid");
         let mut streams = BTreeMap::new();
         for _ in 0..context.rng.random_range(1..4) {
             let part = context.any_part();
@@ -39,7 +39,7 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-/// One item; false: no more of them.
+/// Reads and records one batch. Returns false if the consumer has failed or the client is stopped.
 async fn read(
     context: &mut Context,
     consumer: &mut Consumer,
@@ -54,13 +54,13 @@ async fn read(
     let part = Part { topic: fetched.topic.to_string(), partition: fetched.partition };
     let Some(stream) = streams.get_mut(&part) else { return true };
     let first = fetched.records.first().map_or(fetched.next_offset, |record| record.offset);
-    // Where records have expired meanwhile, the stream goes on with the first that is there.
+    // If records have expired meanwhile, the stream continues at the first remaining one.
     let from = match stream.next {
         Some(next) if next >= fetched.log_start_offset => next,
         Some(_) | None => first,
     };
     stream.next = Some(fetched.next_offset);
-    // It may have been read at any time since the stream began.
+    // The node may have read the batch at any time since the partition was assigned.
     let op = context.invoke_at(stream.since, Call::Fetch { at: part, from });
     context.complete(
         op,

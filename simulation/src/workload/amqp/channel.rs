@@ -1,5 +1,5 @@
-//! A connection of AMQP with one channel. Client libraries bring sockets and threads of their own,
-//! so only their codec is used.
+//! An AMQP connection with one channel. Client libraries use their own sockets and threads, so only
+//! their frame codec is used here.
 
 use std::io;
 use std::time::Duration;
@@ -14,24 +14,24 @@ use crate::cluster::{AMQP_PORT, Traced};
 use crate::workload::Context;
 use crate::workload::direct::PATIENCE;
 
-/// The queue, and the key of its binding.
+/// The queue's name, which is also its binding key.
 pub(super) const QUEUE: &str = "over amqp";
-/// The exchange that it is bound to.
+/// The exchange that the queue is bound to.
 pub(super) const EXCHANGE: &str = "amq.direct";
-/// The smallest limit that there is, so that many bodies take several frames.
+/// The smallest frame size that AMQP allows, so that many bodies span several frames.
 const FRAME_BYTES_MAX: u32 = 4_096;
-/// What a frame has besides its payload.
+/// Size of a frame's header and end marker.
 const FRAMING_BYTES: usize = 8;
 const HEARTBEAT_S: u16 = 3;
 
-/// See the module. After an error it is of no use any more.
+/// An open channel on its own connection. It must not be used after an error.
 pub(super) struct Channel {
     stream: Traced,
     input: BytesMut,
 }
 
 impl Channel {
-    /// Connects to any node, and declares what it needs, as applications do.
+    /// Connects to a random node and declares the queue and its binding, as applications do.
     pub(super) async fn open(context: &mut Context) -> io::Result<Self> {
         use connection::AMQPMethod::{Open, StartOk, TuneOk};
         let node = context.direct.any(&mut context.rng);
@@ -67,7 +67,8 @@ impl Channel {
     async fn write(&mut self, frames: &[AMQPFrame]) -> io::Result<()> {
         let mut bytes = Vec::new();
         for frame in frames {
-            let written = gen_frame(frame)(Vec::new().into()).expect("a vector takes everything");
+            let written =
+                gen_frame(frame)(Vec::new().into()).expect("writing to a vector cannot fail");
             bytes.extend::<Vec<u8>>(written.write);
         }
         timeout(PATIENCE, self.stream.write_all(&bytes)).await?
@@ -78,7 +79,8 @@ impl Channel {
         self.write(&[AMQPFrame::Method(channel, method)]).await
     }
 
-    /// Sends a method that is answered before anything else comes.
+    /// Sends a synchronous method and waits for its response, which must be the next method
+    /// received.
     pub(super) async fn call(&mut self, method: AMQPClass) -> io::Result<()> {
         self.send(method).await?;
         self.method(PATIENCE).await.map(drop)
@@ -99,15 +101,18 @@ impl Channel {
         self.write(&frames).await
     }
 
-    /// The next frame that is no heartbeat.
+    /// Returns the next frame other than a heartbeat; heartbeats are echoed.
     async fn frame(&mut self) -> io::Result<AMQPFrame> {
         loop {
             let size = self.input.get(3..).and_then(<[u8]>::first_chunk).copied();
             let whole = size.map(|size| u32::from_be_bytes(size) as usize + FRAMING_BYTES);
             if let Some(whole) = whole.filter(|whole| *whole <= self.input.len()) {
-                assert!(whole <= FRAME_BYTES_MAX as usize, "a frame of {whole} bytes");
+                assert!(
+                    whole <= FRAME_BYTES_MAX as usize,
+                    "frame of {whole} bytes exceeds the limit"
+                );
                 let bytes = self.input.split_to(whole);
-                let (_, frame) = parse_frame(&bytes[..]).expect("a node sends sound frames");
+                let (_, frame) = parse_frame(&bytes[..]).expect("the node sends valid frames");
                 if frame != AMQPFrame::Heartbeat {
                     return Ok(frame);
                 }
@@ -118,10 +123,10 @@ impl Channel {
         }
     }
 
-    /// The next method, unless it closes the channel or the connection.
+    /// Returns the next method, or an error if it closes the channel or the connection.
     pub(super) async fn method(&mut self, patience: Duration) -> io::Result<AMQPClass> {
         let frame = timeout(patience, self.frame()).await??;
-        let AMQPFrame::Method(_, method) = frame else { panic!("{frame} in place of a method") };
+        let AMQPFrame::Method(_, method) = frame else { panic!("expected a method, got {frame}") };
         if let AMQPClass::Connection(connection::AMQPMethod::Close(_))
         | AMQPClass::Channel(channel::AMQPMethod::Close(_)) = method
         {
@@ -130,17 +135,17 @@ impl Channel {
         Ok(method)
     }
 
-    /// The body that follows a delivery.
+    /// Reads the message body that follows a `basic.deliver`.
     pub(super) async fn content(&mut self) -> io::Result<Bytes> {
         let frame = timeout(PATIENCE, self.frame()).await??;
-        let AMQPFrame::Header(_, header) = frame else { panic!("{frame} in place of a header") };
+        let AMQPFrame::Header(_, header) = frame else { panic!("expected a header, got {frame}") };
         let mut body = Vec::new();
         while (body.len() as u64) < header.body_size {
             let frame = timeout(PATIENCE, self.frame()).await??;
-            let AMQPFrame::Body(_, part) = frame else { panic!("{frame} in place of a body") };
+            let AMQPFrame::Body(_, part) = frame else { panic!("expected a body, got {frame}") };
             body.extend(part);
         }
-        assert_eq!(body.len() as u64, header.body_size, "a body is as long as announced");
+        assert_eq!(body.len() as u64, header.body_size, "the body size must match its header");
         Ok(body.into())
     }
 }

@@ -1,4 +1,5 @@
-//! Consumes with a prefetch count: acknowledges, requeues, and goes with messages in hand.
+//! An AMQP consumer with a prefetch count that acknowledges, requeues, and disconnects with
+//! unacknowledged messages.
 
 use std::io;
 use std::time::Duration;
@@ -12,22 +13,22 @@ use super::channel::{Channel, QUEUE};
 use crate::history::{AmqpCall, Answer, Call, Outcome, RecordName};
 use crate::workload::{Context, record};
 
-/// A consumer that gets nothing for so long connects anew.
+/// Time without a delivery after which the consumer reconnects.
 const QUIET: Duration = Duration::from_millis(1_500);
-/// Longer than a node waits for heartbeats.
+/// A pause longer than the node's heartbeat timeout.
 const SILENCE: Duration = Duration::from_secs(8);
-/// Connections that emptying the queue may take.
+/// Maximum number of connections used to drain the queue.
 const DRAINS_MAX: u32 = 100;
 
 pub(in crate::workload) async fn consume(mut context: Context) {
     while !context.stopped() {
-        // However a connection ends, the next one goes on.
+        // Reconnect regardless of why the connection ended.
         let _ = erratic(&mut context).await;
         context.pause().await;
     }
 }
 
-/// Acknowledges all that is left.
+/// Acknowledges all remaining messages.
 pub(in crate::workload) async fn drain(context: &mut Context) -> Result<(), String> {
     let mut left = String::new();
     for _ in 0..DRAINS_MAX {
@@ -39,7 +40,7 @@ pub(in crate::workload) async fn drain(context: &mut Context) -> Result<(), Stri
             counts => left = format!("{counts:?} after {ended:?}"),
         }
     }
-    Err(format!("messages are left in {QUEUE}: {left}"))
+    Err(format!("failed to drain queue {QUEUE}: {left}"))
 }
 
 async fn diligent(context: &mut Context) -> io::Result<()> {
@@ -76,9 +77,9 @@ async fn erratic(context: &mut Context) -> io::Result<()> {
 struct Consumer {
     channel: Channel,
     prefetch: u16,
-    /// Of the last delivery.
+    /// Delivery tag of the last delivery.
     tag: u64,
-    /// Deliveries that aren't settled, in their order.
+    /// Unacknowledged deliveries, oldest first.
     held: Vec<Option<RecordName>>,
 }
 
@@ -99,18 +100,18 @@ impl Consumer {
     async fn take(&mut self, context: &Context) -> io::Result<()> {
         let method = self.channel.method(QUIET).await?;
         let AMQPClass::Basic(Basic::Deliver(deliver)) = method else {
-            panic!("{method:?} in place of a delivery");
+            panic!("expected a delivery, got {method:?}");
         };
         let message = record::name(Some(&self.channel.content().await?));
         note(context, AmqpCall::Deliver { message, redelivered: deliver.redelivered });
         self.tag += 1;
         self.held.push(message);
-        assert_eq!(deliver.delivery_tag, self.tag, "tags count the deliveries of a channel");
+        assert_eq!(deliver.delivery_tag, self.tag, "delivery tags must be consecutive");
         assert!(self.held.len() <= self.prefetch.into(), "more deliveries than the prefetch count");
         Ok(())
     }
 
-    /// Lets go of the last delivery, or of all.
+    /// Removes and returns the last unacknowledged delivery, or all of them if `multiple` is set.
     fn settled(&mut self, multiple: bool) -> Vec<Option<RecordName>> {
         self.held.split_off(if multiple { 0 } else { self.held.len() - 1 })
     }

@@ -1,5 +1,5 @@
-//! Clients of AMQP, against the gateway that is shipped: publishers with confirms, and consumers
-//! that requeue messages and vanish with them.
+//! AMQP clients for the production gateway: publishers with confirms, and consumers that requeue
+//! messages or disconnect without acknowledging them.
 
 mod channel;
 mod consume;

@@ -1,4 +1,4 @@
-//! Publishes each message once, several at a time, and takes down which are confirmed.
+//! An AMQP publisher that sends each message once, several at a time, and records the confirms.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +11,7 @@ use crate::history::{AmqpCall, Answer, Call, OpId, Outcome, RecordName};
 use crate::workload::direct::PATIENCE;
 use crate::workload::{Context, record};
 
-/// Operations by their numbers on a channel.
+/// Unconfirmed publish operations by their delivery tag on the channel.
 type Unconfirmed = BTreeMap<u64, OpId>;
 
 pub(in crate::workload) async fn publish(mut context: Context) {
@@ -60,9 +60,9 @@ fn confirmed(context: &Context, method: &AMQPClass, unconfirmed: &mut Unconfirme
     } else if let AMQPClass::Basic(basic::AMQPMethod::Nack(nack)) = method {
         (nack.delivery_tag, nack.multiple, Outcome::Unknown("nack".to_owned()))
     } else {
-        panic!("{method:?} in place of a confirm");
+        panic!("expected a confirm, got {method:?}");
     };
-    assert!(unconfirmed.contains_key(&tag), "message {tag} is confirmed twice, or is none");
+    assert!(unconfirmed.contains_key(&tag), "confirm for unknown or confirmed tag {tag}");
     let first = if multiple { 0 } else { tag };
     for (_, op) in unconfirmed.extract_if(first..=tag, |_, _| true) {
         context.complete(op, outcome.clone());

@@ -1,11 +1,11 @@
-//! Writes what groups read, and gives their topics more partitions.
+//! Produces the records that consumer groups read, and adds partitions to their topics.
 
 use rand::Rng as _;
 
 use crate::history::{Answer, Call};
 use crate::workload::{Context, churn, produce};
 
-/// Partitions that a topic has at most.
+/// Maximum number of partitions per topic.
 const PARTITIONS_MAX: u32 = 6;
 
 pub(in crate::workload) async fn run(mut context: Context) {
@@ -27,7 +27,7 @@ async fn grow(context: &mut Context) {
         return;
     }
     let more = Call::AddPartitions { topic: topic.clone(), partitions: partitions + 1 };
-    // Where nobody knows whether it was done, the topic knows.
+    // If adding a partition fails, describe the topic to learn its actual partition count.
     for call in [more, Call::DescribeTopic { topic }] {
         let client = context.client.clone();
         let answer = context.op(call.clone(), churn::ask(&client, call)).await;

@@ -1,5 +1,5 @@
-//! When all faults are over, some clients join each group, read all that there is, and look whether
-//! every partition has a reader.
+//! After all faults have ended, clients join each consumer group, read all remaining records, and
+//! verify that every partition has exactly one reader.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,31 +13,31 @@ use crate::check::FinalLog;
 use crate::history::{Answer, Call, ClientId, GroupAnswer, GroupCall, Outcome, Part};
 use crate::workload::Context;
 
-/// Between two steps of a member.
+/// Pause between two steps of a member.
 const PAUSE: Duration = Duration::from_millis(30);
 
-/// What those who gather know of each other.
+/// Progress shared by the clients that drain the consumer groups.
 #[derive(Debug, Default)]
 pub struct Gathering {
-    /// Where each partition ends.
+    /// The high watermark of each partition.
     ends: BTreeMap<Part, u64>,
     groups: Mutex<BTreeMap<&'static str, Known>>,
 }
 
-/// Who reads each partition.
+/// The IDs of the members that read each partition.
 type Readers = Vec<(Part, Vec<String>)>;
 
-/// What is known of a group.
+/// The assignments and committed offsets of one group.
 #[derive(Debug, Default)]
 struct Known {
     has: BTreeMap<ClientId, (String, Vec<Part>)>,
     committed: BTreeMap<Part, u64>,
-    /// When everything was read and had a reader.
+    /// The readers at the moment when all records were committed and each partition had one reader.
     complete: Option<Readers>,
 }
 
 impl Gathering {
-    /// Of these topics.
+    /// Creates the progress tracker for the given topics and their final logs.
     #[must_use]
     pub fn new(
         topics: &[(String, u32)],
@@ -65,7 +65,7 @@ impl Gathering {
         self.ends.keys().map(|at| (at.clone(), readers(at))).collect()
     }
 
-    /// A member has got so far; whether all is done.
+    /// Records a member's assignment and committed offsets. Returns whether the group is drained.
     fn tell(&self, group: &'static str, client: ClientId, member: &Member) -> bool {
         let mut groups = self.groups();
         let known = groups.entry(group).or_default();
@@ -87,7 +87,8 @@ impl Gathering {
         known.complete.is_some()
     }
 
-    /// Who read what when it was complete; if it isn't, who does now.
+    /// Returns the readers from when the group was drained, or the current ones if it is not
+    /// drained.
     fn found(&self, group: &'static str) -> Readers {
         let mut groups = self.groups();
         let known = groups.entry(group).or_default();
@@ -95,7 +96,7 @@ impl Gathering {
     }
 }
 
-/// Joins one group after the other, until it is complete or time is up.
+/// Joins each group in turn and reads until it is drained or the time limit is reached.
 pub async fn gather(mut context: Context, gathering: Arc<Gathering>) {
     for group in GROUPS {
         let call = Call::Group { group: group.to_owned(), call: GroupCall::Gather };
@@ -112,7 +113,8 @@ pub async fn gather(mut context: Context, gathering: Arc<Gathering>) {
     }
 }
 
-/// Is a member until all is done; false: it is one no more.
+/// Joins a group and reads until it is drained or the deadline passes. Returns false if joining
+/// fails or the member is lost.
 async fn stay(
     context: &mut Context,
     gathering: &Gathering,

@@ -1,5 +1,5 @@
-//! A member of a group: its stream to one node, and what it has. It calls that node itself, so that
-//! it is known what became of each attempt.
+//! A consumer group member: its stream to one node and its assigned partitions. It calls the node
+//! directly, without retries, so that the outcome of each attempt is known.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,35 +19,35 @@ use crate::history::{Answer, Assignment, Call, GroupAnswer, GroupCall, OpId, Out
 use crate::workload::direct::{self, PATIENCE, failure};
 use crate::workload::{Context, outcome, probe, rewind};
 
-/// Requests that wait for the connection.
+/// Maximum number of requests buffered for the stream.
 const REQUESTS_MAX: usize = 64;
-/// How long a fetch may take: who waits longer isn't heard.
+/// Fetch timeout; short because the member sends no heartbeats while it waits.
 const FETCH: Duration = Duration::from_millis(700);
-/// What a fetch says where nothing is at an offset.
+/// Error code of a fetch at an offset that is out of range.
 const OUT_OF_RANGE: u32 = 1012;
 
-/// What a member wants.
+/// The configuration with which a member joins its group.
 pub(super) struct Wanted {
     pub(super) group: &'static str,
-    /// None: all that match a pattern.
+    /// The topics to subscribe to; empty: subscribe by pattern.
     pub(super) topics: Vec<String>,
-    /// Under which name it is known again; empty: none.
+    /// Instance name for static membership; empty for a dynamic member.
     pub(super) instance: String,
-    /// Neighbours go to one member.
+    /// Whether to use the range assignor, which assigns adjacent partitions to the same member.
     pub(super) range: bool,
     pub(super) session_ms: u32,
-    /// It reads on what others are to have, until it is thrown out.
+    /// Whether the member keeps reading revoked partitions until the coordinator evicts it.
     pub(super) stubborn: bool,
 }
 
-/// What a client is.
+/// A client's membership status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
-    /// A member, with a stream.
+    /// The client is a member and has an open stream.
     Member,
-    /// Without a stream: it may be a member still.
+    /// The stream has failed; the client may still be a member.
     Broken,
-    /// No member any more.
+    /// The client is no longer a member.
     Lost,
 }
 
@@ -57,11 +57,11 @@ pub(super) struct Member {
     id: String,
     epoch: i32,
     has: BTreeMap<Part, Place>,
-    /// Commits without an answer, by their numbers.
+    /// In-flight commits by commit ID.
     asked: BTreeMap<u64, Commit>,
     commits: u64,
     spoke: Instant,
-    /// What it is told now is no use.
+    /// Whether the member is leaving, and therefore ignores new assignments.
     leaves: bool,
 }
 
@@ -75,16 +75,16 @@ struct Commit {
     offsets: Vec<(Part, u64)>,
 }
 
-/// A partition that it has.
+/// The offsets of a partition that the member owns.
 #[derive(Debug, Clone, Copy, Default)]
 struct Place {
-    /// What it reads next.
+    /// The next offset to read.
     next: u64,
-    /// What it has asked to commit.
+    /// The latest offset for which a commit was sent.
     asked: u64,
-    /// What is committed.
+    /// The committed offset.
     committed: u64,
-    /// It is to give it up.
+    /// Whether the coordinator has revoked the partition.
     is_taken: bool,
 }
 
@@ -93,9 +93,10 @@ fn at(part: &Part) -> TopicPartition {
 }
 
 impl Member {
-    /// Joins; `None`: that can't be, or nobody knows.
+    /// Joins the group. Returns `None` if the request fails or its outcome is unknown.
     pub(super) async fn join(context: &mut Context, wanted: Wanted) -> Option<Self> {
-        // A stubborn one has no promise: its short time to give up may end before it hears of it.
+        // A member that ignores revocations has no session guarantee: its short rebalance timeout
+        // may expire before it receives the revocation.
         let session_ms = if wanted.stubborn { 0 } else { wanted.session_ms.into() };
         let mut member = Self {
             id: String::new(),
@@ -112,7 +113,7 @@ impl Member {
         (state == State::Member).then_some(member)
     }
 
-    /// Goes on over another stream.
+    /// Resumes the membership on a new stream.
     pub(super) async fn resume(&mut self, context: &mut Context) -> State {
         self.open(context, GroupCall::Resume).await
     }
@@ -125,7 +126,7 @@ impl Member {
         Call::Group { group: self.wanted.group.to_owned(), call }
     }
 
-    /// Something that needs no answer.
+    /// Records an operation that has no response.
     fn note(&self, context: &Context, call: GroupCall) {
         let op = context.invoke(self.call(call));
         context.complete(op, Outcome::Ok(Answer::Done));
@@ -133,7 +134,7 @@ impl Member {
 
     fn first(&self) -> v1::join_group_request::Member {
         let Wanted { group, topics, instance, range, session_ms, stubborn } = &self.wanted;
-        let family = SHARED[0].split('.').next().expect("it has a first part");
+        let family = SHARED[0].split('.').next().expect("split returns at least one part");
         v1::join_group_request::Member {
             group: (*group).to_owned(),
             topics: topics.clone(),
@@ -155,7 +156,7 @@ impl Member {
         let node = context.direct.any(&mut context.rng);
         let op = context.invoke(self.call(call));
         let opened = timeout(PATIENCE, self.open_at(context, node)).await;
-        let late = || Err(failure(v1::ErrorKind::Unknown, "no answer in time"));
+        let late = || Err(failure(v1::ErrorKind::Unknown, "request timed out"));
         match opened.unwrap_or_else(|_| late()) {
             Ok(told) => {
                 let answer = GroupAnswer::Assigned(self.take(told));
@@ -171,7 +172,7 @@ impl Member {
         }
     }
 
-    /// Opens a stream, and waits until it says what to read.
+    /// Opens a stream to a node and waits for the first assignment.
     async fn open_at(
         &mut self,
         context: &Context,
@@ -186,7 +187,7 @@ impl Member {
         let mut answers = opened.map_err(|status| direct::error(&status))?.into_inner();
         loop {
             let answer = answers.message().await.map_err(|status| direct::error(&status))?;
-            let ended = || failure(v1::ErrorKind::Unknown, "the stream has ended");
+            let ended = || failure(v1::ErrorKind::Unknown, "the stream ended");
             if let Some(told) = answer.ok_or_else(ended)?.assignment {
                 self.stream = Some(Stream { requests, answers });
                 return Ok(told);
@@ -194,7 +195,7 @@ impl Member {
         }
     }
 
-    /// Takes over what it is to read.
+    /// Applies an assignment: adds new partitions and marks missing ones as revoked.
     fn take(&mut self, told: v1::join_group_response::Assignment) -> Assignment {
         let v1::join_group_response::Assignment { member_id, epoch, partitions, .. } = told;
         let told = partitions.into_iter().map(|one| {
@@ -215,7 +216,7 @@ impl Member {
         Assignment { member: member_id, epoch, partitions }
     }
 
-    /// Takes all that comes within a time.
+    /// Processes responses until none arrives within `wait` or the stream ends.
     pub(super) async fn hear(&mut self, context: &Context, wait: Duration) -> State {
         loop {
             let Some(stream) = &mut self.stream else { return State::Broken };
@@ -228,7 +229,7 @@ impl Member {
                     self.heard(context, answer);
                     continue;
                 }
-                Ok(None) => failure(v1::ErrorKind::Unknown, "the stream has ended"),
+                Ok(None) => failure(v1::ErrorKind::Unknown, "the stream ended"),
                 Err(status) => direct::error(&status),
             };
             self.cut(context);
@@ -267,17 +268,17 @@ impl Member {
         context.complete(op, Outcome::Ok(Answer::Group(answer)));
     }
 
-    /// Reads from one of its partitions.
+    /// Fetches from a random partition that the member owns.
     pub(super) async fn read(&mut self, context: &mut Context) {
         if self.has.is_empty() {
             return;
         }
         let place = context.rng.random_range(0..self.has.len());
-        let part = self.has.keys().nth(place).expect("there are so many").clone();
+        let part = self.has.keys().nth(place).expect("the index is in range").clone();
         self.read_from(context, part).await;
     }
 
-    /// Reads from those of its partitions that have records below these offsets.
+    /// Fetches once from each assigned partition whose position is below its offset in `ends`.
     pub(super) async fn read_to(&mut self, context: &mut Context, ends: &BTreeMap<Part, u64>) {
         let is_behind = |(part, place): &(&Part, &Place)| {
             !place.is_taken && ends.get(part).is_some_and(|end| place.next < *end)
@@ -288,7 +289,7 @@ impl Member {
         }
     }
 
-    /// Its id, and what it is to read, with how far that is committed.
+    /// Returns the member ID and the assigned partitions with their committed offsets.
     pub(super) fn reads(&self) -> (&str, impl Iterator<Item = (&Part, u64)>) {
         let its_own = self.has.iter().filter(|(_, place)| !place.is_taken);
         (self.id.as_str(), its_own.map(|(part, place)| (part, place.committed)))
@@ -299,7 +300,7 @@ impl Member {
         let max_bytes = context.rng.random_range(500..50_000);
         let op = context.invoke(Call::Fetch { at: part.clone(), from });
         let fetched = rewind::fetch(&context.client, &part, from, max_bytes, 0);
-        let late = |_| Err(failure(v1::ErrorKind::Unknown, "no answer in time"));
+        let late = |_| Err(failure(v1::ErrorKind::Unknown, "request timed out"));
         let fetched = timeout(FETCH, fetched).await.unwrap_or_else(late);
         let is_gone = fetched.as_ref().is_err_and(|error| error.code == OUT_OF_RANGE);
         let mut next = match &fetched {
@@ -318,7 +319,7 @@ impl Member {
         }
     }
 
-    /// Commits as far as it has read.
+    /// Commits the current read positions.
     pub(super) fn commit(&mut self, context: &Context) {
         let request = self.commit_of(context, |_| true);
         self.send(request);
@@ -351,7 +352,7 @@ impl Member {
         JoinGroupRequest { commit, commit_id, ..Default::default() }
     }
 
-    /// Gives up what it is to give up, after a last commit or without one.
+    /// Releases the revoked partitions, after a final commit if `commits` is set.
     pub(super) fn release(&mut self, context: &Context, commits: bool) {
         let taken = self.has.iter().filter(|(_, place)| place.is_taken);
         let taken: Vec<Part> = taken.map(|(part, _)| part.clone()).collect();
@@ -365,7 +366,7 @@ impl Member {
         self.send(JoinGroupRequest { released, ..request });
     }
 
-    /// Says that it is there, if it has said nothing for a while.
+    /// Sends a heartbeat if no request was sent for a fifth of the session timeout.
     pub(super) fn speak(&mut self) {
         if self.spoke.elapsed() >= Duration::from_millis(self.session_ms() / 5) {
             self.send_always(JoinGroupRequest::default());
@@ -378,7 +379,8 @@ impl Member {
         }
     }
 
-    /// Where the connection takes nothing more, it is broken, and what was asked stays unanswered.
+    /// Sends a request even if it is empty. If the buffer is full, the connection is broken and the
+    /// request gets no response.
     fn send_always(&mut self, request: JoinGroupRequest) {
         if let Some(stream) = &self.stream
             && stream.requests.try_send(request).is_ok()
@@ -387,7 +389,7 @@ impl Member {
         }
     }
 
-    /// Asks any node how far the group has come.
+    /// Requests the group's committed offsets from a random node.
     pub(super) async fn look(&mut self, context: &mut Context) {
         let node = context.direct.any(&mut context.rng);
         let group = self.wanted.group.to_owned();
@@ -406,35 +408,35 @@ impl Member {
         context.op(self.call(GroupCall::Describe), work).await;
     }
 
-    /// Its stream ends. What was asked may have been done, and is asked again.
+    /// Drops the stream. In-flight commits get an unknown outcome and are sent again later.
     pub(super) fn cut(&mut self, context: &Context) {
         self.stream = None;
         for Commit { op, .. } in std::mem::take(&mut self.asked).into_values() {
-            context.complete(op, Outcome::Unknown("the stream has ended".to_owned()));
+            context.complete(op, Outcome::Unknown("the stream ended".to_owned()));
         }
         self.has.values_mut().for_each(|place| place.asked = place.committed);
     }
 
-    /// Leaves in order.
+    /// Commits the read positions and leaves the group gracefully.
     pub(super) async fn leave(mut self, context: &Context) {
         let request = self.commit_of(context, |_| true);
         self.note(context, GroupCall::Leave);
         self.leaves = true;
         self.send(JoinGroupRequest { leave: true, ..request });
-        // The node ends the stream when it is done.
+        // The node closes the stream once it has processed the leave request.
         let since = Instant::now();
         while since.elapsed() < PATIENCE && self.hear(context, PATIENCE).await == State::Member {}
         self.cut(context);
     }
 
-    /// Is gone without a word.
+    /// Disconnects without sending a leave request.
     pub(super) fn end(mut self, context: &Context) {
         self.cut(context);
         self.note(context, GroupCall::Leave);
     }
 }
 
-/// What a client is after an error.
+/// Returns the membership status after an error.
 fn after(error: &Error) -> State {
     let is_lost = matches!(error.kind, v1::ErrorKind::NotFound | v1::ErrorKind::Fenced);
     if is_lost { State::Lost } else { State::Broken }

@@ -1,10 +1,10 @@
-//! Members of consumer groups: they come, read, commit and go in every way there is, while somebody
-//! writes and topics get more partitions.
+//! Consumer group members that join, read, commit, and leave in every possible way, while a
+//! producer writes records and adds partitions.
 //!
-//! * `member`: a member with its stream, and what it has
-//! * `shipped`: members that the Rust client takes care of
-//! * `feed`: writes records, adds partitions
-//! * `gather`: joins when all faults are over, and waits until everything is read
+//! * `member`: a member with its own stream and assignment
+//! * `consumer`: members managed by the Rust client's `GroupConsumer`
+//! * `feed`: produces records and adds partitions
+//! * `drain`: joins after all faults have ended, and reads the remaining records
 
 mod feed;
 mod gather;
@@ -23,10 +23,10 @@ use self::member::{Member, State, Wanted};
 pub(super) use self::shipped::run as read;
 use super::Context;
 
-/// How often it is tried to go on where a stream broke.
+/// Maximum number of attempts to resume a membership after its stream has failed.
 const TRIES: u32 = 8;
 
-/// Joins a group, again and again.
+/// Repeatedly joins a group, works as a member for a while, and leaves.
 pub(super) async fn run(mut context: Context) {
     while !context.stopped() {
         let wanted = wanted(&mut context);
@@ -42,13 +42,13 @@ fn wanted(context: &mut Context) -> Wanted {
     let rng = &mut context.rng;
     let topics = match rng.random_range(0..10) {
         0..5 => Vec::from(SHARED.map(str::to_owned)),
-        5..7 => vec![(*SHARED.choose(rng).expect("there are some")).to_owned()],
-        // All of them, by a pattern.
+        5..7 => vec![(*SHARED.choose(rng).expect("the list is not empty")).to_owned()],
+        // Subscribe to all topics by pattern.
         _ => Vec::new(),
     };
     let has_name = rng.random_bool(0.2);
     Wanted {
-        group: GROUPS.choose(rng).expect("there are some"),
+        group: GROUPS.choose(rng).expect("the list is not empty"),
         topics,
         instance: if has_name { format!("instance-{id}") } else { String::new() },
         range: rng.random_bool(0.3),
@@ -57,7 +57,7 @@ fn wanted(context: &mut Context) -> Wanted {
     }
 }
 
-/// Is a member for a while.
+/// Works as a member for a random number of steps, then leaves or disconnects.
 async fn stay(context: &mut Context, mut member: Member) {
     for _ in 0..context.rng.random_range(10..250) {
         if context.stopped() {
@@ -69,7 +69,7 @@ async fn stay(context: &mut Context, mut member: Member) {
                 member.cut(context);
                 state = State::Broken;
             }
-            // It stands still, for longer than others wait for it, and goes on as if it had not.
+            // Pause for 0.5 to 1.4 session timeouts, then commit as if still a member.
             12..18 => {
                 let ms = member.session_ms() * context.rng.random_range(5..15) / 10;
                 tokio::time::sleep(Duration::from_millis(ms)).await;
@@ -92,7 +92,7 @@ async fn stay(context: &mut Context, mut member: Member) {
     }
 }
 
-/// One step of a member.
+/// Runs one step of a member: polls, fetches, and randomly commits and releases partitions.
 async fn work(context: &mut Context, member: &mut Member) -> State {
     let state = member.hear(context, Duration::from_millis(2)).await;
     if state != State::Member {
@@ -113,7 +113,7 @@ async fn work(context: &mut Context, member: &mut Member) -> State {
     State::Member
 }
 
-/// Goes on over another stream, through whichever node answers.
+/// Resumes the membership on a new stream, trying random nodes.
 async fn come_back(context: &mut Context, member: &mut Member) -> State {
     for _ in 0..TRIES {
         let state = member.resume(context).await;

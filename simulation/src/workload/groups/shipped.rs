@@ -1,5 +1,5 @@
-//! Members that are kept by the client that is shipped: which partitions they have is its business,
-//! and everything that it hands out counts as read.
+//! Group members managed by the production client's `GroupConsumer`. The client handles the
+//! assignments, and every record that it returns counts as read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use tokio::time::timeout;
 use crate::history::{Answer, Call, GroupCall, Ms, Outcome, Part};
 use crate::workload::{Context, record};
 
-/// How long it is waited for records.
+/// Timeout for the next consumer event.
 const WAIT: Duration = Duration::from_millis(500);
 
-/// Since when partitions are read, and where they are.
+/// For each partition, the time of its assignment and the next offset to read.
 type Streams = BTreeMap<Part, (Ms, Option<u64>)>;
 
 pub(in crate::workload) async fn run(mut context: Context) {
     while !context.stopped() {
-        let group = (*GROUPS.choose(&mut context.rng).expect("there are some")).to_owned();
+        let group = (*GROUPS.choose(&mut context.rng).expect("the list is not empty")).to_owned();
         let options = GroupOptions {
             commit_ms: context.rng.random_range(0..800),
             session_ms: context.rng.random_range(1_000..8_000),
@@ -52,7 +52,7 @@ pub(in crate::workload) async fn run(mut context: Context) {
     }
 }
 
-/// Reads for a while.
+/// Processes a random number of consumer events.
 async fn read(context: &mut Context, mut consumer: GroupConsumer) -> GroupConsumer {
     let mut streams = Streams::new();
     for _ in 0..context.rng.random_range(5..200) {
@@ -71,11 +71,11 @@ async fn read(context: &mut Context, mut consumer: GroupConsumer) -> GroupConsum
                     .map(|(topic, partition)| Part { topic: topic.to_string(), partition });
                 streams.extend(parts.map(|part| (part, (since, None))));
             }
-            // What it has read and not committed, somebody reads again.
+            // Other events need no action: uncommitted records are read again by the next owner.
             Ok(Ok(_)) => {}
         }
         match context.rng.random_range(0..100) {
-            // What can't be committed is read again.
+            // If the commit fails, the records are read again.
             0..5 => drop(consumer.commit().await),
             5 => {
                 let ms = context.rng.random_range(500..8_000);

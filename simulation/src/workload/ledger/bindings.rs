@@ -1,5 +1,5 @@
-//! Adds bindings, and after each publishes through every node: also through one that is isolated or
-//! removed, whose catalog lacks the binding.
+//! Adds bindings, and after each one publishes through every node, including isolated or removed
+//! nodes whose catalog lacks the binding.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use super::{Context, Ledger, TIMEOUT_MS, retry};
 use crate::history::{Answer, LedgerCall, RecordName};
 use crate::workload::exchanges::published;
 
-/// It has no alternate exchange: a node that knows no binding confirms without asking any shard.
+/// An exchange without an alternate: a node that finds no binding confirms without contacting a
+/// shard.
 const EXCHANGE: &str = "growing";
 const QUEUES: [&str; 2] = ["bound-a", "bound-b"];
 
@@ -37,7 +38,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         }
         let key = format!("key-{}", round / QUEUES.len());
         bind(&ledger, &key, queue).await;
-        // The history does not order the events of one millisecond.
+        // The history does not order events within the same millisecond.
         tokio::time::sleep(Duration::from_millis(2)).await;
         let nodes = ledger.context.direct.all();
         let messages: Vec<_> = nodes.map(|node| (node, ledger.message(100))).collect();
@@ -50,7 +51,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     Ok(())
 }
 
-/// Asks all nodes at once, so that an isolated one does not delay the binding until it is back.
+/// Sends the bind request to all nodes concurrently, so that an isolated node cannot delay it.
 async fn bind(ledger: &Ledger, key: &str, queue: &str) {
     let binding = v1::Binding {
         exchange: EXCHANGE.to_owned(),

@@ -1,4 +1,4 @@
-//! Rejects many messages, and deletes their queue while they are on their way to the dead-letter
+//! Rejects many messages, and deletes their queue while they are in transit to the dead-letter
 //! queue.
 
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         }
         let (queue, node) = (format!("deleted-{round}"), ledger.any_node());
         ledger.create(&queue, None, Some(DEAD_LETTERS)).await?;
-        // Sometimes more than the outbox moves in one step.
+        // Sometimes use more messages than the outbox (pending transfers) moves in one step.
         let most = if ledger.context.rng.random_bool(0.15) { 600 } else { 20 };
         let count = ledger.context.rng.random_range(most / 2..most);
         let batch = ledger.batch(count, 0);
@@ -41,7 +41,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     ledger.list(DEAD_LETTERS, &rejected).await.map(drop)
 }
 
-/// Deleted queues are not listed at the end, so none may remain.
+/// Retries a deletion until it succeeds: these queues are not listed at the end, so none may
+/// remain.
 async fn delete_finally(ledger: &Ledger, queue: String) -> Result<(), String> {
     let admin = ledger.context.client.admin();
     let delete =

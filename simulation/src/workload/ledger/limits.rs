@@ -1,5 +1,6 @@
 //! Overfills queues that have a length or byte limit, with batches and with bursts that the node
-//! gathers into batches. Each round has a new queue, because a failure makes its contents unknown.
+//! coalesces into batches. Each round uses a new queue, because a failure makes its contents
+//! unknown.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use crate::workload::direct::failure;
 use crate::workload::outcome;
 
 const DEAD_LETTERS: &str = "limited-dead";
-/// Any single message fits every byte limit.
+/// Maximum body padding, chosen so that a single message fits every byte limit.
 const PADDING_MAX: usize = 1_500;
 
 pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
@@ -45,7 +46,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     ledger.list(DEAD_LETTERS, &dead_letters).await.map(drop)
 }
 
-/// One round, up to its first failure. Returns the messages that are stored and not settled.
+/// Runs one round, up to its first failure. Returns the messages that are stored and not settled.
 async fn fill(ledger: &mut Ledger, queue: &str) -> BTreeSet<RecordName> {
     let node = ledger.any_node();
     let mut unsettled = BTreeSet::new();
@@ -125,7 +126,8 @@ async fn consume(
     let mut are_leases_known = true;
     let work = async {
         let answer = ledger.try_settle(node, queue, &leases, settlement).await?;
-        // If an answer between nodes was lost, other messages are leased, and no limit drops those.
+        // After a lost response between nodes, other messages are leased, and limits never drop
+        // those.
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         let described = ledger.context.client.admin().describe_queue(request).await;
         are_leases_known = described.is_ok_and(|described| described.leased == 0);
@@ -133,7 +135,7 @@ async fn consume(
     };
     let is_answered = ledger.op(settle_call(queue, &leases, settlement), work).await.is_some();
     if !are_leases_known {
-        // The doubt is an operation of its own, so that the settlement stays certain.
+        // Record the uncertainty as a separate operation, so that the settlement stays certain.
         let call = LedgerCall::Receive { queue: queue.to_owned() };
         let op = ledger.context.invoke(Call::Ledger(call));
         let error = failure(v1::ErrorKind::Unknown, "other messages may be leased");

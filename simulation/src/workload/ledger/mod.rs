@@ -1,7 +1,7 @@
-//! Clients that account for each of their messages, for the check `messages_conserved`.
+//! Clients that account for each of their messages, for the `messages_conserved` check.
 //!
-//! Each has queues and topics of its own, and lists their contents at the end. Calls that change
-//! messages go to one node, once, so that their outcome is that of a single attempt.
+//! Each client has its own queues and topics, and lists their contents at the end. Requests that
+//! change messages go to one node without retries, so their outcome is that of a single attempt.
 
 pub(super) mod bindings;
 pub(super) mod deletions;
@@ -21,10 +21,10 @@ use v1::queue_client::QueueClient;
 use super::{Context, record};
 use crate::history::{Answer, Call, LedgerCall, Limit, RecordName};
 
-/// Attempts of a step that must succeed; each has the shipped client's retries.
+/// Maximum attempts of a step that must succeed; each includes the production client's own retries.
 const ATTEMPTS_MAX: u32 = 100;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Longer than a run, so that no lease ends by itself.
+/// Lease duration; longer than a run, so that no lease expires.
 const LEASE_MS: u64 = 600_000;
 const TIMEOUT_MS: u32 = 1_500;
 
@@ -38,7 +38,7 @@ enum Settlement {
     Reject,
 }
 
-/// Repeats an idempotent step until it succeeds.
+/// Retries an idempotent step until it succeeds, at most `ATTEMPTS_MAX` times.
 async fn retry<T>(step: &str, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, String> {
     let mut attempts = 1;
     loop {
@@ -53,7 +53,7 @@ async fn retry<T>(step: &str, attempt: impl AsyncFn() -> Result<T, Error>) -> Re
 
 fn names(messages: &[v1::OutgoingMessage]) -> Vec<(RecordName, u64)> {
     let name = |message: &v1::OutgoingMessage| {
-        let name = record::name(Some(&message.body)).expect("the client has made it");
+        let name = record::name(Some(&message.body)).expect("this client created the body");
         (name, message.body.len() as u64)
     };
     messages.iter().map(name).collect()
@@ -128,7 +128,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Returns whether the batch was acknowledged.
+    /// Sends a batch through one node, and returns whether it was acknowledged.
     async fn send(&self, node: u32, queue: &str, messages: Vec<v1::OutgoingMessage>) -> bool {
         let queue = queue.to_owned();
         let call = LedgerCall::Send { queue: queue.clone(), messages: names(&messages) };
@@ -139,7 +139,7 @@ impl Ledger {
         self.op(call, work).await.is_some()
     }
 
-    /// Returns `None` if the call failed.
+    /// Leases messages through one node. Returns `None` if the request failed.
     async fn receive(&self, node: u32, queue: &str, max_messages: u32) -> Option<Vec<Lease>> {
         let request = v1::ReceiveRequest {
             queue: queue.to_owned(),
@@ -160,7 +160,7 @@ impl Ledger {
         Some(leases)
     }
 
-    /// Settles messages in one call, and returns those for which that succeeded.
+    /// Settles messages in one request, and returns those for which that succeeded.
     async fn try_settle(
         &self,
         node: u32,
@@ -187,7 +187,7 @@ impl Ledger {
         Ok(Answer::Messages(done.map(|((name, _), _)| *name).collect()))
     }
 
-    /// The same, as an operation of the history.
+    /// Settles messages like `try_settle`, and records the operation in the history.
     async fn settle(
         &self,
         node: u32,
@@ -205,7 +205,7 @@ impl Ledger {
         }
     }
 
-    /// The messages of a queue, without those on their way to another one.
+    /// Returns the messages of a queue, except those in transit to another queue.
     async fn peek(&self, queue: &str) -> Result<Vec<RecordName>, Error> {
         let (mut found, mut from) = (Vec::new(), 0);
         loop {

@@ -1,5 +1,5 @@
-//! Idempotent producers that number their own batches, and a workload of them on a topic with
-//! `durability=leader` that refuses some of their records.
+//! Idempotent producers that manage their own sequence numbers, and a workload that runs them on a
+//! topic with `durability=leader` that rejects some of their records.
 
 use kontiki_client::{Error, v1};
 use rand::Rng as _;
@@ -13,7 +13,7 @@ use crate::history::{Answer, LedgerCall, Part};
 use crate::workload::setup;
 
 const TOPIC: &str = "leader-only";
-/// A day after the run: the topic refuses such a record when it is applied.
+/// A timestamp one day after the start of the run; such a record is rejected when it is applied.
 const REFUSED_TIMESTAMP_MS: i64 = (EPOCH_S.cast_signed() + 86_400) * 1_000;
 
 pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
@@ -74,9 +74,9 @@ impl Ledger {
         let mut next = None;
         let work = async {
             let mut results = self.context.direct.call(node, produce).await?.results;
-            let result = results.pop().expect("one partition was written");
+            let result = results.pop().expect("one result per requested partition");
             if let Some(error) = result.error.map(Error::from) {
-                // An invalid record has not used its sequence number.
+                // An invalid record does not consume its sequence number.
                 next = (error.kind == v1::ErrorKind::Invalid).then_some(producer);
                 return Err(error);
             }
@@ -90,7 +90,7 @@ impl Ledger {
 
     /// Records the final contents of a topic.
     pub(super) async fn list_topic(&self, topic: &str) -> Result<(), String> {
-        // Records that only the leader had when they were acknowledged are committed by then.
+        // Wait until the records that were acknowledged by the leader alone are committed.
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         let part = Part { topic: topic.to_owned(), partition: 0 };
         let log = Box::pin(setup::read(&self.context.client, &part)).await?;

@@ -1,5 +1,5 @@
-//! A client that outlives its cluster. It makes a backup, collects receipts and producer ids, has
-//! the cluster replaced, restores the backup, and uses what it holds beside new clients.
+//! A client that outlives its cluster. It takes a backup, collects receipts and producer IDs, has
+//! all disks wiped, restores the backup, and uses the old receipts and IDs alongside new ones.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -76,7 +76,7 @@ async fn send_and_receive(ledger: &mut Ledger) -> Vec<Lease> {
     ledger.receive(node, QUEUE, count).await.unwrap_or_default()
 }
 
-/// One producer from each node, because nodes reserve ids in blocks.
+/// Initializes one producer on each node, because nodes reserve producer IDs in blocks.
 async fn init_producers(ledger: &Ledger) -> Vec<v1::ProducerSequence> {
     let mut producers = Vec::new();
     for node in ledger.context.direct.all() {
@@ -85,7 +85,7 @@ async fn init_producers(ledger: &Ledger) -> Vec<v1::ProducerSequence> {
     producers
 }
 
-/// Each producer writes a record. Returns those that can continue.
+/// Writes one record with each producer, and returns the producers that can continue.
 async fn append(
     ledger: &mut Ledger,
     producers: Vec<v1::ProducerSequence>,
@@ -107,7 +107,8 @@ async fn back_up(admin: &Admin) -> Result<Backup, Error> {
         let mut stream = admin.read_backup(request).await?;
         let mut parts = Vec::new();
         loop {
-            let interrupted = || failure(v1::ErrorKind::Unavailable, "the copy was interrupted");
+            let interrupted =
+                || failure(v1::ErrorKind::Unavailable, "the backup stream ended early");
             let part = stream.next().await?.ok_or_else(interrupted)?;
             if part.last {
                 break;
@@ -119,12 +120,12 @@ async fn back_up(admin: &Admin) -> Result<Backup, Error> {
     Ok(Backup { begun, shards })
 }
 
-/// Every step may be repeated.
+/// Restores a backup. Every step is idempotent, so the function can be retried.
 async fn restore(admin: &Admin, Backup { begun, shards }: &Backup) -> Result<(), Error> {
     let id = || begun.backup_id.clone();
     let request = v1::BeginRestoreRequest {
         backup_id: id(),
-        shard_count: u32::try_from(shards.len() - 1).expect("there are a few"),
+        shard_count: u32::try_from(shards.len() - 1).expect("the shard count fits in u32"),
         feature_level: begun.feature_level,
     };
     admin.begin_restore(request).await?;
