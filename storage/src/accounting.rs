@@ -1,7 +1,8 @@
-//! Which payloads are live: turns the references in a batch into rows, in the same write.
+//! Tracks live payloads: converts the payload references in a batch to rows in the same write.
 //!
-//! For each payload that a row refers to there is a row that names its owner, and for each segment
-//! and state the sum of live bytes. Compaction reads both.
+//! Each referenced payload has a row that names its owner (the row that refers to it). Each pair of
+//! segment and space (one generation of a shard's state rows) has a row with its live bytes.
+//! Compaction reads both.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -16,12 +17,12 @@ use crate::key::{self, Space};
 use crate::payload::{PayloadLocation, PayloadRef};
 use crate::row::BatchRow;
 
-/// Rows handled at once when a whole state is deleted.
+/// Number of rows processed per step when a whole space is deleted.
 const DELETE_ROWS: usize = 1_024;
 
 type Live = BTreeMap<(SegmentId, Space), u64>;
 
-/// A shard's current state.
+/// Returns the space that holds a shard's current state rows.
 ///
 /// # Errors
 /// Storage errors.
@@ -33,29 +34,29 @@ pub fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Error> {
     Ok(Space { shard, generation })
 }
 
-/// Live bytes of every segment, in memory and as rows. Memory: some 50 bytes for each segment and
-/// shard with live payloads in it.
+/// Live bytes of every segment, kept in memory and as rows. Uses about 50 bytes of memory for each
+/// pair of segment and shard with live payloads.
 #[derive(Debug)]
 pub struct Accounting {
     live: Mutex<Live>,
-    /// Held while payloads of a state are moved, and while a state is deleted: neither may find
-    /// rows that the other is about to change.
+    /// Serializes payload relocation and space deletion, so that neither reads rows that the other
+    /// is about to change.
     moving: Mutex<()>,
 }
 
-/// A payload that has been copied to another place.
+/// A payload that has been copied to a new location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relocation {
-    /// The key of the row that refers to it.
+    /// Key of the row that refers to the payload.
     pub owner: Bytes,
-    /// Where it was.
+    /// The original location.
     pub from: PayloadLocation,
-    /// Where it is too, durably.
+    /// Location of the copy, which must be durable.
     pub to: PayloadLocation,
 }
 
 impl Accounting {
-    /// Reads the sums of an engine.
+    /// Loads the live byte totals from the engine.
     ///
     /// # Errors
     /// Storage errors.
@@ -71,7 +72,7 @@ impl Accounting {
                 let at = key::segment_live_of(&row_key);
                 let bytes = <[u8; 8]>::try_from(value.as_ref()).map(u64::from_be_bytes);
                 let (Some(at), Ok(bytes)) = (at, bytes) else {
-                    return Err(Error::corrupt("a live-bytes row", "it doesn't decode"));
+                    return Err(Error::corrupt("live-bytes row", "invalid encoding"));
                 };
                 live.insert(at, bytes);
             }
@@ -80,14 +81,14 @@ impl Accounting {
     }
 
     fn lock(&self) -> MutexGuard<'_, Live> {
-        self.live.lock().expect("no code panics while it holds the sums")
+        self.live.lock().expect("lock is not poisoned")
     }
 
     fn lock_moving(&self) -> MutexGuard<'_, ()> {
-        self.moving.lock().expect("no code panics while it moves payloads")
+        self.moving.lock().expect("lock is not poisoned")
     }
 
-    /// Live bytes of a segment over all states.
+    /// Returns the live bytes of a segment, summed over all spaces.
     #[must_use]
     pub fn live_bytes(&self, segment: SegmentId) -> u64 {
         let first = Space { shard: ShardId(0), generation: 0 };
@@ -96,13 +97,14 @@ impl Accounting {
         sums.range(from..).take_while(|((of, _), _)| *of == segment).map(|(_, bytes)| bytes).sum()
     }
 
-    /// Writes a batch whose references belong to one state. Calls for one state must not overlap.
+    /// Writes a batch whose payload references all belong to `space`. Calls for the same space must
+    /// not run concurrently.
     ///
     /// # Errors
-    /// As [`Engine::write`].
+    /// Same as [`Engine::write`].
     ///
     /// # Panics
-    /// Where more is released than was acquired: a row was released twice.
+    /// If more bytes are released than were acquired, which means a payload was released twice.
     pub fn write(
         &self,
         engine: &dyn Engine,
@@ -131,7 +133,7 @@ impl Accounting {
         for (segment, change) in changes {
             let before = sums.get(&(segment, space)).copied().unwrap_or(0);
             let after = before.checked_add_signed(change);
-            let after = after.expect("a payload is released once, by the state that acquired it");
+            let after = after.expect("a payload is released once, by the space that acquired it");
             let row = key::segment_live(segment, space);
             if after == 0 {
                 batch.delete(Family::State, row);
@@ -153,13 +155,13 @@ impl Accounting {
         Ok(sequence)
     }
 
-    /// Makes rows of a state refer to copies of their payloads; leaves those alone that have
-    /// changed since the copies were made, and all of them where the state is not its shard's
-    /// current one any more. Returns the bytes that were moved. Nothing else may write rows of the
-    /// state meanwhile, except for a deletion of all.
+    /// Points rows of `space` at the copies of their payloads and returns the bytes moved. Skips
+    /// rows that changed since they were copied, and does nothing if `space` is no longer the
+    /// shard's current one. Nothing else may write to the space concurrently, except to delete all
+    /// of it.
     ///
     /// # Errors
-    /// As [`Engine::write`].
+    /// Same as [`Engine::write`].
     pub fn relocate(
         &self,
         engine: &dyn Engine,
@@ -173,8 +175,12 @@ impl Accounting {
         let mut batch = WriteBatch::new();
         let mut moved = 0;
         for Relocation { owner, from, to } in relocations {
-            assert_eq!((from.length, from.crc), (to.length, to.crc), "a copy is what was copied");
-            assert_eq!(key::space_of(owner), Some(space), "a payload stays in its state");
+            assert_eq!(
+                (from.length, from.crc),
+                (to.length, to.crc),
+                "a copy must match the original"
+            );
+            assert_eq!(key::space_of(owner), Some(space), "a payload must stay in its space");
             let Some(value) = engine.get(Family::State, owner)? else { continue };
             let mut row = BatchRow::decode(&value)?;
             if row.payload != PayloadRef::Stored(*from) {
@@ -192,11 +198,12 @@ impl Accounting {
         Ok(moved)
     }
 
-    /// Removes references to payloads of a segment, by offset, that no row has any more, and the
-    /// segment's sums where that was all: an undecodable row that was deleted leaves such behind.
+    /// Removes the `dangling` references (payload offsets without an owner row) of a segment, and
+    /// its live byte totals if no references remain. Deleting an undecodable row leaves such
+    /// references.
     ///
     /// # Errors
-    /// As [`Engine::write`].
+    /// Same as [`Engine::write`].
     pub fn forget(
         &self,
         engine: &dyn Engine,
@@ -226,12 +233,12 @@ impl Accounting {
         engine.write(batch).map(|_| ())
     }
 
-    /// Deletes all rows of a state and releases its payloads, in bounded steps; goes on where an
-    /// interrupted deletion stopped. Rows that are damaged are deleted unread: compaction gives
-    /// back the bytes of their payloads when it finds that the owners are gone.
+    /// Deletes all rows of a space and releases its payloads, in bounded steps. Resumes an
+    /// interrupted deletion. Corrupt rows are deleted without being read: compaction reclaims their
+    /// payloads when it finds that the owner rows no longer exist.
     ///
     /// # Errors
-    /// As [`Engine::write`].
+    /// Same as [`Engine::write`].
     pub fn delete_space(&self, engine: &dyn Engine, space: Space) -> Result<(), Error> {
         let limit = ScanLimit { rows: DELETE_ROWS, bytes: 4 << 20 };
         loop {
@@ -246,8 +253,8 @@ impl Accounting {
             }
             let mut batch = WriteBatch::new();
             for (owner, value) in rows {
-                // A row that doesn't decode has no payload that could be released; its bytes
-                // are given back when compaction finds that the owner is gone.
+                // The payload of an undecodable row can't be released here. Compaction reclaims it
+                // when it finds that the owner row no longer exists.
                 if let Ok(BatchRow { payload: PayloadRef::Stored(at), .. }) =
                     BatchRow::decode(&value)
                     && self.refers(engine, at, &owner)?
@@ -281,7 +288,7 @@ impl Accounting {
         owner: &Bytes,
     ) -> Result<bool, Error> {
         match engine.get(Family::State, &key::payload_ref(at.segment, at.offset)) {
-            // Damage must not prevent the deletion that precedes a rebuild.
+            // Corruption must not block the deletion that precedes a replica rebuild.
             Err(error) if error.is_corrupt() => Ok(false),
             found => Ok(found?.as_ref() == Some(owner)),
         }

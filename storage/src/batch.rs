@@ -1,48 +1,48 @@
-//! Changes that are written at once.
+//! Write batches: row changes that are applied atomically.
 
 use bytes::Bytes;
 
 use crate::engine::{Family, KeyRange};
 use crate::payload::PayloadLocation;
 
-/// One change of a row.
+/// A single operation in a write batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Op {
-    /// Sets a row.
+    /// Inserts or overwrites a row.
     Put {
-        /// Where.
+        /// Column family of the row.
         family: Family,
-        /// Its key.
+        /// Key of the row.
         key: Bytes,
-        /// Its value.
+        /// New value of the row.
         value: Bytes,
     },
     /// Removes a row.
     Delete {
-        /// Where.
+        /// Column family of the row.
         family: Family,
-        /// Its key.
+        /// Key of the row.
         key: Bytes,
     },
     /// Removes all rows of a range.
     DeleteRange {
-        /// Where.
+        /// Column family of the rows.
         family: Family,
-        /// Which keys.
+        /// Keys to remove.
         range: KeyRange,
     },
 }
 
-/// A change of who refers to a payload.
+/// A change to the reference from a row to a payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reference {
-    /// The row of this key refers to the payload from now on.
+    /// The row with this key now refers to the payload.
     Acquire(PayloadLocation, Bytes),
-    /// Nothing refers to it any more.
+    /// No row refers to the payload any longer.
     Release(PayloadLocation),
 }
 
-/// Changes in the order in which they were added: the last one of a key wins.
+/// An ordered list of changes, written atomically. The last change to a key wins.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriteBatch {
     ops: Vec<Op>,
@@ -51,13 +51,13 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
-    /// No changes.
+    /// Creates an empty batch.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Sets a row.
+    /// Inserts or overwrites a row.
     pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         let (key, value) = (key.into(), value.into());
         self.bytes += key.len() + value.len();
@@ -77,12 +77,12 @@ impl WriteBatch {
         self.ops.push(Op::DeleteRange { family, range });
     }
 
-    /// Notes that the row of `owner` refers to a payload from now on.
+    /// Records that the row with key `owner` now refers to a payload.
     pub fn acquire(&mut self, location: PayloadLocation, owner: impl Into<Bytes>) {
         self.references.push(Reference::Acquire(location, owner.into()));
     }
 
-    /// Notes that nothing refers to a payload any more.
+    /// Records that no row refers to a payload any longer.
     pub fn release(&mut self, location: PayloadLocation) {
         self.references.push(Reference::Release(location));
     }
@@ -98,37 +98,37 @@ impl WriteBatch {
         self.references.extend(other.references);
     }
 
-    /// Nothing is changed.
+    /// Whether the batch contains no changes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty() && self.references.is_empty()
     }
 
-    /// Bytes of keys and values.
+    /// Returns the total size of the keys and values.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The changes of rows, in order.
+    /// Returns the row operations, in order.
     #[must_use]
     pub fn ops(&self) -> &[Op] {
         &self.ops
     }
 
-    /// The changes of rows, in order.
+    /// Consumes the batch and returns its row operations, in order.
     #[must_use]
     pub fn into_ops(self) -> Vec<Op> {
         self.ops
     }
 
-    /// The changes of who refers to which payload, in order.
+    /// Returns the changes to payload references, in order.
     #[must_use]
     pub fn references(&self) -> &[Reference] {
         &self.references
     }
 
-    /// Takes the changes of references out: they are turned into rows.
+    /// Removes and returns the changes to payload references, for conversion to rows.
     pub fn take_references(&mut self) -> Vec<Reference> {
         std::mem::take(&mut self.references)
     }

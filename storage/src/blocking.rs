@@ -1,9 +1,9 @@
-//! Runs calls that wait for the disk without holding up the other tasks of a Tokio worker.
+//! Runs blocking disk I/O without stalling the other tasks of a Tokio worker.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Runs `call` on this thread. On a worker, its other tasks move to another thread first: a few
-/// hanging syncs would otherwise stop all workers, and with them the detection of the stall.
+/// Runs `call` on this thread. On a Tokio worker, the other tasks move to another thread first: a
+/// few hanging syncs would otherwise block all workers, including the disk stall detection.
 pub fn run<T>(call: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(call),

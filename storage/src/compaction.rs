@@ -1,7 +1,7 @@
-//! Moves live payloads out of segments that are mostly dead, and removes segments that are dead.
+//! Moves live payloads out of mostly dead segments, and removes segments without live payloads.
 //!
 //! The order matters: a copy is durable before a row refers to it, and the row is durable before
-//! the original goes.
+//! the original is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,21 +18,21 @@ use crate::key::{self, Space};
 use crate::payload::{PayloadLocation, PayloadRef, Payloads, SegmentInfo};
 use crate::row::BatchRow;
 
-/// References read at once.
+/// Number of payload references read per scan.
 const REFERENCES: usize = 1_024;
 
-/// Payloads whose rows are switched while a shard's lock is held once.
+/// Maximum number of rows updated per acquisition of a shard's lock.
 const LOCKED: usize = 256;
 
 const FORWARD: Order = Order::Forward;
 
-/// When and how fast payloads are moved.
+/// Threshold and rate limit for the compaction of payload segments.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// A sealed segment with a smaller live share than this is emptied. 0 to 1.
+    /// A sealed segment is compacted when its fraction of live bytes is below this value. 0 to 1.
     pub live_share_min: f64,
-    /// Bytes moved in one step.
+    /// Maximum number of payload bytes moved in one compaction step.
     pub bytes_per_step: u64,
 }
 
@@ -42,28 +42,28 @@ impl Default for Options {
     }
 }
 
-/// What one step did.
+/// Result of one compaction step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Bytes of payloads moved.
+    /// Number of payload bytes moved.
     pub moved_bytes: u64,
-    /// Segments removed.
+    /// Number of segments removed.
     pub removed_segments: u64,
-    /// Shards with a payload that can't be read.
+    /// Shards with a corrupt or unreadable payload.
     pub damaged: Vec<ShardId>,
 }
 
-/// Empties and removes segments.
+/// Compacts and removes payload segments.
 ///
-/// A segment is removed when nothing in it has been live at the end of one step and still isn't at
-/// the next, and no pin keeps it: whoever has read a row before its payload was moved can still
-/// read the payload for that long.
+/// A segment is removed if it had no live payloads at the end of one step, still has none at the
+/// next step, and is not pinned. The delay lets a reader that fetched a row before its payload
+/// moved still read the old location.
 pub struct Compactor {
     engine: Arc<dyn Engine>,
     payloads: Arc<dyn Payloads>,
     accounting: Arc<Accounting>,
     options: Options,
-    /// Segments that had nothing live at the end of the last step.
+    /// Segments that had no live payloads at the end of the last step.
     dead: Mutex<BTreeSet<SegmentId>>,
 }
 
@@ -75,17 +75,17 @@ struct Live {
     payload: Bytes,
 }
 
-/// What a step has found to do.
+/// The payloads that one compaction step will move.
 #[derive(Default)]
 struct Work {
     live: Vec<Live>,
     bytes: u64,
-    /// Shards that are damaged: the rest of their payloads isn't looked at.
+    /// Shards with corrupt data. Their remaining payloads are skipped.
     damaged: BTreeSet<ShardId>,
 }
 
 impl Compactor {
-    /// Over one node's storage.
+    /// Creates a compactor for one node's storage.
     pub fn new(
         engine: Arc<dyn Engine>,
         payloads: Arc<dyn Payloads>,
@@ -95,14 +95,14 @@ impl Compactor {
         Self { engine, payloads, accounting, options, dead: Mutex::default() }
     }
 
-    /// One bounded step over the sealed segments among `candidates`, to which no log may refer
-    /// once the engine is synced. Calls must not overlap.
+    /// Runs one bounded compaction step over the sealed segments among `candidates`. No Raft log
+    /// may refer to a candidate once the engine is synced. Calls must not run concurrently.
     ///
-    /// `with_shard_lock` runs a function while nothing else writes applied rows of a shard; where
-    /// it doesn't run it, the shard's payloads are left where they are.
+    /// `with_shard_lock` runs a function with exclusive write access to a shard's state rows. If it
+    /// doesn't run the function, the shard's payloads are not moved.
     ///
     /// # Errors
-    /// Storage errors. Damaged rows and payloads are none: they are in the result.
+    /// Storage errors. Corrupt rows and payloads are reported in the result, not as errors.
     pub async fn step(
         &self,
         candidates: &BTreeSet<SegmentId>,
@@ -111,7 +111,7 @@ impl Compactor {
         let mut sealed = self.payloads.segments();
         sealed.retain(|segment| segment.sealed && candidates.contains(&segment.id));
         let removed_segments = self.remove_dead(&sealed).await?;
-        // Before payloads are copied: that may fail for want of the space that these have.
+        // Record dead segments before copying, which may fail until their space is freed.
         self.note_dead(&sealed);
         let work = self.find(self.sparse(&sealed))?;
         let mut progress = Progress {
@@ -121,7 +121,7 @@ impl Compactor {
         };
         if !work.live.is_empty() {
             let copied = self.copy(&work.live)?;
-            // Rows refer to what is durable only.
+            // Rows may only refer to durable payloads.
             self.payloads.sync().await?;
             progress.moved_bytes = self.switch(copied, with_shard_lock)?;
         }
@@ -130,7 +130,7 @@ impl Compactor {
     }
 
     fn lock_dead(&self) -> MutexGuard<'_, BTreeSet<SegmentId>> {
-        self.dead.lock().expect("no code panics while it holds the dead")
+        self.dead.lock().expect("lock is not poisoned")
     }
 
     fn is_dead(&self, segment: SegmentId) -> bool {
@@ -142,7 +142,7 @@ impl Compactor {
         *self.lock_dead() = dead.collect();
     }
 
-    /// Removes those that have been dead for a step.
+    /// Removes the segments that have been dead since the previous step.
     async fn remove_dead(&self, sealed: &[SegmentInfo]) -> Result<u64, Error> {
         let dead = std::mem::take(&mut *self.lock_dead());
         let ids = sealed.iter().map(|segment| segment.id);
@@ -150,7 +150,7 @@ impl Compactor {
         if dead.is_empty() {
             return Ok(0);
         }
-        // A crash must not bring back rows that refer to what is gone.
+        // Sync first, so that a crash can't bring back rows that refer to a removed segment.
         self.engine.sync().await?;
         let mut removed = 0;
         let mut batch = WriteBatch::new();
@@ -167,7 +167,7 @@ impl Compactor {
         Ok(removed)
     }
 
-    /// Segments that are worth emptying, the emptiest first.
+    /// Returns the segments that are worth compacting, emptiest first.
     fn sparse(&self, sealed: &[SegmentInfo]) -> Vec<SegmentId> {
         let share = |segment: &SegmentInfo| {
             self.accounting.live_bytes(segment.id) as f64 / segment.bytes.max(1) as f64
@@ -181,7 +181,7 @@ impl Compactor {
         sparse.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Reads live payloads, as many as may be moved in a step.
+    /// Reads live payloads from `segments`, up to the byte limit of one step.
     fn find(&self, segments: Vec<SegmentId>) -> Result<Work, Error> {
         let mut work = Work::default();
         for segment in segments {
@@ -198,7 +198,7 @@ impl Compactor {
                         return Ok(work);
                     }
                     let offset = key::payload_ref_of(&reference).map(|(_, offset)| offset);
-                    let offset = offset.expect("the range has references only");
+                    let offset = offset.expect("the range contains only reference keys");
                     if !self.look_at(segment, offset, owner, &mut work)? {
                         dangling.push(offset);
                     }
@@ -211,7 +211,7 @@ impl Compactor {
         Ok(work)
     }
 
-    /// Reads one payload if it is live; returns whether its owner refers to it.
+    /// Adds a payload to `work` if it is live. Returns whether its owner row still refers to it.
     fn look_at(
         &self,
         segment: SegmentId,
@@ -232,7 +232,7 @@ impl Compactor {
             Ok(Read::Elsewhere) => Ok(true),
             Ok(Read::Dangling) => Ok(false),
             Err(error) if error.is_corrupt() => {
-                tracing::error!(shard = %space.shard, %error, "a payload can't be moved");
+                tracing::error!(shard = %space.shard, %error, "cannot compact corrupt payload");
                 work.damaged.insert(space.shard);
                 Ok(true)
             }
@@ -254,7 +254,7 @@ impl Compactor {
             PayloadRef::Stored(at) if (at.segment, at.offset) == (segment, offset) => at,
             PayloadRef::Stored(_) | PayloadRef::Inline(_) => return Ok(Read::Dangling),
         };
-        // Others come in, or are about to be deleted.
+        // Any other space is a snapshot being installed, or is about to be deleted.
         if current_space(self.engine.as_ref(), space.shard)? != space {
             return Ok(Read::Elsewhere);
         }
@@ -271,7 +271,7 @@ impl Compactor {
         for (space, live) in by_space {
             let payloads: Vec<_> = live.iter().map(|one| one.payload.clone()).collect();
             let locations = self.payloads.append(space.shard, &payloads)?;
-            assert_eq!(locations.len(), live.len(), "every payload has got its location");
+            assert_eq!(locations.len(), live.len(), "append must return one location per payload");
             let relocation = |(one, to): (&Live, PayloadLocation)| Relocation {
                 owner: one.owner.clone(),
                 from: one.from,
@@ -282,7 +282,7 @@ impl Compactor {
         Ok(copied)
     }
 
-    /// Makes rows refer to the copies, where they still refer to what was copied.
+    /// Points rows at the copies, unless they no longer refer to the original payloads.
     fn switch(
         &self,
         copied: BTreeMap<Space, Vec<Relocation>>,
@@ -302,12 +302,12 @@ impl Compactor {
     }
 }
 
-/// What an owner says of a payload.
+/// Result of looking up a payload through its owner row.
 enum Read {
     Live(PayloadLocation, Bytes),
-    /// It is of a state that isn't the current one.
+    /// The payload belongs to a space that is not the shard's current one.
     Elsewhere,
-    /// The owner is gone, or refers to something else.
+    /// The owner row does not exist or refers to another payload.
     Dangling,
 }
 

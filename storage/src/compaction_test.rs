@@ -1,4 +1,4 @@
-//! What is moved, what is removed, and what is left alone.
+//! Tests of which payloads compaction moves and which segments it removes.
 
 use futures_util::FutureExt;
 
@@ -8,7 +8,7 @@ use crate::id::{Offset, PartitionId};
 use crate::memory::{Device, Disk, Faults, Keep, MemoryEngine, MemoryPayloads};
 
 const SHARD: ShardId = ShardId(1);
-/// Of payloads; ten are in a segment.
+/// Payload length in bytes. Ten payloads fit in a segment.
 const LENGTH: usize = 80;
 
 struct World {
@@ -43,7 +43,7 @@ impl World {
         Self::open(&self.disk, Options::default())
     }
 
-    /// Rows of a state, numbered from `from`.
+    /// Adds one row with a stored payload to `space` for each of `numbers`.
     fn add(&self, space: Space, numbers: std::ops::Range<u64>) {
         for n in numbers {
             let payload = payload(n);
@@ -59,7 +59,7 @@ impl World {
         let value = self.engine.get(Family::State, &owner(space, n)).unwrap()?;
         match BatchRow::decode(&value).unwrap().payload {
             PayloadRef::Stored(at) => Some(at),
-            PayloadRef::Inline(_) => panic!("none is inline"),
+            PayloadRef::Inline(_) => panic!("test payloads are never inline"),
         }
     }
 
@@ -87,7 +87,7 @@ impl World {
         lock: &(dyn Fn(ShardId, &mut dyn FnMut()) + Send + Sync),
     ) -> Result<Progress, Error> {
         let candidates = (0..floor.unwrap_or(100)).map(SegmentId).collect();
-        self.compactor.step(&candidates, lock).now_or_never().expect("nothing here takes time")
+        self.compactor.step(&candidates, lock).now_or_never().expect("no sync is delayed")
     }
 
     fn steps(&self) -> Progress {
@@ -105,7 +105,7 @@ impl World {
         self.payloads.segments().iter().map(|segment| segment.id.0).collect()
     }
 
-    /// Rows can be read, and the books are right.
+    /// Asserts that the rows' payloads are readable and that the accounting matches them.
     fn check(&self, space: Space, numbers: impl IntoIterator<Item = u64>) {
         let mut live: BTreeMap<SegmentId, u64> = BTreeMap::new();
         for n in numbers {
@@ -156,7 +156,7 @@ fn sparse_segments_are_emptied_and_then_removed() {
     let world = World::new();
     world.add(space(), 0..35);
     assert_eq!(world.segments(), [1, 2, 3, 4]);
-    // Three live in the first, seven in the second, none in the third.
+    // Leaves three live payloads in the first segment, seven in the second and none in the third.
     world.release(space(), (3..10).chain(10..13).chain(20..30));
     let left = || (0..3).chain(13..20).chain(30..35);
     let first = world.step();
@@ -171,7 +171,7 @@ fn sparse_segments_are_emptied_and_then_removed() {
     let mut moved = row(world.location(space(), 0).unwrap());
     moved.payload = PayloadRef::Stored(world.location(space(), 0).unwrap());
     let stored = world.engine.get(Family::State, &owner(space(), 0)).unwrap().unwrap();
-    assert_eq!(BatchRow::decode(&stored).unwrap(), moved, "the rest of the row is as it was");
+    assert_eq!(BatchRow::decode(&stored).unwrap(), moved, "only the location may change");
 }
 
 #[tokio::test(start_paused = true)]
@@ -187,7 +187,7 @@ async fn a_segment_that_gains_a_row_during_the_sync_is_kept() {
     let candidates = BTreeSet::from([at.segment]);
     let unlocked = |_: ShardId, _: &mut dyn FnMut()| {};
     let mut step = Box::pin(world.compactor.step(&candidates, &unlocked));
-    assert!(step.as_mut().now_or_never().is_none(), "it waits for the sync");
+    assert!(step.as_mut().now_or_never().is_none(), "the step must wait for the sync");
     let mut batch = WriteBatch::new();
     batch.put(Family::State, owner(space(), 0), row(at).encode());
     batch.acquire(at, owner(space(), 0));
@@ -242,7 +242,7 @@ fn what_changes_meanwhile_is_not_brought_back() {
     world.add(space(), 0..11);
     world.release(space(), 4..10);
     let progress = world.step_below(None, &|_, _| {}).unwrap();
-    assert_eq!(progress.moved_bytes, 0, "nobody let it");
+    assert_eq!(progress.moved_bytes, 0, "the shard lock was never granted");
     world.check(space(), [0, 1, 2, 3, 10]);
 }
 
@@ -258,7 +258,7 @@ fn what_a_log_or_a_pin_needs_stays() {
     let pin = world.payloads.pin();
     let before = world.location(space(), 29).unwrap();
     assert_eq!(world.steps().removed_segments, 0);
-    assert_ne!(world.location(space(), 29).unwrap(), before, "it was moved nevertheless");
+    assert_ne!(world.location(space(), 29).unwrap(), before, "a pin must not prevent the move");
     assert_eq!(world.payloads.read(before).unwrap(), payload(29));
     drop(pin);
     assert_eq!(world.steps().removed_segments, 3);
@@ -300,11 +300,14 @@ fn damage_is_reported_and_the_others_go_on() {
     assert_eq!(progress.damaged, [SHARD]);
     assert_eq!(progress.moved_bytes, 3 * LENGTH as u64);
     let damaged = world.location(space(), 1).unwrap();
-    assert!(world.payloads.read(damaged).unwrap_err().is_corrupt(), "it was not copied");
-    // A row that can't be read.
+    assert!(
+        world.payloads.read(damaged).unwrap_err().is_corrupt(),
+        "corrupt data must not be copied"
+    );
+    // Also corrupt the row itself.
     world.faults().corrupt_row(Family::State, &owner(space(), 1));
     assert_eq!(world.step().damaged, [SHARD]);
-    // The replica is rebuilt: its state goes, though the row still can't be read.
+    // A replica rebuild deletes the space, although the row is still corrupt.
     world.accounting.delete_space(&*world.engine, space()).unwrap();
     assert_eq!(world.steps().removed_segments, 1);
     world.check(other, 0..4);
@@ -320,7 +323,7 @@ fn only_the_current_state_is_moved() {
     world.release(space(), 2..8);
     let before = world.location(next, 0).unwrap();
     assert_eq!(world.step().moved_bytes, 2 * LENGTH as u64);
-    assert_eq!(world.location(next, 0).unwrap(), before, "it is coming in");
+    assert_eq!(world.location(next, 0).unwrap(), before, "an incoming snapshot must not be moved");
     let mut batch = WriteBatch::new();
     batch.put(Family::State, key::generation(SHARD), key::encode_generation(2));
     world.engine.write(batch).unwrap();
@@ -351,7 +354,7 @@ fn references_without_an_owner_are_forgotten() {
     let world = World::new();
     world.add(space(), 0..11);
     world.release(space(), 2..10);
-    // As where a row was deleted that could not be decoded.
+    // Simulates the deletion of rows that could not be decoded.
     let mut batch = WriteBatch::new();
     batch.delete(Family::State, owner(space(), 0));
     batch.delete(Family::State, owner(space(), 1));
@@ -369,7 +372,7 @@ fn dead_segments_go_when_the_disk_is_full() {
     let step = || world.step_below(None, &|_, change| change());
     assert!(step().unwrap_err().is_full());
     assert!(step().unwrap_err().is_full());
-    assert_eq!(world.segments(), [2, 3], "the first had nothing live");
+    assert_eq!(world.segments(), [2, 3], "the dead segment must be removed");
     world.faults().set_full(Device::Payloads, false);
     world.steps();
     assert_eq!(world.segments(), [3]);

@@ -1,4 +1,4 @@
-//! Ordered rows: what an engine must do.
+//! The interface of a storage engine: an ordered key-value store whose entries are called rows.
 
 use std::sync::Arc;
 
@@ -8,20 +8,20 @@ use futures_util::future::BoxFuture;
 use crate::batch::WriteBatch;
 use crate::error::Error;
 
-/// Which rows: the two are stored apart, because they live differently.
+/// A column family. The two are stored separately because their access patterns differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
-    /// Raft's log: written once, read seldom, deleted from the front.
+    /// The Raft log: written once, rarely read, deleted from the front.
     Log,
-    /// The state that was applied.
+    /// The applied state of the state machines.
     State,
 }
 
 impl Family {
-    /// Both.
+    /// All column families.
     pub const ALL: [Self; 2] = [Self::Log, Self::State];
 
-    /// Its name in files and metrics.
+    /// Returns the name used in files and metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -34,26 +34,26 @@ impl Family {
 /// Keys from `start` up to, not including, `end`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRange {
-    /// The first key.
+    /// Inclusive lower bound.
     pub start: Bytes,
-    /// The key after the last.
+    /// Exclusive upper bound.
     pub end: Bytes,
 }
 
 impl KeyRange {
-    /// The range of two keys.
+    /// Creates the range `start..end`.
     #[must_use]
     pub fn new(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
         Self { start: start.into(), end: end.into() }
     }
 
-    /// All keys with a prefix.
+    /// Returns the range of all keys that start with `prefix`.
     #[must_use]
     pub fn prefix(prefix: &[u8]) -> Self {
         Self { start: Bytes::copy_from_slice(prefix), end: after_prefix(prefix) }
     }
 
-    /// What is left of it after a key.
+    /// Returns the part of the range after `key`.
     #[must_use]
     pub fn after(&self, key: &[u8]) -> Self {
         let mut start = Vec::with_capacity(key.len() + 1);
@@ -62,27 +62,27 @@ impl KeyRange {
         Self { start: start.into(), end: self.end.clone() }
     }
 
-    /// What is left of it before a key.
+    /// Returns the part of the range before `key`.
     #[must_use]
     pub fn before(&self, key: &[u8]) -> Self {
         Self { start: self.start.clone(), end: Bytes::copy_from_slice(key) }
     }
 
-    /// Whether a key is in it.
+    /// Whether the range contains `key`.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start.as_ref() <= key && key < self.end.as_ref()
     }
 
-    /// No key fits.
+    /// Whether the range contains no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.start >= self.end
     }
 }
 
-/// The first key that doesn't have the prefix. Prefixes begin with a shard's number; that of
-/// the node's own rows is all ones, so the fallback is a key longer than any that is used.
+/// Returns the first key after all keys with `prefix`. Prefixes start with a shard id, which is all
+/// ones for the node's own rows, so the fallback is a key longer than any in use.
 fn after_prefix(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -97,44 +97,44 @@ fn after_prefix(prefix: &[u8]) -> Bytes {
 /// The order of a scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// From the first key on.
+    /// Ascending key order.
     Forward,
-    /// From the last key back.
+    /// Descending key order.
     Reverse,
 }
 
-/// How much a scan may return: it ends with the row that reaches a limit.
+/// Limits of a scan. The row that reaches a limit is included and ends the scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ScanLimit {
-    /// Rows.
+    /// Maximum number of rows.
     pub rows: usize,
-    /// Bytes of keys and values. One row is returned whatever its size.
+    /// Maximum total size of keys and values. The first row is returned regardless of its size.
     pub bytes: usize,
 }
 
 impl ScanLimit {
-    /// A number of rows.
+    /// Creates a limit on the number of rows only.
     #[must_use]
     pub fn rows(rows: usize) -> Self {
         Self { rows, bytes: usize::MAX }
     }
 }
 
-/// Key and value.
+/// A key and its value.
 pub type Row = (Bytes, Bytes);
 
-/// Rows as they are (an engine), or as they were at one moment (a snapshot).
+/// Read access to rows, either current (an engine) or at a point in time (a snapshot).
 pub trait View: Send + Sync {
-    /// The value of a key.
+    /// Returns the value of a key, or `None` if it does not exist.
     ///
     /// # Errors
-    /// I/O and corruption.
+    /// I/O errors and corruption.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error>;
 
-    /// Rows of a range, in order, up to a limit.
+    /// Returns the rows of a range in the given order, up to a limit.
     ///
     /// # Errors
-    /// I/O and corruption.
+    /// I/O errors and corruption.
     fn scan(
         &self,
         family: Family,
@@ -144,67 +144,66 @@ pub trait View: Send + Sync {
     ) -> Result<Vec<Row>, Error>;
 }
 
-/// Counts writes; a sync says up to which one all is durable.
+/// Sequence number of a write. A sync returns the number up to which all writes are durable.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sequence(pub u64);
 
-/// What an engine costs at the moment. Counters are since it was opened.
+/// Resource usage of an engine. Counters start at zero when it is opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct EngineStats {
-    /// Bytes of its files.
+    /// Total size of the engine's files.
     pub disk_bytes: u64,
-    /// Bytes of rows that are in memory and not in sorted files yet.
+    /// Bytes in write buffers that have not been flushed to SST files yet.
     pub memory_bytes: u64,
     /// Bytes of cached blocks.
     pub cache_bytes: u64,
-    /// Bytes written to its log.
+    /// Bytes written to the write-ahead log.
     pub wal_bytes: u64,
     /// Bytes written by flushes and compactions.
     pub compaction_bytes: u64,
-    /// Syncs done.
+    /// Number of completed syncs.
     pub syncs: u64,
-    /// Free bytes on its disk; `u64::MAX` where there is no disk.
+    /// Free disk space in bytes; `u64::MAX` if there is no disk.
     pub free_bytes: u64,
 }
 
-/// Ordered rows that survive a crash as far as they were synced.
+/// An ordered key-value store whose writes survive a crash once they are synced.
 ///
-/// A crash keeps a prefix of the writes: all up to the last sync at least, never one without
-/// those before it.
+/// A crash preserves a prefix of the writes: at least all up to the last sync, and never a write
+/// without the earlier ones.
 pub trait Engine: View {
-    /// Writes a batch: all of it or nothing, in both families, visible at once. Not durable yet.
-    /// Payload bookkeeping in the batch must have been turned into rows, see
+    /// Writes a batch atomically across both families. It is visible immediately, but not durable
+    /// until the next sync. Payload references in the batch must already be converted to rows, see
     /// [`Accounting`](crate::Accounting). No concurrent write may put rows into a range that the
-    /// batch deletes: an engine may look them up first, and delete them one by one.
+    /// batch deletes: an engine may look up the rows first and delete them one by one.
     ///
     /// # Errors
-    /// After any error but [`Error::TooLarge`] the engine is poisoned. Low disk space is no error:
+    /// Any error except [`Error::TooLarge`] poisons the engine. Low disk space is not an error:
     /// callers check it before they accept work, and accepted work may use the engine's reserve.
     fn write(&self, batch: WriteBatch) -> Result<Sequence, Error>;
 
-    /// Makes everything durable that was written before the call. May block the thread that
-    /// polls it.
+    /// Makes all writes before this call durable. May block the thread that polls the future.
     ///
     /// # Errors
-    /// The engine is poisoned: a failed sync is never tried again.
+    /// Any error poisons the engine: a failed sync is never retried.
     fn sync(&self) -> BoxFuture<'_, Result<Sequence, Error>>;
 
-    /// The rows as they are now, unaffected by later writes.
+    /// Returns a point-in-time view that later writes don't affect.
     fn snapshot(&self) -> Arc<dyn View>;
 
-    /// What it costs.
+    /// Returns the current resource usage.
     fn stats(&self) -> EngineStats;
 
-    /// To be called about once a second: keeps disk space in reserve, and releases some of it when
-    /// the disk is full. Returns the free bytes of the disk.
+    /// Maintains the disk space reserve, and releases part of it when the disk is full. Call this
+    /// about once a second. Returns the free disk space in bytes.
     fn maintain_reserve(&self) -> u64 {
         self.stats().free_bytes
     }
 
-    /// From now on, writes may be durable in a journal only. Not before the node is sure to stay on
-    /// a release that reads one.
+    /// Allows syncs to make writes durable in the journal only. Call this only once the node can no
+    /// longer be rolled back to a release that ignores the journal.
     fn allow_journal(&self) {}
 
-    /// The engine as a view that always shows the newest rows.
+    /// Converts the engine to a view that always shows the latest rows.
     fn into_view(self: Arc<Self>) -> Arc<dyn View>;
 }

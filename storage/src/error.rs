@@ -1,4 +1,4 @@
-//! Why storage failed.
+//! Storage errors.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use rustix::io::Errno;
 
 use crate::id::{SegmentId, ShardId};
 
-/// The errors of a read that concern the device or the file. Others concern the process, such as
-/// its file descriptors or memory. The last four are those of SCSI, NVMe and NFS.
+/// Read errors caused by the device or the file. Other errors concern the process, such as its file
+/// descriptors or memory. The last four come from SCSI, NVMe and NFS.
 pub const DAMAGE_ERRNOS: [Errno; 8] = [
     Errno::IO,
     Errno::UCLEAN,
@@ -19,89 +19,89 @@ pub const DAMAGE_ERRNOS: [Errno; 8] = [
     Errno::STALE,
 ];
 
-/// A failure of the engine or of the segments.
+/// A failure of the engine or of the payload segments.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// The operating system refused. After a failed write or sync the store is poisoned.
+    /// A system call failed. After a failed write or sync, the store is poisoned.
     #[error("{op} failed: {source}")]
     Io {
-        /// What was being done, and to which file.
+        /// The operation and the file it applied to.
         op: String,
-        /// What the system said.
+        /// The underlying I/O error.
         source: Arc<std::io::Error>,
     },
-    /// Too little space; nothing was written, and it may be tried again when there is space.
+    /// Not enough disk space. Nothing was written; retry once space is free.
     #[error(
-        "{op}: {free} bytes are free on the disk, at least {limit} must stay free; make space or \
-         raise the disk's size"
+        "{op} failed: {free} bytes are free on the disk, at least {limit} must stay free; free up \
+         space or enlarge the disk"
     )]
     Full {
-        /// What was being done.
+        /// The operation that needed the space.
         op: &'static str,
-        /// Free bytes.
+        /// Free disk space in bytes.
         free: u64,
-        /// The limit that was reached.
+        /// Minimum free space in bytes.
         limit: u64,
     },
-    /// Stored bytes are not what was written. They are never served; the replica is rebuilt.
+    /// Stored data is corrupt. It is never served; the replica is rebuilt.
     #[error("{what} is corrupt: {why}")]
     Corrupt {
-        /// Which row, frame or file.
+        /// The affected row, frame or file.
         what: String,
-        /// What is wrong with it.
+        /// Description of the corruption.
         why: String,
     },
-    /// Stored data can't be read. Unlike a wrong checksum this may pass, and may affect all nodes
-    /// at once, so the replica is rebuilt only if the others are sound.
+    /// Stored data can't be read. Unlike a checksum mismatch, this may be transient and may affect
+    /// all nodes at once, so the replica is rebuilt only if the other replicas are healthy.
     #[error("{what} is unreadable: {source}")]
     Unreadable {
-        /// Which row, frame or file.
+        /// The affected row, frame or file.
         what: String,
-        /// The error of the read.
+        /// The underlying read error.
         source: Arc<std::io::Error>,
     },
-    /// A payload was asked for whose segment is gone, or that was never written.
-    #[error("segment {segment} has no payload at {offset}")]
+    /// The requested payload was never written, or its segment was removed.
+    #[error("segment {segment} has no payload at offset {offset}")]
     NoPayload {
-        /// The segment.
+        /// Id of the requested segment.
         segment: SegmentId,
-        /// Where in it.
+        /// Byte offset in the segment.
         offset: u32,
     },
-    /// An earlier write or sync failed. The kernel may have dropped data, so nothing more is
-    /// written until the process has started anew.
+    /// An earlier write or sync failed. The kernel may have dropped data, so all further writes
+    /// fail until the process restarts.
     #[error("storage stopped after an earlier failure ({0}); restart the node")]
     Poisoned(String),
-    /// More than one write may hold.
-    #[error("{what} of {size} bytes; the limit is {limit}")]
+    /// A batch or payload exceeds the size limit of one write.
+    #[error("{what} of {size} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
-        /// What.
+        /// The kind of item that is too large.
         what: &'static str,
-        /// Its size.
+        /// Actual size in bytes.
         size: u64,
-        /// The limit.
+        /// Maximum size in bytes.
         limit: u64,
     },
-    /// The store is closed, or what writes to it has stopped.
+    /// The store is closed, or its writer has stopped.
     #[error("storage is closed")]
     Stopped,
 }
 
 impl Error {
-    /// The store is closed.
+    /// Creates the error for a closed store.
     #[must_use]
     pub fn stopped() -> Self {
         Self::Stopped
     }
 
-    /// An I/O error of an operation.
+    /// Creates the error for a failed I/O operation.
     #[must_use]
     pub fn io(op: impl Into<String>, source: std::io::Error) -> Self {
         Self::Io { op: op.into(), source: Arc::new(source) }
     }
 
-    /// A failed read of stored data: [`Self::Unreadable`], unless the error concerns the process
-    /// instead of the data (see [`DAMAGE_ERRNOS`]).
+    /// Creates the error for a failed read of stored data: [`Self::Unreadable`], unless the cause
+    /// is the process rather than the data (see [`DAMAGE_ERRNOS`]).
     #[must_use]
     pub fn unreadable(what: impl Into<String>, source: std::io::Error) -> Self {
         use std::io::ErrorKind::{Interrupted, OutOfMemory};
@@ -116,31 +116,31 @@ impl Error {
         }
     }
 
-    /// Corruption.
+    /// Creates the error for corrupt data.
     #[must_use]
     pub fn corrupt(what: impl Into<String>, why: impl Into<String>) -> Self {
         Self::Corrupt { what: what.into(), why: why.into() }
     }
 
-    /// A row of a shard that doesn't decode.
+    /// Creates the error for a shard's row that fails to decode.
     #[must_use]
     pub fn corrupt_row(shard: ShardId, row: &str, why: impl Into<String>) -> Self {
         Self::corrupt(format!("{row} row of shard {shard}"), why)
     }
 
-    /// Stored data is damaged, unreadable or missing: the replica that needs it has to be rebuilt.
+    /// Whether stored data is corrupt, unreadable or missing, so that its replica must be rebuilt.
     #[must_use]
     pub fn is_corrupt(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::NoPayload { .. } | Self::Unreadable { .. })
     }
 
-    /// The damage is a failed read, which may succeed later.
+    /// Whether this is a failed read, which may succeed later.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
         matches!(self, Self::Unreadable { .. })
     }
 
-    /// There is too little space.
+    /// Whether the disk has too little free space.
     #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Full { .. })

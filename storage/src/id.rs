@@ -1,4 +1,4 @@
-//! Ids, each its own type: a shard's number can't be taken for a partition's.
+//! Id newtypes, so that a shard id can't be confused with a partition id.
 
 use std::fmt;
 
@@ -29,45 +29,45 @@ macro_rules! id {
 }
 
 id! {
-    /// A Raft group. 0 is the catalog, 1.. hold partitions.
+    /// Id of a shard (a Raft group). 0 is the catalog; the others hold partitions.
     ShardId(u32)
 }
 id! {
-    /// A node, as it is configured; from 1.
+    /// Configured id of a node, starting at 1.
     NodeId(u32)
 }
 id! {
-    /// One replica of one shard, in Raft's eyes: the node in the upper 32 bits, its incarnation
-    /// in the lower. A replica that has lost its data comes back under a new incarnation, so it
-    /// can't vote twice in one term.
+    /// Raft's id of one replica of a shard: the node in the upper 32 bits, its incarnation in the
+    /// lower. A replica that has lost its data rejoins with a new incarnation, so it can't vote
+    /// twice in one term.
     ReplicaId(u64)
 }
 id! {
-    /// A topic; never used again after the topic is gone.
+    /// Id of a topic. Never reused, even after the topic is deleted.
     TopicId(u64)
 }
 id! {
-    /// A partition, unique in the cluster; never used again.
+    /// Id of a partition, unique in the cluster. Never reused.
     PartitionId(u64)
 }
 id! {
-    /// A producer of an idempotent client.
+    /// Id of an idempotent producer.
     ProducerId(u64)
 }
 id! {
-    /// A durable subscription; never used again.
+    /// Id of a durable subscription. Never reused.
     SubscriptionId(u64)
 }
 id! {
-    /// A payload segment of one node.
+    /// Id of a payload segment, local to one node.
     SegmentId(u64)
 }
 id! {
-    /// The number of a record in its partition, dense from 0.
+    /// Position of a record in its partition. Offsets start at 0 and have no gaps.
     Offset(u64)
 }
 id! {
-    /// Raft's number of an entry in a shard's log. Never shown as an offset.
+    /// Index of an entry in a shard's Raft log. Never exposed as an offset.
     LogIndex(u64)
 }
 
@@ -79,19 +79,19 @@ impl ShardId {
 }
 
 impl ReplicaId {
-    /// A node's replica of the given incarnation.
+    /// Creates the id of a node's replica with the given incarnation.
     #[must_use]
     pub fn new(node: NodeId, incarnation: u32) -> Self {
         Self((u64::from(node.0) << 32) | u64::from(incarnation))
     }
 
-    /// The node that has it.
+    /// Returns the node that hosts the replica.
     #[must_use]
     pub fn node(self) -> NodeId {
         NodeId((self.0 >> 32) as u32)
     }
 
-    /// Which of the node's successive replicas of the shard it is; from 1.
+    /// Returns the incarnation, which numbers the node's successive replicas of a shard from 1.
     #[must_use]
     pub fn incarnation(self) -> u32 {
         self.0 as u32

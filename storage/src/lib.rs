@@ -1,9 +1,9 @@
-//! Where bytes are kept: ordered rows in an [`Engine`](engine::Engine), large payloads in
-//! [segments](payload), and the ids and keys that name them.
+//! Node-local storage: ordered rows in an [`Engine`](engine::Engine), large payloads in
+//! [segments](payload), and the ids and keys that identify them.
 //!
-//! This crate has the vocabulary, the in-memory implementations that can lose and damage data like
-//! a disk does, and the segment files. The engine for production is a crate of its own. Nothing
-//! here knows what a row means.
+//! This crate contains the traits and shared types, the in-memory implementations with fault
+//! injection, and the segment files. The production engine (RocksDB) is a separate crate. Nothing
+//! here interprets the meaning of a row.
 
 pub mod accounting;
 pub mod batch;

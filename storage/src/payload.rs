@@ -9,30 +9,30 @@ use futures_util::future::BoxFuture;
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 
-/// Where a payload is on this node, and what it must look like.
+/// Location of a payload on this node, with the length and checksum to verify it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PayloadLocation {
-    /// The segment.
+    /// Segment that contains the payload.
     pub segment: SegmentId,
-    /// Offset of its frame in the segment.
+    /// Byte offset of the payload's frame in the segment.
     pub offset: u32,
-    /// Length of the payload.
+    /// Length of the payload in bytes.
     pub length: u32,
     /// CRC32C of the payload.
     pub crc: u32,
 }
 
-/// A payload, or where it is.
+/// An inline payload, or the location of a stored one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PayloadRef {
-    /// It is small and inside the row.
+    /// A small payload stored inside the row.
     Inline(Bytes),
-    /// It is in a segment.
+    /// A payload stored in a segment.
     Stored(PayloadLocation),
 }
 
 impl PayloadRef {
-    /// Length of the payload.
+    /// Returns the length of the payload in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
@@ -41,91 +41,90 @@ impl PayloadRef {
         }
     }
 
-    /// Nothing in it.
+    /// Whether the payload is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Keeps all segments that exist when it is taken from being removed while it lives.
+/// A guard that prevents the removal of all segments that existed when it was created.
 #[derive(Clone)]
 pub struct SegmentPin {
     _keep: Arc<dyn std::any::Any + Send + Sync>,
 }
 
 impl SegmentPin {
-    /// Holds whatever counts pins.
+    /// Wraps a store-specific guard that releases the pin when dropped.
     pub fn new(keep: Arc<dyn std::any::Any + Send + Sync>) -> Self {
         Self { _keep: keep }
     }
 }
 
-/// One segment.
+/// Metadata of one segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentInfo {
-    /// Its number; later segments have greater ones.
+    /// Id of the segment; newer segments have higher ids.
     pub id: SegmentId,
-    /// Nothing is appended to it any more.
+    /// Whether the segment is closed for appends.
     pub sealed: bool,
-    /// Bytes written to it, frame headers included.
+    /// Bytes written to the segment, including frame headers.
     pub bytes: u64,
 }
 
-/// What the segments cost at the moment. Counters are since they were opened.
+/// Resource usage of a payload store. Counters start at zero when it is opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PayloadStats {
-    /// How many segments there are.
+    /// Number of segments.
     pub segments: u64,
-    /// Bytes of their files.
+    /// Total size of the segment files.
     pub disk_bytes: u64,
-    /// Bytes appended.
+    /// Number of bytes appended.
     pub appended_bytes: u64,
-    /// Syncs done.
+    /// Number of syncs.
     pub syncs: u64,
-    /// Free bytes on their disk; `u64::MAX` where there is no disk.
+    /// Free disk space in bytes; `u64::MAX` if there is no disk.
     pub free_bytes: u64,
-    /// Bytes of that disk; `u64::MAX` where there is none.
+    /// Total disk space in bytes; `u64::MAX` if there is no disk.
     pub total_bytes: u64,
 }
 
 /// Append-only segments of payloads.
 ///
-/// A crash keeps a prefix of what was appended: all up to the last sync at least.
+/// A crash preserves a prefix of the appends: at least all up to the last sync.
 pub trait Payloads: Send + Sync {
-    /// Appends payloads; they can be read at once, and are not durable yet.
+    /// Appends payloads. They are readable immediately, but not durable until the next sync.
     ///
     /// # Errors
-    /// [`Error::Full`] leaves everything as it was; after other errors the store is poisoned.
+    /// [`Error::Full`] leaves the store unchanged; other errors poison it.
     fn append(&self, shard: ShardId, payloads: &[Bytes]) -> Result<Vec<PayloadLocation>, Error>;
 
-    /// Makes everything durable that was appended before the call. May block the thread that
-    /// polls it.
+    /// Makes all appends before this call durable. May block the thread that polls the future.
     ///
     /// # Errors
-    /// The store is poisoned: a failed sync is never tried again.
+    /// Any error poisons the store: a failed sync is never retried.
     fn sync(&self) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// Reads a payload and checks it.
+    /// Reads a payload and verifies its checksum.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] where the bytes are not what the location says, [`Error::NoPayload`]
-    /// where the segment is gone.
+    /// [`Error::Corrupt`] if the bytes don't match the location's length and checksum;
+    /// [`Error::NoPayload`] if the segment was removed.
     fn read(&self, location: PayloadLocation) -> Result<Bytes, Error>;
 
-    /// Keeps the segments of this moment.
+    /// Prevents the removal of all existing segments until the pin is dropped.
     fn pin(&self) -> SegmentPin;
 
-    /// All segments, oldest first.
+    /// Lists all segments, oldest first.
     fn segments(&self) -> Vec<SegmentInfo>;
 
-    /// Removes a sealed segment that nothing refers to. Returns false, and removes nothing, where
-    /// a pin is held that is older than the segment's end.
+    /// Removes a sealed segment that nothing refers to. Returns false, and removes nothing, if a
+    /// pin that was taken while the segment existed is still held.
     ///
     /// # Errors
-    /// I/O.
+    /// I/O errors.
     fn remove(&self, segment: SegmentId) -> Result<bool, Error>;
 
-    /// What they cost.
+    /// Returns the current resource usage.
     fn stats(&self) -> PayloadStats;
 }

@@ -1,4 +1,4 @@
-//! Counts who needs the segments of a moment.
+//! Reference counts for segment pins, which prevent the removal of segments.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::id::SegmentId;
 use crate::payload::SegmentPin;
 
-/// The newest segment at the time of each pin that lives, and how many pins there are.
+/// The number of live pins, keyed by the newest segment at the time each pin was taken.
 #[derive(Debug, Default)]
 pub struct Pins {
     newest: Mutex<BTreeMap<SegmentId, usize>>,
@@ -14,10 +14,10 @@ pub struct Pins {
 
 impl Pins {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<SegmentId, usize>> {
-        self.newest.lock().expect("no code panics while it holds the pins")
+        self.newest.lock().expect("lock is not poisoned")
     }
 
-    /// Keeps all segments up to the newest one, which is asked for under the lock.
+    /// Pins all segments up to the newest one. `newest` is called under the lock.
     pub fn pin(self: &Arc<Self>, newest: impl FnOnce() -> SegmentId) -> SegmentPin {
         let mut pins = self.lock();
         let newest = newest();
@@ -25,7 +25,7 @@ impl Pins {
         SegmentPin::new(Arc::new(Pin { pins: Arc::clone(self), newest }))
     }
 
-    /// Does something with a segment if no pin keeps it; no pin is taken meanwhile.
+    /// Runs `remove` unless the segment is pinned. No new pin can be taken while it runs.
     pub fn unless_pinned<T>(&self, segment: SegmentId, remove: impl FnOnce() -> T) -> Option<T> {
         let pins = self.lock();
         match pins.last_key_value() {

@@ -1,5 +1,5 @@
-//! The one value whose layout storage itself must know: a record batch's row, because moving a
-//! payload rewrites its location.
+//! The row of a record batch. It is the only value whose layout storage must know, because moving a
+//! payload rewrites the location in the row.
 //!
 //! ```text
 //! [version u8 = 1][payload tag u8]
@@ -17,49 +17,49 @@ use crate::error::Error;
 use crate::id::{ProducerId, SegmentId};
 use crate::payload::{PayloadLocation, PayloadRef};
 
-/// Of the layout of rows.
+/// Version of the row layout.
 pub const VERSION: u8 = 1;
 
-/// Which idempotent producer wrote a batch.
+/// The idempotent producer that wrote a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowProducer {
-    /// Its id.
+    /// Producer id.
     pub id: ProducerId,
-    /// Its epoch.
+    /// Producer epoch.
     pub epoch: i16,
-    /// The sequence of the first record.
+    /// Sequence number of the first record.
     pub base_sequence: i32,
 }
 
-/// The row of a record batch. Its key has the partition and the first offset.
+/// The row of a record batch. Its key contains the partition and the first offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchRow {
     /// The batch as it was produced.
     pub payload: PayloadRef,
-    /// Offset of the last record less that of the first.
+    /// Offset of the last record minus the offset of the first.
     pub last_offset_delta: u32,
-    /// Records in it.
+    /// Number of records in the batch.
     pub record_count: u32,
-    /// The newest timestamp in it, milliseconds since 1970; -1 = none.
+    /// Highest timestamp in the batch, in milliseconds since 1970; -1 if there is none.
     pub max_timestamp: i64,
-    /// The newest timestamp in it and in all batches before it.
+    /// Highest timestamp in this batch and all earlier ones.
     pub running_max_timestamp: i64,
-    /// Raft term in which it was appended.
+    /// Raft term in which the batch was appended.
     pub leader_epoch: u64,
-    /// The leader's time when it was appended, milliseconds since 1970.
+    /// The leader's clock when the batch was appended, in milliseconds since 1970.
     pub append_time: i64,
-    /// Who wrote it, if its producer is idempotent.
+    /// The producer of the batch, if it is idempotent.
     pub producer: Option<RowProducer>,
-    /// The bytes that each message counts for in its queue's limit.
+    /// Size of each message, as counted toward its queue's byte limit.
     pub sizes: Sizes,
 }
 
-/// A size for each record of a batch, or none at all. Equal sizes are stored once.
+/// The size of each record in a batch, or empty. If all sizes are equal, only one is stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Sizes(Bytes);
 
 impl Sizes {
-    /// The sizes of a batch's records, in order.
+    /// Encodes the sizes of a batch's records, in order.
     #[must_use]
     pub fn new(sizes: &[u32]) -> Self {
         let is_uniform = sizes.windows(2).all(|pair| pair[0] == pair[1]);
@@ -67,7 +67,7 @@ impl Sizes {
         Self(stored.iter().flat_map(|size| size.to_be_bytes()).collect())
     }
 
-    /// The size of the record at `index`; `None` if the batch has no sizes.
+    /// Returns the size of the record at `index`, or `None` if the batch has no sizes.
     #[must_use]
     pub fn get(&self, index: usize) -> Option<u32> {
         let at = if self.0.len() == 4 { 0 } else { index * 4 };
@@ -97,7 +97,7 @@ const STORED: u8 = 1;
 const SIZES: u8 = 1;
 
 impl BatchRow {
-    /// The row's bytes.
+    /// Encodes the row.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let inline = match &self.payload {
@@ -140,13 +140,13 @@ impl BatchRow {
         out.freeze()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote; an inline payload shares the row's memory.
+    /// Decodes the output of [`encode`](Self::encode). An inline payload shares the row's memory.
     ///
     /// # Errors
-    /// [`Error::Corrupt`].
+    /// [`Error::Corrupt`] if the row is malformed.
     pub fn decode(row: &Bytes) -> Result<Self, Error> {
         Self::read(&mut row.clone()).ok_or_else(|| {
-            Error::corrupt("a batch row", format!("{} bytes don't decode", row.len()))
+            Error::corrupt("batch row", format!("invalid encoding ({} bytes)", row.len()))
         })
     }
 

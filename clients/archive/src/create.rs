@@ -1,4 +1,4 @@
-//! Makes a backup of a cluster that runs.
+//! Creates a backup of a running cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,26 +12,27 @@ use crate::file::{self, Filling, checksum};
 use crate::manifest::{self, File, Manifest, ShardFiles};
 use crate::{Error, SHARDS_AT_ONCE, Target};
 
-/// Rows of a shard in one file, before they are compressed; a file has at least one part.
+/// Target size of one backup file before compression. A file holds at least one part.
 const FILE_BYTES: usize = 16 << 20;
-/// How often the nodes are told that their copies are needed: they forget them after a minute.
+/// Interval between `KeepBackup` requests. Nodes release their snapshots after a minute without
+/// one.
 const KEEP: Duration = Duration::from_secs(15);
-/// How often a shard is read on after a connection broke, without getting any further.
+/// Maximum number of consecutive retries of a shard's read stream that make no progress.
 const AGAIN: u32 = 5;
 
-/// A backup that was made.
+/// A completed backup.
 #[derive(Debug, Clone)]
 pub struct Created {
-    /// Its name in the target.
+    /// Name of the backup in the target.
     pub name: String,
-    /// What it consists of.
+    /// Manifest listing the backup's files.
     pub manifest: Manifest,
 }
 
-/// Copies a cluster as it is at one moment. Until it has returned, there is no backup.
+/// Creates a point-in-time backup of a cluster. The backup is incomplete until this returns.
 ///
 /// # Errors
-/// The cluster can't be copied, or the target refuses.
+/// Reading from the cluster or writing to the target fails.
 pub async fn create(admin: &Admin, target: &Target) -> Result<Created, Error> {
     let begun = admin.begin_backup(v1::BeginBackupRequest {}).await?;
     let nodes: BTreeSet<u32> = begun.shards.iter().map(|shard| shard.node_id).collect();
@@ -43,7 +44,7 @@ pub async fn create(admin: &Admin, target: &Target) -> Result<Created, Error> {
     let copied = stream::iter(&begun.shards).map(|shard| source.copy(shard));
     let copied = copied.buffered(SHARDS_AT_ONCE).try_collect::<Vec<ShardFiles>>().await;
     let backup_id = begun.backup_id.clone();
-    // A node that doesn't hear of it gives its copies up in a minute.
+    // Best effort: a node that misses this request releases its snapshots after a minute.
     let _ = admin.end_backup(v1::EndBackupRequest { backup_id, node_ids }).await;
     let (manifest, bytes) = Manifest::new(id, &begun, copied?).seal();
     target.sync().await?;
@@ -52,7 +53,7 @@ pub async fn create(admin: &Admin, target: &Target) -> Result<Created, Error> {
     Ok(Created { name, manifest })
 }
 
-/// Says that the copies are needed, until it is dropped.
+/// Sends `KeepBackup` requests periodically until dropped, so that nodes retain their snapshots.
 struct Keeper(JoinHandle<()>);
 
 impl Keeper {
@@ -62,9 +63,9 @@ impl Keeper {
                 tokio::time::sleep(KEEP).await;
                 let (backup_id, node_ids) = (backup_id.clone(), node_ids.clone());
                 let request = v1::KeepBackupRequest { backup_id, node_ids };
-                // Whoever reads the copies hears of it too.
+                // Not fatal: if a snapshot has expired, reading it reports the error.
                 if let Err(error) = admin.keep_backup(request).await {
-                    tracing::debug!(%error, "a node may give up its copies");
+                    tracing::debug!(%error, "backup keep-alive failed; snapshots may expire");
                 }
             }
         }))
@@ -77,7 +78,7 @@ impl Drop for Keeper {
     }
 }
 
-/// A backup that is being made.
+/// Copies the shards of one backup from the cluster to the target.
 struct Source<'a> {
     admin: &'a Admin,
     target: &'a Target,
@@ -124,7 +125,7 @@ impl Source<'_> {
             };
             failures += 1;
             if failures > AGAIN {
-                let text = format!("shard {} can't be read from node {}", of.shard, of.node_id);
+                let text = format!("failed to read shard {} from node {}", of.shard, of.node_id);
                 return Err(broken.map_or_else(|| Error::Target(text), Error::Cluster));
             }
             tokio::time::sleep(Duration::from_millis(200) * failures).await;
@@ -141,7 +142,7 @@ impl Source<'_> {
     }
 }
 
-/// A time as a name that sorts: 20261224T180000Z.
+/// Formats a time so that names sort chronologically: `20261224T180000Z`.
 pub(crate) fn moment(time_ms: i64) -> String {
     let seconds = time_ms.div_euclid(1_000);
     let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
@@ -150,8 +151,8 @@ pub(crate) fn moment(time_ms: i64) -> String {
     format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
 }
 
-/// The date of a day since 1970, in the Gregorian calendar. Years begin with March here, so that
-/// the leap day is the last one.
+/// Converts days since 1970 to a Gregorian (year, month, day). The calculation starts each year in
+/// March, so that the leap day comes last.
 fn date(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));

@@ -1,31 +1,31 @@
-//! Why something was not done with a backup.
+//! Errors of backup operations.
 
-/// See the module.
+/// A failure to create, list, verify or restore a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The target is none, or what is set of it can't work.
+    /// The target is invalid, misconfigured or unusable.
     #[error("{0}")]
     Target(String),
-    /// There is no such backup.
+    /// The backup or the target directory does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// Files of a backup are missing, or are not what was written.
-    #[error("the backup is damaged: {}", .0.join("; "))]
+    /// Files of the backup are missing or corrupt.
+    #[error("backup is corrupt: {}", .0.join("; "))]
     Damaged(Vec<String>),
-    /// The folder or the store refused.
+    /// An operation on the directory or object store failed.
     #[error("{what}: {}", reason(.source))]
     Store {
-        /// What was being done, and where.
+        /// Location of the affected target or object.
         what: String,
-        /// What it said.
+        /// The underlying error.
         source: object_store::Error,
     },
-    /// The cluster refused, or can't be reached.
+    /// The cluster rejected a request or is unreachable.
     #[error(transparent)]
     Cluster(#[from] kontiki_client::Error),
 }
 
-/// The innermost reason, which is the one that says something.
+/// Returns the message of the root cause, which is the most specific one.
 fn reason(error: &dyn std::error::Error) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {

@@ -1,4 +1,4 @@
-//! Parts of a shard as one file: each with its length in front, all of it compressed.
+//! Backup file format: length-prefixed parts (row batches) of one shard, compressed with zstd.
 
 use std::fmt::Write as _;
 
@@ -9,16 +9,16 @@ use sha2::{Digest as _, Sha256};
 
 use crate::manifest::File;
 
-/// Fast: most of it is records, which producers compress where it matters.
+/// A fast zstd level: most of the data is records, which producers compress where it matters.
 const LEVEL: i32 = 1;
-/// More than any file expands to: a part, of which one row may be as large as a batch may be.
+/// Upper bound on a file's decompressed size. A single row can be as large as a record batch.
 const EXPANDED_BYTES_MAX: u64 = 1 << 30;
 
 pub(crate) fn path(name: &str, shard: u32, file: usize) -> String {
     format!("{name}/shard-{shard}/{file:06}.zst")
 }
 
-/// SHA-256, as `sha256sum` shows it.
+/// Returns the SHA-256 digest in hexadecimal, as `sha256sum` prints it.
 pub(crate) fn hex_digest(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(64);
     for byte in Sha256::digest(bytes) {
@@ -36,7 +36,7 @@ pub(crate) fn checksum(rows: &[BackupRow]) -> u32 {
     })
 }
 
-/// A file that is being filled.
+/// Accumulates the parts of one backup file.
 #[derive(Debug, Default)]
 pub(crate) struct Filling {
     parts: u64,
@@ -48,14 +48,14 @@ impl Filling {
     pub(crate) fn push(&mut self, part: &BackupPart) {
         self.parts += 1;
         self.rows += part.rows.len() as u64;
-        part.encode_length_delimited(&mut self.bytes).expect("the buffer grows");
+        part.encode_length_delimited(&mut self.bytes).expect("BytesMut grows on demand");
     }
 
     pub(crate) fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The file, and what is to be remembered of it. Takes its time.
+    /// Compresses the parts and returns the file's bytes and its manifest entry. CPU-intensive.
     pub(crate) fn pack(self) -> Result<(Bytes, File), String> {
         let Self { parts, rows, bytes } = self;
         let packed = zstd::bulk::compress(&bytes, LEVEL).map_err(|error| error.to_string())?;
@@ -70,13 +70,13 @@ impl Filling {
     }
 }
 
-/// The parts of a file, if it is what was written. Takes its time.
+/// Verifies a file against its manifest entry and decodes its parts. CPU-intensive.
 pub(crate) fn unpack(packed: &[u8], file: &File) -> Result<Vec<BackupPart>, String> {
     if packed.len() as u64 != file.bytes {
-        return Err(format!("it has {} bytes instead of {}", packed.len(), file.bytes));
+        return Err(format!("size is {} bytes, expected {}", packed.len(), file.bytes));
     }
     if hex_digest(packed) != file.sha256 {
-        return Err("its checksum doesn't fit".to_owned());
+        return Err("checksum mismatch".to_owned());
     }
     let expanded = usize::try_from(file.expanded_bytes.min(EXPANDED_BYTES_MAX));
     let expanded = expanded.map_err(|error| error.to_string())?;
@@ -87,14 +87,14 @@ pub(crate) fn unpack(packed: &[u8], file: &File) -> Result<Vec<BackupPart>, Stri
         let part = BackupPart::decode_length_delimited(&mut bytes);
         let part = part.map_err(|error| error.to_string())?;
         if checksum(&part.rows) != part.crc {
-            return Err(format!("the checksum of part {} doesn't fit", parts.len()));
+            return Err(format!("checksum mismatch in part {}", parts.len()));
         }
         parts.push(part);
     }
     if parts.len() as u64 == file.parts {
         Ok(parts)
     } else {
-        Err(format!("it has {} parts instead of {}", parts.len(), file.parts))
+        Err(format!("found {} parts, expected {}", parts.len(), file.parts))
     }
 }
 
@@ -114,24 +114,24 @@ mod tests {
         let parts = [part(1), part(2)];
         let mut filling = Filling::default();
         parts.iter().for_each(|part| filling.push(part));
-        let (packed, file) = filling.pack().expect("it fits into memory");
+        let (packed, file) = filling.pack().expect("test data is small");
         assert_eq!((file.parts, file.rows), (2, 6));
         assert!(file.expanded_bytes > 15_000 && file.bytes < 1_000, "{file:?}");
-        assert_eq!(unpack(&packed, &file).expect("as it was written"), parts);
+        assert_eq!(unpack(&packed, &file).expect("the file is intact"), parts);
         for at in [0, packed.len() / 2, packed.len() - 1] {
             let mut damaged = packed.to_vec();
             damaged[at] ^= 1;
-            assert_eq!(unpack(&damaged, &file), Err("its checksum doesn't fit".to_owned()));
+            assert_eq!(unpack(&damaged, &file), Err("checksum mismatch".to_owned()));
         }
-        assert!(unpack(&packed[1..], &file).expect_err("it is shorter").contains("instead of"));
+        assert!(unpack(&packed[1..], &file).expect_err("truncated").contains("bytes, expected"));
     }
 
     #[test]
     fn a_part_that_was_damaged_before_it_was_packed_is_found() {
         let mut filling = Filling::default();
         filling.push(&BackupPart { crc: 5, ..part(1) });
-        let (packed, file) = filling.pack().expect("it fits into memory");
-        let why = unpack(&packed, &file).expect_err("a row has changed");
-        assert_eq!(why, "the checksum of part 0 doesn't fit");
+        let (packed, file) = filling.pack().expect("test data is small");
+        let why = unpack(&packed, &file).expect_err("the part's CRC is wrong");
+        assert_eq!(why, "checksum mismatch in part 0");
     }
 }

@@ -1,12 +1,12 @@
-//! Backups of whole clusters, in a folder or an S3-compatible store.
+//! Backups of whole clusters, stored in a directory or an S3-compatible object store.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `target` | a folder or a bucket: puts, gets and lists objects |
-//! | `manifest` | what a backup consists of; written last, and without it there is no backup |
+//! | `target` | a directory or a bucket: puts, gets and lists objects |
+//! | `manifest` | lists a backup's files; written last, so it marks the backup as complete |
 //! | `file` | parts of a shard in one file, compressed, with its checksum |
-//! | `listing` | the backups in a target, and which one is the newest |
-//! | `create`, `verify`, `restore` | what is done with backups |
+//! | `listing` | lists the backups in a target and selects the newest |
+//! | `create`, `verify`, `restore` | the operations on backups |
 //!
 //! ```text
 //! TARGET/20261224T180000Z-0a1b2c3d/manifest.json
@@ -14,7 +14,7 @@
 //!                                 /shard-1/...
 //! ```
 //!
-//! What rows mean is the nodes' own affair: `kontiki.v1.Backup` gives and takes them.
+//! Rows are opaque to this crate: nodes export and import them through `kontiki.v1.Backup`.
 
 mod create;
 mod error;
@@ -33,5 +33,5 @@ pub use self::restore::restore;
 pub use self::target::Target;
 pub use self::verify::verify;
 
-/// Shards that are copied, verified or restored at once.
+/// Number of shards that are copied, verified or restored concurrently.
 const SHARDS_AT_ONCE: usize = 4;

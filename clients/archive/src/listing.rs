@@ -1,5 +1,5 @@
-//! The backups in a target, and the choice of one. A damaged backup is never skipped in favour of
-//! an older one: restoring that would silently lose everything in between.
+//! Lists the backups in a target and selects one. A corrupt backup is never skipped in favor of an
+//! older one: restoring the older one would silently lose everything in between.
 
 use futures_util::stream::{self, StreamExt as _};
 
@@ -7,45 +7,46 @@ use crate::create::moment;
 use crate::manifest::path;
 use crate::{Error, Manifest, Target};
 
-/// Manifests that are read at once.
+/// Number of manifests that are read concurrently.
 const AT_ONCE: usize = 8;
 /// Exists in the root of many file systems, where only root can read it.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// A folder in a target.
+/// A directory in a target, which may or may not hold a complete backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// Its name.
+    /// Name of the directory.
     pub name: String,
-    /// Whether it is a backup.
+    /// State of the backup in the directory.
     pub state: State,
 }
 
-/// See [`Listed`].
+/// State of a backup, judged by its manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum State {
-    /// Its manifest is valid. The other files have not been read.
+    /// The manifest is valid. The other files have not been checked.
     Complete(Manifest),
-    /// It has no manifest: it was interrupted, is being made, or is not a backup.
+    /// The manifest is missing: the backup is in progress or was interrupted, or the directory is
+    /// not a backup.
     Incomplete,
-    /// Its manifest is invalid or can't be read, for this reason.
+    /// The manifest is invalid or unreadable. Holds the reason.
     Damaged(String),
 }
 
-/// The backup that is used when none is named.
+/// The newest complete backup, which is used when the user names none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Newest {
-    /// Its name.
+    /// Name of the backup.
     pub name: String,
-    /// Its manifest.
+    /// Manifest of the backup.
     pub manifest: Manifest,
-    /// Later backups without a manifest. One that was interrupted looks the same as one whose
-    /// manifest was deleted, so the user should be told.
+    /// Later backups without a manifest. An interrupted backup looks the same as one whose manifest
+    /// was deleted, so callers should warn the user.
     pub incomplete: Vec<String>,
 }
 
 impl Listed {
-    /// The time at the start of a name that `create` has given.
+    /// Returns the timestamp prefix of the name, if the name has the format that `create` uses.
     fn named_time(&self) -> Option<&str> {
         let time = self.name.get(..16)?;
         let fits = |(at, byte): (usize, u8)| match at {
@@ -56,8 +57,8 @@ impl Listed {
         time.bytes().enumerate().all(fits).then_some(time)
     }
 
-    /// Names only have whole seconds, and folders can be renamed, so the manifest's time counts.
-    /// Without a manifest, the latest possible time is assumed.
+    /// Returns the sort key. Names only have whole seconds and directories can be renamed, so the
+    /// manifest's time is used. Without a manifest, the latest possible time is assumed.
     fn order(&self) -> (String, i64) {
         match &self.state {
             State::Complete(manifest) => (moment(manifest.time_ms), manifest.time_ms),
@@ -72,12 +73,12 @@ async fn look(target: &Target, name: String) -> Listed {
     let state = match target.get(&path(&name)).await {
         Ok(None) => State::Incomplete,
         Ok(Some(bytes)) => Manifest::read(&bytes).map_or_else(State::Damaged, State::Complete),
-        Err(error) => State::Damaged(format!("it can't be read: {error}")),
+        Err(error) => State::Damaged(format!("read failed: {error}")),
     };
     Listed { name, state }
 }
 
-/// All backups of a target, the oldest first, including incomplete and damaged ones.
+/// Lists all backups in a target, oldest first, including incomplete and corrupt ones.
 ///
 /// # Errors
 /// The target can't be listed.
@@ -89,10 +90,10 @@ pub async fn list(target: &Target) -> Result<Vec<Listed>, Error> {
     Ok(all)
 }
 
-/// The newest backup that has a manifest.
+/// Returns the newest backup that has a manifest.
 ///
 /// # Errors
-/// There is none, its manifest is damaged, or the target can't be listed.
+/// No such backup exists, its manifest is corrupt, or the target can't be listed.
 pub async fn newest(target: &Target) -> Result<Newest, Error> {
     let mut all = list(target).await?;
     let mut incomplete = Vec::new();
@@ -106,18 +107,18 @@ pub async fn newest(target: &Target) -> Result<Newest, Error> {
                 let older = all.iter().rfind(|one| matches!(one.state, State::Complete(_)));
                 let advice = match older {
                     Some(Listed { name, .. }) => {
-                        format!("to use an older backup, name it: --backup {name}")
+                        format!("to use an older backup, pass --backup {name}")
                     }
-                    None => "there is no older backup to choose with --backup".to_owned(),
+                    None => "no older backup exists to select with --backup".to_owned(),
                 };
                 return Err(Error::Damaged(vec![format!("{}: {why}", path(&name)), advice]));
             }
         }
     }
-    Err(Error::NotFound(format!("{target} has no backup")))
+    Err(Error::NotFound(format!("{target} has no backups")))
 }
 
-/// The backup of this name, or the newest one.
+/// Returns the named backup, or the newest one if `name` is `None`.
 pub(crate) async fn find(target: &Target, name: Option<&str>) -> Result<(String, Manifest), Error> {
     let Some(name) = name else {
         return newest(target).await.map(|newest| (newest.name, newest.manifest));
@@ -126,7 +127,7 @@ pub(crate) async fn find(target: &Target, name: Option<&str>) -> Result<(String,
         State::Complete(manifest) => Ok((name.to_owned(), manifest)),
         State::Damaged(why) => Err(Error::Damaged(vec![format!("{}: {why}", path(name))])),
         State::Incomplete => {
-            let text = format!("{target} has no complete backup {name}: `kontiki backup list`");
+            let text = format!("{target} has no complete backup {name}; run `kontiki backup list`");
             Err(Error::NotFound(text))
         }
     }

@@ -1,4 +1,4 @@
-//! Tests of which backup is chosen.
+//! Tests of backup selection.
 
 use kontiki_client::v1::BeginBackupResponse;
 use tempfile::TempDir;
@@ -48,7 +48,7 @@ async fn a_damaged_newest_manifest_is_not_skipped() {
 async fn an_unreadable_manifest_matters_only_if_it_is_the_newest() {
     let (folder, target) = target(&[(OLDER, manifest(1_000))]).await;
     std::fs::create_dir(folder.path().join(NEWER)).unwrap();
-    // A link to itself fails to open even for root.
+    // A symlink to itself fails to open, even for root.
     std::os::unix::fs::symlink("manifest.json", folder.path().join(path(NEWER))).unwrap();
     assert_newer_is_refused(&target).await;
     let latest = "19700101T000003Z-cccccccc";

@@ -1,63 +1,63 @@
-//! What a backup consists of, with the checksum of each file. It is written when everything else is
-//! there: what was interrupted has none, and is no backup.
+//! The manifest lists a backup's files with their checksums. It is written last, so an interrupted
+//! backup has no manifest and counts as incomplete.
 
 use kontiki_client::v1::BeginBackupResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::file::hex_digest;
 
-/// Of the layout of backups; a release reads those up to its own.
+/// Version of the backup format. A release reads all versions up to its own.
 const FORMAT: u32 = 1;
 
-/// See the module.
+/// Metadata and file list of a backup, stored as `manifest.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Of the layout.
+    /// Version of the backup format.
     pub format: u32,
-    /// Names the backup, 32 hexadecimal digits.
+    /// Id of the backup: 32 hexadecimal digits.
     pub backup_id: String,
-    /// The cluster that it is of.
+    /// Id of the source cluster.
     pub cluster_id: String,
-    /// The moment that it is of, milliseconds since 1970.
+    /// Point in time that the backup captures, in milliseconds since 1970.
     pub time_ms: i64,
-    /// The release that made it.
+    /// Kontiki version that created the backup.
     pub version: String,
     /// The feature level of the cluster.
     pub feature_level: u32,
-    /// For how long writes waited, at most.
+    /// Upper bound on how long the backup paused writes, in milliseconds.
     pub paused_ms: u32,
     /// All shards, the catalog first.
     pub shards: Vec<ShardFiles>,
-    /// Of this manifest, as it is without it.
+    /// SHA-256 of this manifest, computed with this field empty.
     sha256: String,
 }
 
-/// A shard.
+/// The backup files of one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardFiles {
-    /// Its number; 0 is the catalog.
+    /// Shard id; 0 is the catalog.
     pub shard: u32,
-    /// Its files, in their order.
+    /// The shard's files, in order.
     pub files: Vec<File>,
 }
 
-/// A file with some rows of a shard.
+/// Manifest entry for one file of a shard's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct File {
-    /// Parts in it.
+    /// Number of parts (row batches) in the file.
     pub parts: u64,
-    /// Rows in it.
+    /// Number of rows in the file.
     pub rows: u64,
-    /// Its size.
+    /// Compressed size in bytes.
     pub bytes: u64,
-    /// Its size when it is expanded.
+    /// Decompressed size in bytes.
     pub expanded_bytes: u64,
-    /// Its digest.
+    /// SHA-256 of the compressed file, in hexadecimal.
     pub sha256: String,
 }
 
 impl ShardFiles {
-    /// How many parts the shard has.
+    /// Returns the number of parts in all files of the shard.
     #[must_use]
     pub fn parts(&self) -> u64 {
         self.files.iter().map(|file| file.parts).sum()
@@ -65,7 +65,7 @@ impl ShardFiles {
 }
 
 impl Manifest {
-    /// Of a backup that a cluster has begun, when all of its shards are copied.
+    /// Creates the manifest once all shards have been copied.
     pub(crate) fn new(
         backup_id: String,
         begun: &BeginBackupResponse,
@@ -84,13 +84,13 @@ impl Manifest {
         }
     }
 
-    /// Bytes of all files.
+    /// Returns the total compressed size of all files.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.shards.iter().flat_map(|shard| &shard.files).map(|file| file.bytes).sum()
     }
 
-    /// Rows of all shards.
+    /// Returns the total number of rows in all shards.
     #[must_use]
     pub fn rows(&self) -> u64 {
         self.shards.iter().flat_map(|shard| &shard.files).map(|file| file.rows).sum()
@@ -98,19 +98,19 @@ impl Manifest {
 
     fn digest(&self) -> String {
         let bare = Self { sha256: String::new(), ..self.clone() };
-        hex_digest(&serde_json::to_vec(&bare).expect("its fields are numbers and texts"))
+        hex_digest(&serde_json::to_vec(&bare).expect("numbers and strings always serialize"))
     }
 
-    /// The bytes of the file, with its checksum.
+    /// Sets the checksum and returns the manifest with its serialized bytes.
     pub(crate) fn seal(mut self) -> (Self, Vec<u8>) {
         self.sha256 = self.digest();
-        let bytes = serde_json::to_vec_pretty(&self).expect("its fields are numbers and texts");
+        let bytes = serde_json::to_vec_pretty(&self).expect("numbers and strings always serialize");
         (self, bytes)
     }
 
-    /// Reads what [`seal`](Self::seal) has made.
+    /// Parses and verifies the output of [`seal`](Self::seal).
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
-        /// What every format has.
+        /// The field that all format versions share.
         #[derive(Deserialize)]
         struct Any {
             format: u32,
@@ -119,14 +119,10 @@ impl Manifest {
         if let Ok(format) = of_format
             && format > FORMAT
         {
-            return Err(format!("it has format {format}, and this release reads up to {FORMAT}"));
+            return Err(format!("unsupported format {format}; this release reads up to {FORMAT}"));
         }
         let read = serde_json::from_slice::<Self>(bytes).map_err(|error| error.to_string())?;
-        if read.digest() == read.sha256 {
-            Ok(read)
-        } else {
-            Err("its checksum doesn't fit".to_owned())
-        }
+        if read.digest() == read.sha256 { Ok(read) } else { Err("checksum mismatch".to_owned()) }
     }
 }
 
@@ -155,9 +151,10 @@ mod tests {
         let (sealed, bytes) = manifest().seal();
         assert_eq!(Manifest::read(&bytes), Ok(sealed.clone()));
         assert_eq!((sealed.bytes(), sealed.rows(), sealed.shards[0].parts()), (200, 20, 3));
-        let text = String::from_utf8(bytes).expect("it is JSON");
-        let why = |text: &str| Manifest::read(text.as_bytes()).expect_err("it is damaged");
-        assert_eq!(why(&text.replace("\"rows\": 10", "\"rows\": 11")), "its checksum doesn't fit");
+        let text = String::from_utf8(bytes).expect("JSON is UTF-8");
+        let why =
+            |text: &str| Manifest::read(text.as_bytes()).expect_err("the manifest is corrupt");
+        assert_eq!(why(&text.replace("\"rows\": 10", "\"rows\": 11")), "checksum mismatch");
         assert!(!why(&text[..text.len() / 2]).is_empty());
         let newer = text.replace("\"format\": 1", "\"format\": 2");
         assert!(why(&newer).contains("reads up to 1"), "{}", why(&newer));

@@ -1,4 +1,4 @@
-//! Brings a backup into a new cluster.
+//! Restores a backup into a new cluster.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,12 @@ use crate::manifest::ShardFiles;
 use crate::verify::read;
 use crate::{Error, Manifest, SHARDS_AT_ONCE, Target, file};
 
-/// Restores the backup of this name, or the newest one. Until it has returned, clients of the
-/// cluster see nothing of it. What was interrupted goes on where it was.
+/// Restores the named backup, or the newest one. Clients of the cluster see none of the data until
+/// this returns. Calling it again resumes an interrupted restore.
 ///
 /// # Errors
-/// The cluster is not a new one or doesn't fit, a file is damaged, or either can't be reached.
+/// The cluster is not new or is incompatible with the backup, a file is corrupt, or the cluster or
+/// target is unreachable.
 pub async fn restore(
     admin: &Admin,
     target: &Target,
@@ -23,7 +24,7 @@ pub async fn restore(
 ) -> Result<(String, Manifest), Error> {
     let (name, manifest) = find(target, name).await?;
     let backup_id = id(&manifest.backup_id)
-        .ok_or_else(|| Error::Damaged(vec![format!("{name}: its id is none")]))?;
+        .ok_or_else(|| Error::Damaged(vec![format!("{name}: invalid backup id")]))?;
     let shard_count = manifest.shards.iter().filter(|shard| shard.shard > 0).count();
     let request = v1::BeginRestoreRequest {
         backup_id: backup_id.clone(),
@@ -49,7 +50,7 @@ pub async fn restore(
     Ok((name, manifest))
 }
 
-/// 16 bytes, as the manifest has them.
+/// Parses a 16-byte backup id from the manifest's 32 hexadecimal digits.
 fn id(text: &str) -> Option<Bytes> {
     let number = u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32)?;
     Some(Bytes::copy_from_slice(&number.to_be_bytes()))
@@ -63,7 +64,7 @@ struct Way<'a> {
 }
 
 impl Way<'_> {
-    /// Gives a shard the parts that it hasn't got.
+    /// Uploads the parts of a shard that the cluster has not restored yet.
     async fn bring(&self, shard: &ShardFiles, known: u64) -> Result<(), Error> {
         let mut first = 0;
         for (number, file) in shard.files.iter().enumerate() {

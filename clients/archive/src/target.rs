@@ -1,4 +1,4 @@
-//! Where backups are: a folder, or a bucket of an S3-compatible store.
+//! Backup targets: a local directory, or a bucket of an S3-compatible object store.
 
 use std::fmt;
 use std::path::{Path as Folder, PathBuf};
@@ -14,10 +14,10 @@ use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt as _, RetryConfi
 
 use crate::Error;
 
-/// How long one request may take, with what it brings: a file has some megabytes.
+/// Timeout of one request, including the transfer of a file of several megabytes.
 const REQUEST: &str = "300 seconds";
 
-/// Any of these says where credentials come from.
+/// Settings that each configure a source of S3 credentials.
 const CREDENTIALS: [Key; 6] = [
     Key::AccessKeyId,
     Key::SecretAccessKey,
@@ -27,12 +27,12 @@ const CREDENTIALS: [Key; 6] = [
     Key::MetadataEndpoint,
 ];
 
-/// A folder or bucket with backups in it.
+/// A directory or bucket that holds backups.
 #[derive(Clone)]
 pub struct Target {
     store: Arc<dyn ObjectStore>,
     shown: String,
-    /// Where it is one: what is written there has to be synced.
+    /// Path of a local target, which needs explicit syncs. `None` for a bucket.
     folder: Option<PathBuf>,
 }
 
@@ -49,18 +49,18 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    /// A folder, or `s3://bucket/prefix` with the usual `AWS_` variables. `make`: a folder that
-    /// isn't there is made.
+    /// Opens a directory, or `s3://bucket/prefix` with the standard `AWS_` environment variables.
+    /// If `make` is set, a missing directory is created.
     ///
     /// # Errors
-    /// It is neither, or it isn't there.
+    /// `text` is not a valid target, or the directory does not exist.
     pub fn open(text: &str, make: bool) -> Result<Self, Error> {
         match text.split_once("://") {
             None => Self::folder(Folder::new(text), make),
             Some(("file", path)) => Self::folder(Folder::new(path), make),
             Some(("s3", place)) => Self::bucket(place, AmazonS3Builder::from_env()),
             Some((scheme, _)) => {
-                let text = format!("{scheme}:// is not supported: use a folder, or s3://bucket");
+                let text = format!("{scheme}:// is not supported: use a directory or s3://bucket");
                 Err(Error::Target(text))
             }
         }
@@ -69,13 +69,13 @@ impl Target {
     fn folder(folder: &Folder, make: bool) -> Result<Self, Error> {
         let shown = folder.display().to_string();
         if shown.is_empty() {
-            return Err(Error::Target("an empty name is no folder".to_owned()));
+            return Err(Error::Target("directory name must not be empty".to_owned()));
         }
         if make {
             std::fs::create_dir_all(folder)
-                .map_err(|error| Error::Target(format!("{shown} can't be made: {error}")))?;
+                .map_err(|error| Error::Target(format!("failed to create {shown}: {error}")))?;
         } else if !folder.is_dir() {
-            return Err(Error::NotFound(format!("there is no folder {shown}")));
+            return Err(Error::NotFound(format!("directory {shown} does not exist")));
         }
         let store = LocalFileSystem::new_with_prefix(folder);
         let store = store.map_err(|source| Error::Store { what: shown.clone(), source })?;
@@ -88,11 +88,11 @@ impl Target {
         if bucket.is_empty() {
             return Err(Error::Target(format!("{shown} has no bucket: use s3://bucket/prefix")));
         }
-        // The service for machines in the cloud is asked only where somebody says that it is there:
-        // elsewhere it would be waited for, and its answer would be anybody's.
+        // Query the instance metadata service only if it is configured explicitly: outside of the
+        // cloud the request would hang, or an untrusted host could respond.
         if CREDENTIALS.iter().all(|key| builder.get_config_value(key).is_none()) {
-            let text = "there are no credentials for S3: set AWS_ACCESS_KEY_ID and \
-                        AWS_SECRET_ACCESS_KEY; on a machine whose role is to be used, set \
+            let text = "no S3 credentials found: set AWS_ACCESS_KEY_ID and \
+                        AWS_SECRET_ACCESS_KEY, or, to use the instance's IAM role, set \
                         AWS_METADATA_ENDPOINT=http://169.254.169.254";
             return Err(Error::Target(text.to_owned()));
         }
@@ -111,12 +111,12 @@ impl Target {
         if is_plain {
             builder = builder.with_allow_http(true);
         }
-        // No failure: there is one already.
+        // Fails only if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let failed = |source| Error::Store { what: shown.clone(), source };
         let store = builder.build().map_err(failed)?;
         let prefix = Path::parse(prefix)
-            .map_err(|error| Error::Target(format!("{shown} has no sound prefix: {error}")))?;
+            .map_err(|error| Error::Target(format!("invalid prefix in {shown}: {error}")))?;
         Ok(Self { store: Arc::new(PrefixStore::new(store, prefix)), shown, folder: None })
     }
 
@@ -125,13 +125,13 @@ impl Target {
         move |source| Error::Store { what, source }
     }
 
-    /// Writes an object: all of it or nothing.
+    /// Writes an object atomically.
     pub(crate) async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
         let put = self.store.put(&Path::from(path), bytes.into()).await;
         put.map(drop).map_err(self.failed(path))
     }
 
-    /// Reads an object; `None`: there is none.
+    /// Reads an object. Returns `None` if it does not exist.
     pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>, Error> {
         match self.store.get(&Path::from(path)).await {
             Ok(found) => found.bytes().await.map(Some).map_err(self.failed(path)),
@@ -140,7 +140,7 @@ impl Target {
         }
     }
 
-    /// The names of all folders, in their order.
+    /// Returns the names of all top-level directories, sorted.
     pub(crate) async fn folders(&self) -> Result<Vec<String>, Error> {
         let listed = self.store.list_with_delimiter(None).await.map_err(self.failed(""))?;
         let names = listed.common_prefixes.iter().filter_map(|path| path.filename());
@@ -149,7 +149,7 @@ impl Target {
         Ok(names)
     }
 
-    /// What was written survives a power cut. A store sees to that by itself.
+    /// Makes all writes durable. A no-op for object stores, where a completed write is durable.
     pub(crate) async fn sync(&self) -> Result<(), Error> {
         let Some(folder) = self.folder.clone() else { return Ok(()) };
         let sync = move || {
@@ -157,7 +157,7 @@ impl Target {
             open.and_then(|folder| rustix::fs::syncfs(&folder).map_err(std::io::Error::from))
         };
         let synced = tokio::task::spawn_blocking(sync).await.map_err(std::io::Error::other);
-        let failed = |error| Error::Target(format!("{} can't be synced: {error}", self.shown));
+        let failed = |error| Error::Target(format!("failed to sync {}: {error}", self.shown));
         synced.and_then(|synced| synced).map_err(failed)
     }
 }
@@ -167,13 +167,13 @@ mod tests {
     use super::*;
 
     fn refused(opened: Result<Target, Error>) -> String {
-        opened.expect_err("it is no target").to_string()
+        opened.expect_err("the target is invalid").to_string()
     }
 
     #[test]
     fn what_is_no_target_is_refused() {
         assert!(refused(Target::open("gs://bucket", false)).contains("gs:// is not supported"));
-        assert!(refused(Target::open("", true)).contains("no folder"));
+        assert!(refused(Target::open("", true)).contains("not be empty"));
         assert!(refused(Target::open("/nowhere/at/all", false)).contains("/nowhere/at/all"));
         let keys = || {
             let builder = AmazonS3Builder::new().with_access_key_id("id");
@@ -184,20 +184,20 @@ mod tests {
         assert!(refused(Target::bucket("bucket", half)).contains("SecretAccessKey"));
         let none = refused(Target::bucket("bucket/prefix", AmazonS3Builder::new()));
         assert!(none.contains("AWS_ACCESS_KEY_ID"), "{none}");
-        let whole = Target::bucket("bucket/prefix", keys()).expect("nothing is asked yet");
+        let whole = Target::bucket("bucket/prefix", keys()).expect("opening sends no request");
         assert!(!format!("{whole:?} {whole}").contains("hidden-key"));
     }
 
     #[tokio::test]
     async fn a_folder_has_what_was_put_there() {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("temp dir is writable");
         let path = folder.path().join("new").display().to_string();
-        let target = Target::open(&path, true).expect("it can be made");
-        target.put("b/1", "one".into()).await.expect("there is room");
-        target.put("a/x/2", "two".into()).await.expect("there is room");
-        target.sync().await.expect("it can be synced");
-        assert_eq!(target.folders().await.expect("it is there"), ["a", "b"]);
-        assert_eq!(target.get("a/x/2").await.expect("it is there"), Some("two".into()));
-        assert_eq!(target.get("a/x/3").await.expect("no failure"), None);
+        let target = Target::open(&path, true).expect("temp dir is writable");
+        target.put("b/1", "one".into()).await.expect("temp dir is writable");
+        target.put("a/x/2", "two".into()).await.expect("temp dir is writable");
+        target.sync().await.expect("temp dir supports sync");
+        assert_eq!(target.folders().await.expect("directory exists"), ["a", "b"]);
+        assert_eq!(target.get("a/x/2").await.expect("object exists"), Some("two".into()));
+        assert_eq!(target.get("a/x/3").await.expect("a missing object is not an error"), None);
     }
 }

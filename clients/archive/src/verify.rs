@@ -1,4 +1,4 @@
-//! Reads all of a backup, and says what of it is damaged.
+//! Reads a whole backup and reports its corrupt files.
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::v1::BackupPart;
@@ -7,10 +7,10 @@ use crate::listing::find;
 use crate::manifest::File;
 use crate::{Error, Manifest, SHARDS_AT_ONCE, Target, file};
 
-/// Reads a backup whole: the one of this name, or the newest.
+/// Reads and verifies every file of the named backup, or of the newest one.
 ///
 /// # Errors
-/// All files that are damaged or missing; or it can't be read.
+/// Files are corrupt or missing (the error lists all of them), or the target can't be read.
 pub async fn verify(target: &Target, name: Option<&str>) -> Result<(String, Manifest), Error> {
     let (name, manifest) = find(target, name).await?;
     let files = manifest.shards.iter().flat_map(|shard| {
@@ -31,7 +31,7 @@ pub async fn verify(target: &Target, name: Option<&str>) -> Result<(String, Mani
     if damaged.is_empty() { Ok((name, manifest)) } else { Err(Error::Damaged(damaged)) }
 }
 
-/// The parts of a file.
+/// Downloads and verifies a file, and returns its parts.
 pub(crate) async fn read(
     target: &Target,
     path: String,
@@ -39,7 +39,7 @@ pub(crate) async fn read(
 ) -> Result<Vec<BackupPart>, Error> {
     let damaged = |why: String| Error::Damaged(vec![format!("{path}: {why}")]);
     let Some(packed) = target.get(&path).await? else {
-        return Err(damaged("it is missing".to_owned()));
+        return Err(damaged("file is missing".to_owned()));
     };
     let file = file.clone();
     let unpacked = tokio::task::spawn_blocking(move || file::unpack(&packed, &file)).await;

@@ -1,4 +1,5 @@
-//! Rows of 1 KiB, a sync for every 64, against bare fdatasync; and what it takes in memory.
+//! Measures write throughput (1 KiB rows, one sync per 64 rows) against plain `fdatasync`, and the
+//! engine's memory use.
 
 use std::io::Write;
 
@@ -11,28 +12,28 @@ const SYNCS: u64 = 300;
 
 fn resident() -> String {
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
-    status.lines().find(|l| l.starts_with("VmRSS")).expect("it is there").to_owned()
+    status.lines().find(|l| l.starts_with("VmRSS")).expect("Linux reports VmRSS").to_owned()
 }
 
 fn main() {
-    let dir = std::path::PathBuf::from(std::env::args().nth(1).expect("a directory"));
-    let mut file = std::fs::File::create(dir.join("bare")).expect("a file");
+    let dir = std::path::PathBuf::from(std::env::args().nth(1).expect("usage: speed DIR"));
+    let mut file = std::fs::File::create(dir.join("bare")).expect("DIR is writable");
     let start = Instant::now();
     for _ in 0..SYNCS {
         file.write_all(&[7; 64 << 10]).expect("space");
-        file.sync_data().expect("a sync");
+        file.sync_data().expect("sync failed");
     }
     println!("bare: {:.0} rows/s", (SYNCS * 64) as f64 / start.elapsed().as_secs_f64());
     println!("before: {}", resident());
-    let engine = RocksEngine::open(&dir.join("rows"), Options::default()).expect("it opens");
+    let engine = RocksEngine::open(&dir.join("rows"), Options::default()).expect("open failed");
     println!("open: {}", resident());
     let start = Instant::now();
     for n in 0..SYNCS * 64 {
         let mut batch = WriteBatch::new();
         batch.put(Family::Log, n.to_be_bytes().to_vec(), vec![n as u8; 1024]);
-        engine.write(batch).expect("a write");
+        engine.write(batch).expect("write failed");
         if n % 64 == 63 {
-            engine.sync().now_or_never().expect("it blocks").expect("a sync");
+            engine.sync().now_or_never().expect("sync is blocking").expect("sync failed");
         }
     }
     println!("engine: {:.0} rows/s", (SYNCS * 64) as f64 / start.elapsed().as_secs_f64());

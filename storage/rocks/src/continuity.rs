@@ -1,13 +1,13 @@
-//! Makes recovery stop at a gap between two log files.
+//! Makes recovery stop at a gap between two write-ahead log (WAL) files.
 //!
-//! A power cut may take the tail of a closed file that isn't synced yet, and leave the next file.
-//! If the older one then ends with a whole record, RocksDB replays the next one behind the gap.
-//! After a torn record, however, it continues only with the next sequence
-//! (`MaybeReviseStopReplayForCorruption` in `db/db_impl/db_impl_open.cc`). So each older file is
-//! given a torn end, and the mark decides whether the writes that are left are enough.
+//! A power cut may lose the unsynced tail of a closed WAL file but keep the next file. If the older
+//! file then ends with a complete record, RocksDB replays the next file despite the gap. After a
+//! torn record, however, it continues only with the next sequence number
+//! (`MaybeReviseStopReplayForCorruption` in `db/db_impl/db_impl_open.cc`). So a torn record is
+//! appended to each older file, and the durability mark then shows whether synced writes were lost.
 //!
-//! Comparing the sequences here would be wrong: only RocksDB knows which files are obsolete, and
-//! there may be gaps between those.
+//! Comparing sequence numbers here would be wrong: only RocksDB knows which files are obsolete, and
+//! gaps between obsolete files are legal.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -20,7 +20,7 @@ use crate::error::convert;
 use crate::sync_marker::LOG_BLOCK_BYTES;
 use crate::{journal, wal};
 
-/// Appends a torn header to each log file that is followed by one that isn't empty.
+/// Appends a torn header to each WAL file that precedes a non-empty one.
 pub fn enforce(dir: &Path, options: &rocksdb::Options) -> Result<(), Error> {
     let op = format!("opening {}", dir.display());
     let failed = |e| Error::io(op.clone(), e);
@@ -33,7 +33,7 @@ pub fn enforce(dir: &Path, options: &rocksdb::Options) -> Result<(), Error> {
     if last_written == 0 {
         return Ok(());
     }
-    // First, because a file that has been extended would pass for complete.
+    // Check the lengths first: once extended, a truncated file would look complete.
     check_recorded_lengths(dir, options).map_err(|e| convert(&op, &e))?;
     for &(number, length) in &logs[..last_written] {
         append_torn_header(&journal::log_path(dir, number), length).map_err(failed)?;
@@ -41,8 +41,8 @@ pub fn enforce(dir: &Path, options: &rocksdb::Options) -> Result<(), Error> {
     Ok(())
 }
 
-/// Has RocksDB compare the log files with the lengths in its MANIFEST. With the last argument, it
-/// gives up right after that, before it replays anything.
+/// Makes RocksDB compare the WAL files with the lengths in its MANIFEST. The last argument
+/// (`error_if_wal_file_exists`) aborts the open right after that check, before any replay.
 fn check_recorded_lengths(dir: &Path, options: &rocksdb::Options) -> Result<(), rocksdb::Error> {
     match DB::open_cf_for_read_only(options, dir, [DEFAULT_COLUMN_FAMILY_NAME], true) {
         Err(error) if error.to_string().contains("error_if_wal_file_exists") => Ok(()),
@@ -50,8 +50,8 @@ fn check_recorded_lengths(dir: &Path, options: &rocksdb::Options) -> Result<(), 
     }
 }
 
-/// Ends the file with one byte in a block of its own, which is neither padding nor the rest of a
-/// record. It needs no sync, because every start repeats it.
+/// Extends the file by one byte in a new block, which RocksDB can't mistake for padding or the rest
+/// of a record. No sync is needed, because every start repeats this step.
 fn append_torn_header(path: &Path, length: u64) -> io::Result<()> {
     let blocks_end = length.saturating_sub(1).next_multiple_of(LOG_BLOCK_BYTES as u64);
     OpenOptions::new().write(true).open(path)?.set_len(blocks_end + 1)

@@ -1,5 +1,5 @@
-//! Damage after a power cut: a store has every synced write or is refused, and a torn tail is never
-//! taken for damage.
+//! Tests of corruption after a power cut: a store either has every synced write or fails to open,
+//! and a torn tail is never mistaken for corruption.
 
 use std::cell::Cell;
 use std::fs;
@@ -19,14 +19,14 @@ use crate::{Options, RocksEngine, mark};
 
 const COMMITS: u32 = 40;
 
-/// A running store, and the part of it that is sure to survive a power cut.
+/// A running store, and the data needed to simulate a crash or a power cut.
 struct Scene {
     engine: Arc<RocksEngine>,
     options: Options,
     dir: PathBuf,
-    /// The mark as of the first commit: later updates weren't synced.
+    /// The durability mark as of the first commit; later updates are treated as unsynced.
     mark: Vec<u8>,
-    /// The length of the log after each commit.
+    /// The length of the WAL after each commit.
     ends: Vec<usize>,
     images: Cell<u32>,
     root: tempfile::TempDir,
@@ -65,20 +65,20 @@ impl Scene {
     }
 }
 
-/// The number of commits that a store has; `None` if it is refused, and again at the next try.
+/// Returns the number of commits recovered, or `None` if two attempts to open report corruption.
 fn recovered(dir: &Path) -> Option<u32> {
     let open = || RocksEngine::open(dir, Options { journal_bytes: 0, ..small() });
     let engine = match open() {
         Ok(engine) => engine,
         Err(error) => {
             assert!(error.is_corrupt(), "{error}");
-            assert!(open().is_err_and(|error| error.is_corrupt()), "it stays refused");
+            assert!(open().is_err_and(|error| error.is_corrupt()), "second open must fail too");
             return None;
         }
     };
     let [log, state] = Family::ALL.map(|family| numbers(&*engine, family, Order::Forward));
     let count = u32::try_from(log.len()).unwrap();
-    assert!(log == state && log.iter().copied().eq(0..count), "a hole: {log:?}, {state:?}");
+    assert!(log == state && log.iter().copied().eq(0..count), "gap in rows: {log:?}, {state:?}");
     Some(count)
 }
 
@@ -96,7 +96,7 @@ fn manifest(dir: &Path) -> PathBuf {
 fn a_flipped_bit_in_the_journal_is_noticed_before_the_last_commit() {
     let (scene, mut random) = (Scene::new(64), SmallRng::seed_from_u64(1));
     assert_eq!(recovered(&scene.power_cut()), Some(COMMITS));
-    // The first commit synced the log itself.
+    // The first commit synced the WAL itself and wrote no journal frame.
     let last_frame = COMMITS as usize - 2;
     for byte in (0..40).chain((40..1000).step_by(97)) {
         let frame = [0, last_frame - 1, random.random_range(0..last_frame)][byte % 3];
@@ -162,7 +162,7 @@ fn after_a_kill_even_the_loss_of_the_last_commit_is_noticed() {
 fn a_missing_or_truncated_older_log_is_noticed() {
     let scene = Scene::new(0);
     let older = newest(&scene.dir, "log").file_name().unwrap().to_owned();
-    // The rows of the other family are still only in the older file.
+    // The state family's rows still exist only in the older WAL file.
     flush(&scene.engine, Family::Log);
     put(&scene.engine, COMMITS);
     sync(&scene.engine);
@@ -192,7 +192,7 @@ fn a_truncated_older_log_is_noticed_before_a_torn_newer_one() {
 fn recovery_does_not_continue_behind_a_gap_between_logs() {
     let scene = Scene::new(0);
     let older = newest(&scene.dir, "log");
-    // As after a power cut before the older file was synced: the MANIFEST lacks its length.
+    // Simulates a power cut before the older file was synced: the MANIFEST lacks its length.
     let before = scene.kill();
     put(&scene.engine, COMMITS);
     flush(&scene.engine, Family::Log);
@@ -243,7 +243,8 @@ fn a_damaged_manifest_or_current_is_noticed() {
 #[test]
 fn a_torn_commit_is_never_damage() {
     let mut random = SmallRng::seed_from_u64(3);
-    // With 39 blocks, the torn commit syncs the log at the end of a lap; with 38, it begins a lap.
+    // A lap is one pass over the journal. With 39 blocks, the torn commit ends a lap and syncs the
+    // WAL; with 38, it starts a new lap.
     for (journal_blocks, writes) in [(0, 50), (64, 9), (64, 50), (39, 3), (38, 9)] {
         let scene = Scene::new(journal_blocks);
         let before = scene.kill();
@@ -278,7 +279,8 @@ fn a_torn_commit_is_never_damage() {
 fn recovery_does_not_continue_behind_a_hole() {
     let scene = Scene::new(0);
     let synced = scene.ends[COMMITS as usize - 1];
-    // A record that fills its block: the next one begins with a whole record, as if after padding.
+    // This record fills its block, so the next block starts with a complete record, as it would
+    // after padding.
     let mut filler = WriteBatch::new();
     let overhead = 7 + 12 + 7 + 30;
     filler.put(Family::Log, vec![0], vec![1; 2 * LOG_BLOCK_BYTES - synced - overhead - 3]);
@@ -287,7 +289,7 @@ fn recovery_does_not_continue_behind_a_hole() {
     sync(&scene.engine);
     let dir = scene.power_cut();
     edit(&newest(&dir, "log"), |log| {
-        assert_eq!(log[2 * LOG_BLOCK_BYTES + 6], 1, "the type of a whole record");
+        assert_eq!(log[2 * LOG_BLOCK_BYTES + 6], 1, "expected a full record type");
         log[synced..2 * LOG_BLOCK_BYTES].fill(0);
     });
     assert_eq!(recovered(&dir), Some(COMMITS));
@@ -345,7 +347,7 @@ fn the_log_and_the_journal_are_kept_only_in_a_refused_store() {
         assert_eq!(recovered(&damaged), None);
         assert!(kept(&damaged) == before, "{} files are kept", kept(&damaged).len());
     }
-    // As after a crash during recovery.
+    // Simulates a crash during recovery.
     crate::kept::link(&intact);
     assert_eq!(recovered(&intact), Some(COMMITS));
     assert!(kept(&intact).is_empty());

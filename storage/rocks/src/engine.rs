@@ -1,4 +1,4 @@
-//! The engine: writes, syncs, what it costs.
+//! The RocksDB engine: opening, writes, syncs and statistics.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,34 +31,36 @@ use crate::tuning;
 use crate::view::{self, Snapshot};
 use crate::wal::{self, Wal};
 
-/// What a store takes to open, beside what it replays: its list of files, its options and a log.
+/// Disk space needed to open a store, in addition to the replayed data: a MANIFEST, an options file
+/// and a log.
 const OPENING_BYTES: u64 = 1 << 20;
 
-/// Rows on disk. Closed when it and all its snapshots are dropped.
+/// The storage engine on RocksDB. The store closes when the engine and all its snapshots are
+/// dropped.
 pub struct RocksEngine {
-    /// `None` in tests that run its passes themselves.
+    /// `None` in tests that run the reclaim passes themselves.
     pub(crate) reclaimer: Option<Reclaimer>,
     pub(crate) store: Arc<Store>,
 }
 
-/// What snapshots share with the engine.
+/// State shared by the engine and its snapshots.
 pub struct Store {
     pub db: DB,
     dir: PathBuf,
     options: Options,
-    /// Statistics live in them.
+    /// Retained because RocksDB's statistics are read through the options.
     pub db_options: rocksdb::Options,
     cache: Cache,
     reserve: Reserve,
     poison: Arc<OnceLock<String>>,
-    /// The cause of the poison, if that is a damaged or unreadable file.
+    /// The error that poisoned the store, if it was a corrupt or unreadable file.
     pub damage: OnceLock<Error>,
     wal: Mutex<Wal>,
     journal_allowed: AtomicBool,
     markers: SyncMarkers,
-    /// All writes up to this sequence are durable.
+    /// All writes up to this sequence number are durable.
     synced: AtomicU64,
-    /// Before the mark, whose lock has to outlast the thread.
+    /// Declared before `mark` to be dropped first: the mark's file lock must outlive the thread.
     _background: BackgroundSync,
     pub mark: Arc<Mutex<Mark>>,
     wal_bytes: AtomicU64,
@@ -67,20 +69,20 @@ pub struct Store {
 }
 
 impl RocksEngine {
-    /// Opens the store of a directory; creates both where they are missing.
+    /// Opens the store in `dir`, creating the directory and the store if they are missing.
     ///
     /// # Errors
-    /// I/O, also where it is open already, and for invalid options. [`Error::Corrupt`] where
-    /// files are damaged, or where fewer writes are left than were durable.
+    /// [`Error::Io`] if I/O fails, the store is already open or the options are invalid.
+    /// [`Error::Corrupt`] if files are corrupt or synced writes were lost.
     pub fn open(dir: &Path, options: Options) -> Result<Arc<Self>, Error> {
         let invalid = |e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e);
-        options.validate().map_err(|e| Error::io("checking the options", invalid(e)))?;
+        options.validate().map_err(|e| Error::io("validating options", invalid(e)))?;
         let op = format!("opening {}", dir.display());
         fs::create_dir_all(dir).map_err(|e| Error::io(op.clone(), e))?;
         let exists = dir.join("CURRENT").exists();
         let mut mark = Mark::open(dir, exists)?;
         if !exists && mark.sequence() > 0 {
-            return Err(Error::corrupt(dir.display().to_string(), "its file CURRENT is missing"));
+            return Err(Error::corrupt(dir.display().to_string(), "CURRENT file is missing"));
         }
         let reserve = Reserve::new(dir, options.free_bytes_min);
         reserve.release_for_open()?;
@@ -96,11 +98,11 @@ impl RocksEngine {
         let found = db.latest_sequence_number();
         if found < mark.sequence() {
             let durable = mark.sequence();
-            let why = format!("shortened: {durable} changes were durable, {found} are left");
+            let why = format!("synced writes were lost: recovered {found} of {durable} changes");
             return Err(Error::corrupt(dir.display().to_string(), why));
         }
         let markers = SyncMarkers::of(dir)?.ok_or_else(|| {
-            Error::corrupt(dir.display().to_string(), "its file IDENTITY is truncated")
+            Error::corrupt(dir.display().to_string(), "IDENTITY file is truncated")
         })?;
         kept::unlink(dir);
         inventory.refresh().map_err(|e| Error::io(op.clone(), e))?;
@@ -140,11 +142,11 @@ impl RocksEngine {
 
     fn start(store: Arc<Store>) -> Result<Arc<Self>, Error> {
         let reclaimer = Reclaimer::start(Arc::clone(&store))
-            .map_err(|e| Error::io("starting the thread that reclaims space", e))?;
+            .map_err(|e| Error::io("starting the space reclaim thread", e))?;
         Ok(Arc::new(Self { reclaimer: Some(reclaimer), store }))
     }
 
-    /// The damaged or unreadable file because of which all writes fail, if there is one.
+    /// Returns the error for the corrupt or unreadable file that poisoned the store, if any.
     #[must_use]
     pub fn damage(&self) -> Option<&Error> {
         self.store.damage.get()
@@ -153,12 +155,12 @@ impl RocksEngine {
 
 impl Drop for RocksEngine {
     fn drop(&mut self) {
-        // Snapshots may keep the store open for longer, but nothing is deleted any more.
+        // Snapshots may keep the store open, but no more rows are deleted: stop reclaiming now.
         drop(self.reclaimer.take());
     }
 }
 
-/// RocksDB writes what it replays into a sorted file when it opens a store.
+/// Checks for enough free space to open the store: RocksDB flushes the replayed WAL to an SST file.
 fn room_for_opening(dir: &Path, reserve: &Reserve, reserved: u64) -> Result<(), Error> {
     let replayed = wal::bytes(dir);
     let (free, limit) = (reserve.free()?, replayed.min(reserved).saturating_add(OPENING_BYTES));
@@ -186,21 +188,21 @@ impl Deleted {
 
 impl Store {
     pub fn handle(&self, family: Family) -> &ColumnFamily {
-        self.db.cf_handle(family.name()).expect("opened with both families")
+        self.db.cf_handle(family.name()).expect("the store is opened with both families")
     }
 
-    /// Bytes written to the write-ahead log since the store was opened.
+    /// Returns the bytes written to the write-ahead log since the store was opened.
     pub fn written_bytes(&self) -> u64 {
         self.wal_bytes.load(Ordering::Relaxed)
     }
 
-    /// Approximate bytes of a range in sorted files, live or not.
+    /// Returns the approximate size of a key range in SST files, including dead rows.
     pub fn file_bytes(&self, family: Family, range: &KeyRange) -> u64 {
         let ranges = [rocksdb::Range::new(&range.start, &range.end)];
         self.db.get_approximate_sizes_cf(self.handle(family), &ranges).into_iter().sum()
     }
 
-    /// The free bytes of the disk; 0 if they are unknown or the store has failed.
+    /// Returns the free disk space in bytes, or 0 if it is unknown or the store is poisoned.
     pub fn writable_bytes(&self) -> u64 {
         self.healthy().and_then(|()| self.reserve.free()).unwrap_or(0)
     }
@@ -219,9 +221,10 @@ impl Store {
                 error.clone()
             });
         }
-        // Only the first reason is kept.
+        // Only the first cause is recorded.
         let _ = self.poison.set(error.to_string());
-        // Not damage of the caller's replica: no rebuild can be written to this store.
+        // Don't report corruption to the caller: it would rebuild its replica, but this store
+        // accepts no more writes.
         if error.is_corrupt() { Error::Poisoned(error.to_string()) } else { error }
     }
 
@@ -229,7 +232,7 @@ impl Store {
         self.healthy()?;
         let (size, limit) = (batch.bytes() as u64, self.options.batch_bytes_max as u64);
         if size > limit {
-            return Err(Error::TooLarge { what: "a write batch", size, limit });
+            return Err(Error::TooLarge { what: "write batch", size, limit });
         }
         let mut wait = self.wait_for_room(size)?;
         loop {
@@ -250,7 +253,7 @@ impl Store {
         }
     }
 
-    /// Until a part of the reserve is released, or there is space again.
+    /// Blocks until the disk has space for `size` bytes, for example after the reserve is shrunk.
     fn wait_for_room(&self, size: u64) -> Result<SpaceWait, Error> {
         let mut wait = SpaceWait::default();
         while !self.reserve.has_room(size)? {
@@ -272,7 +275,8 @@ impl Store {
                 Op::DeleteRange { range, .. } if range.is_empty() => {}
                 Op::DeleteRange { family, range } => {
                     let handle = self.handle(*family);
-                    // Ranges of the log are long and few: reading them would delay the committer.
+                    // Log ranges are long and rare, and reading their keys would delay the commit
+                    // thread.
                     let keys = match family {
                         Family::Log => None,
                         Family::State => {
@@ -298,10 +302,10 @@ impl Store {
     fn sync(&self) -> Result<Sequence, Error> {
         self.healthy()?;
         let sequence = self.db.latest_sequence_number();
-        // What was written since the last time may be in memory only.
+        // Writes since the last sync may still be buffered in memory and need disk space.
         self.wait_for_room(0)?;
-        let mut wal = self.wal.lock().expect("nothing panics under this lock");
-        // A sync that has failed in the meantime must not be repeated.
+        let mut wal = self.wal.lock().expect("lock is not poisoned");
+        // Check again under the lock: a sync that failed in the meantime must not be retried.
         self.healthy()?;
         let journal_allowed = self.journal_allowed.load(Ordering::Relaxed);
         wal.sync(&self.db, journal_allowed).map_err(|error| self.poisoned_by(error))?;
@@ -314,7 +318,7 @@ impl Store {
         self.synced.fetch_max(sequence, Ordering::Relaxed);
         let raised = self.mark.lock().unwrap_or_else(PoisonError::into_inner).raise(sequence);
         if let Err(error) = raised {
-            tracing::warn!(dir = %self.dir.display(), %error, "the mark could not be raised");
+            tracing::warn!(dir = %self.dir.display(), %error, "failed to write durable.mark");
         }
     }
 
@@ -331,7 +335,7 @@ impl Store {
             wal_bytes: self.wal_bytes.load(Ordering::Relaxed),
             compaction_bytes: ticker(Ticker::FlushWriteBytes) + ticker(Ticker::CompactWriteBytes),
             syncs: self.syncs.load(Ordering::Relaxed),
-            // Unknown is not zero: nobody should act on a failed question.
+            // Report unknown as unlimited, so that a failed query does not look like a full disk.
             free_bytes: self.reserve.free().unwrap_or(u64::MAX),
         }
     }
@@ -346,11 +350,11 @@ impl Drop for Store {
         match self.wal.get_mut().unwrap_or_else(PoisonError::into_inner).close(&self.db) {
             Ok(()) => {
                 self.record_synced(sequence);
-                // An older mark is true as well.
+                // Best effort: an older mark is still valid.
                 let _ = self.mark.lock().unwrap_or_else(PoisonError::into_inner).sync();
             }
             Err(error) => {
-                tracing::warn!(dir = %self.dir.display(), %error, "the last sync failed");
+                tracing::warn!(dir = %self.dir.display(), %error, "final sync on close failed");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What is special about this engine: crash images and damage.
+//! Tests specific to the RocksDB engine: crash images and corruption.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ pub fn put(engine: &RocksEngine, n: u32) {
 }
 
 pub fn sync(engine: &RocksEngine) {
-    engine.sync().now_or_never().expect("it blocks").unwrap();
+    engine.sync().now_or_never().expect("sync is blocking").unwrap();
 }
 
 pub fn numbers(view: &dyn View, family: Family, order: Order) -> Vec<u32> {
@@ -42,11 +42,11 @@ pub fn numbers(view: &dyn View, family: Family, order: Order) -> Vec<u32> {
     rows.iter().map(|(k, _)| u32::from_be_bytes(k[..].try_into().unwrap())).collect()
 }
 
-/// What a kill would leave.
+/// Copies the store's files as a `kill -9` would leave them.
 pub fn image(dir: &Path, to: &Path) -> PathBuf {
     fs::create_dir_all(to).unwrap();
     let mut names: Vec<_> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name()).collect();
-    // The mark first: it must not describe a later state than the other files have.
+    // Copy the durability mark first: it must not be newer than the other files.
     names.sort_by_key(|name| name != crate::mark::FILE);
     for name in names {
         fs::copy(dir.join(&name), to.join(name)).unwrap();
@@ -60,7 +60,7 @@ pub fn newest(dir: &Path, extension: &str) -> PathBuf {
 }
 
 pub fn refused(dir: &Path) -> Error {
-    RocksEngine::open(dir, small()).map(|_| ()).expect_err("it is damaged")
+    RocksEngine::open(dir, small()).map(|_| ()).expect_err("opening must fail")
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn batches_scans_and_snapshots() {
     let range = KeyRange::new(key(0), key(9));
     let limit = ScanLimit { rows: 5, bytes: 1005 };
     let rows = before.scan(Family::Log, range, Order::Forward, limit).unwrap();
-    assert_eq!(rows.len(), 2, "the row that reaches the limit is the last");
+    assert_eq!(rows.len(), 2, "the scan must end with the row that reaches the limit");
     drop(engine);
     assert_eq!(numbers(&*before, Family::Log, Order::Forward), (0..10).collect::<Vec<_>>());
 }
@@ -114,7 +114,7 @@ fn a_crash_keeps_a_prefix_and_a_lost_one_is_noticed() {
         numbers(&*RocksEngine::open(&unsynced, small()).unwrap(), Family::Log, Order::Forward);
     assert!(rows.len() >= 50 && rows.iter().copied().eq(0..rows.len() as u32));
 
-    // The tail is torn after the mark: what is before it is kept.
+    // Tear the tail after the durability mark: all earlier writes are recovered.
     let log = newest(&torn, "log");
     let length = fs::metadata(&log).unwrap().len();
     assert!(length > marked + 100);
@@ -122,11 +122,11 @@ fn a_crash_keeps_a_prefix_and_a_lost_one_is_noticed() {
     let rows = numbers(&*RocksEngine::open(&torn, small()).unwrap(), Family::State, Order::Forward);
     assert!(rows.iter().copied().eq(0..79));
 
-    // The same cut below the mark.
+    // The same truncation is corruption if the durability mark covers the lost write.
     let log = newest(&short, "log");
     fs::OpenOptions::new().write(true).open(&log).unwrap().set_len(length - 100).unwrap();
-    assert!(matches!(refused(&short), Error::Corrupt { why, .. } if why.contains("shortened")));
-    assert!(refused(&short).is_corrupt(), "it stays refused");
+    assert!(matches!(refused(&short), Error::Corrupt { why, .. } if why.contains("were lost")));
+    assert!(refused(&short).is_corrupt(), "second open must fail too");
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn damage_below_the_mark_is_corrupt() {
     flip(&newest(&wal, "log"));
     assert!(refused(&wal).is_corrupt());
 
-    // Recovery has put the rows into sorted files.
+    // Recovery flushes the rows to SST files.
     drop(RocksEngine::open(&open("rows"), small()).unwrap());
     let mut found = 0;
     for entry in fs::read_dir(open("rows")).unwrap() {
@@ -187,7 +187,7 @@ fn a_batch_that_is_too_large_does_no_harm() {
 fn a_store_that_is_open_is_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     let _engine = RocksEngine::open(dir.path(), small()).unwrap();
-    assert!(refused(dir.path()).to_string().contains("open already"));
+    assert!(refused(dir.path()).to_string().contains("already open"));
     assert!(dir.path().join(crate::journal::FILE).exists());
 }
 
@@ -207,7 +207,7 @@ fn what_is_flushed_is_counted() {
     }
     let end = std::time::Instant::now() + std::time::Duration::from_secs(30);
     while engine.stats().compaction_bytes == 0 {
-        assert!(std::time::Instant::now() < end, "nothing was flushed, or it isn't counted");
+        assert!(std::time::Instant::now() < end, "no flush was counted");
         std::thread::park_timeout(std::time::Duration::from_millis(10));
     }
 }

@@ -1,4 +1,4 @@
-//! Converts RocksDB's errors to those of the storage engine.
+//! Converts RocksDB errors to storage errors.
 
 use std::io;
 
@@ -6,7 +6,8 @@ use kontiki_storage::Error;
 use kontiki_storage::error::DAMAGE_ERRNOS;
 use rocksdb::ErrorKind;
 
-/// RocksDB's C API reports only text. These are the reads in `env/io_posix.cc` and `fs_posix.cc`.
+/// Message fragments of failed reads in RocksDB's `env/io_posix.cc` and `fs_posix.cc`. The C API
+/// reports errors only as text.
 const READS: [&str; 4] = [
     "While pread",
     "While open a file for random read",
@@ -28,7 +29,7 @@ pub fn convert(op: &str, error: &rocksdb::Error) -> Error {
 
 fn is_failed_read(text: &str) -> bool {
     let mut messages = DAMAGE_ERRNOS.iter().map(|errno| io::Error::from(*errno).to_string());
-    // Rust appends the number to the C library's message.
+    // Strip the error number that Rust appends to the C library's message.
     let is_named =
         |message: String| message.split(" (os error").next().is_some_and(|it| text.contains(it));
     READS.iter().any(|read| text.contains(read)) && messages.any(is_named)

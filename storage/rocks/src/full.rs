@@ -1,24 +1,25 @@
-//! Writes wait while the disk is full and the reserve is used up.
+//! Blocks writes while the disk is full and the disk reserve is exhausted.
 
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
-/// RocksDB checks for free space every five seconds. If it still refuses writes after this time
-/// with enough space, it doesn't recover by itself: the store has to be opened again.
+/// RocksDB checks for free space every five seconds. If it still rejects writes after having enough
+/// space for this long, it won't recover by itself and the store must be reopened.
 const RECOVERY: Duration = Duration::from_secs(30);
 
-/// Enough space for RocksDB to recover: it wants more than its largest write buffer.
+/// Free space that RocksDB needs to recover: more than its largest write buffer.
 const ENOUGH: u64 = 64 << 20;
 
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A part of the reserve is released within a second; a write that waits for longer is logged.
+/// Number of pauses after which a blocked write is logged. Normally part of the reserve is released
+/// within a second.
 const PAUSES_SILENT: u32 = 40;
 
-/// Whether RocksDB recovers by itself once there is space: only a sorted file could not be
-/// written, and its rows are still in the log. It doesn't if the log could not be written.
+/// Whether RocksDB recovers from this error once space is free. It does if only an SST file could
+/// not be written, as the rows are still in the WAL. It doesn't if a WAL write failed.
 pub fn is_transient(error: &rocksdb::Error) -> bool {
     is_about_sorted_file(error.as_ref())
 }
@@ -27,16 +28,16 @@ fn is_about_sorted_file(text: &str) -> bool {
     text.starts_with("IO error: No space left on device") && text.contains(".sst:")
 }
 
-/// One write that waits for space.
+/// Retry state of one write that is waiting for disk space.
 #[derive(Default)]
 pub struct SpaceWait {
-    /// Since when there has been enough space.
+    /// Time since which the disk has had enough free space.
     enough_since: Option<Instant>,
     pauses: u32,
 }
 
 impl SpaceWait {
-    /// Whether RocksDB may still recover; `free` are the free bytes now.
+    /// Whether RocksDB may still recover, given the current `free` disk space in bytes.
     pub fn may_recover(&mut self, free: u64) -> bool {
         if free < ENOUGH {
             self.enough_since = None;
@@ -45,12 +46,14 @@ impl SpaceWait {
         self.enough_since.get_or_insert_with(Instant::now).elapsed() < RECOVERY
     }
 
-    /// Waits for a moment. Blocks the thread, as RocksDB does when it stalls writes, but this may
-    /// take long: other tasks are moved to another thread.
+    /// Sleeps briefly. This blocks the thread, like a RocksDB write stall. The whole wait can be
+    /// long, so other Tokio tasks are moved to another thread first.
     pub fn pause(&mut self) {
         self.pauses = self.pauses.saturating_add(1);
         if self.pauses == PAUSES_SILENT {
-            tracing::warn!("the disk is full and the reserve is used up: a write waits for space");
+            tracing::warn!(
+                "disk is full and the reserve is exhausted; a write is waiting for space"
+            );
         }
         let pause = || std::thread::park_timeout(PAUSE);
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
@@ -81,6 +84,6 @@ mod tests {
         assert!(wait.may_recover(ENOUGH - 1) && wait.may_recover(ENOUGH));
         tokio::time::advance(RECOVERY).await;
         assert!(!wait.may_recover(ENOUGH));
-        assert!(wait.may_recover(0) && wait.may_recover(ENOUGH), "the disk was full again");
+        assert!(wait.may_recover(0) && wait.may_recover(ENOUGH), "a full disk resets the timeout");
     }
 }

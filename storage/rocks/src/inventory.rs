@@ -1,18 +1,18 @@
-//! The inventory: the files that a store must find when it is opened again.
+//! The inventory records the files that must exist when a store is reopened.
 //!
-//! Nothing else would miss a journal. And RocksDB takes a MANIFEST that is truncated, or has a
-//! damaged length in its last block, for a torn write: it would forget sorted files whose log it
-//! has deleted.
+//! Without it, a lost journal would go undetected. Also, RocksDB treats a MANIFEST that is
+//! truncated, or has a corrupt length in its last block, as a torn write: it would drop SST files
+//! whose WAL it has already deleted.
 //!
-//! The inventory is stored twice, in unused parts of the [mark](crate::mark)'s file. It applies
-//! only while `CURRENT` names its MANIFEST. RocksDB begins another one whenever it opens a store,
-//! so an older release, which ignores the inventory, also invalidates it.
+//! The inventory is stored twice, in unused parts of the [durability mark](crate::mark)'s file. It
+//! is valid only while `CURRENT` names its MANIFEST. RocksDB starts a new MANIFEST whenever it
+//! opens a store, so an older release, which ignores the inventory, also invalidates it.
 //!
 //! | bytes | little-endian |
 //! |---|---|
 //! | 8 | number of the MANIFEST |
-//! | 8 | its durable length |
-//! | 4 | CRC-32C of that part of it |
+//! | 8 | durable length of the MANIFEST |
+//! | 4 | CRC-32C of the MANIFEST up to that length |
 //! | 1 | 1 if the journal is in use |
 //! | 4 | CRC-32C of the above |
 
@@ -37,7 +37,7 @@ struct Entry {
     has_journal: bool,
 }
 
-/// The inventory of a store whose mark is locked.
+/// The inventory of an open store. The caller must hold the durability mark's file lock.
 pub struct Inventory {
     dir: PathBuf,
     file: File,
@@ -57,17 +57,17 @@ impl Inventory {
         Ok(Self { dir: dir.to_owned(), file, entry })
     }
 
-    /// Whether the journal was in use, and may have the only copy of synced writes.
+    /// Whether the journal was in use, and so may hold the only copy of synced writes.
     pub fn has_journal(&self) -> bool {
         self.entry.has_journal
     }
 
-    /// Records, durably, whether the journal is in use.
+    /// Durably records whether the journal is in use.
     pub fn set_journal(&mut self, has_journal: bool) -> io::Result<()> {
         self.store(Entry { has_journal, ..self.entry })
     }
 
-    /// Records, durably, the MANIFEST as it is now.
+    /// Durably records the number, length and checksum of the current MANIFEST.
     pub fn refresh(&mut self) -> io::Result<()> {
         let (manifest, file) = current_manifest(&self.dir)?;
         let mut entry = self.entry;
@@ -94,12 +94,13 @@ impl Inventory {
     }
 }
 
-/// The stored entry if it is about the current MANIFEST, or else an empty one.
+/// Verifies the current MANIFEST against `stored`. Returns an empty entry if `stored` describes
+/// another MANIFEST.
 fn verified(dir: &Path, stored: Entry) -> Result<Entry, Error> {
     let corrupt = |why: String| Error::corrupt(dir.display().to_string(), why);
     let failed = |e: io::Error| {
         if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) {
-            return corrupt("its file CURRENT is damaged, or its MANIFEST is missing".to_owned());
+            return corrupt("CURRENT file is corrupt or the MANIFEST is missing".to_owned());
         }
         Error::io(format!("reading the MANIFEST in {}", dir.display()), e)
     };
@@ -110,7 +111,7 @@ fn verified(dir: &Path, stored: Entry) -> Result<Entry, Error> {
     let mut found = Entry { length: 0, crc: 0, ..stored };
     found.extend(&file, stored.length).map_err(failed)?;
     if found != stored {
-        return Err(corrupt(format!("its file MANIFEST-{manifest:06} is damaged or truncated")));
+        return Err(corrupt(format!("MANIFEST-{manifest:06} is corrupt or truncated")));
     }
     Ok(stored)
 }
@@ -123,7 +124,7 @@ fn current_manifest(dir: &Path) -> io::Result<(u64, File)> {
 }
 
 impl Entry {
-    /// Adds at most `limit` further bytes of the MANIFEST.
+    /// Extends the length and checksum by up to `limit` more bytes of the MANIFEST.
     fn extend(&mut self, mut manifest: &File, limit: u64) -> io::Result<()> {
         manifest.seek(SeekFrom::Start(self.length))?;
         let (mut rest, mut chunk) = (manifest.take(limit), [0; 8192]);

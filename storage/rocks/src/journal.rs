@@ -1,21 +1,22 @@
-//! The journal: a durable copy of the end of the write-ahead log, in a file that never grows.
+//! The journal: a durable copy of the tail of the write-ahead log (WAL), in a fixed-size file.
 //!
-//! A sync of a file that has grown writes the file system's own records as well. One of a block
-//! that was overwritten doesn't, and takes about half the time.
+//! Syncing a file that has grown also writes file system metadata. Syncing an overwritten block
+//! doesn't, and takes about half the time.
 //!
-//! The file has frames, each from the start of a block, so a torn write can't harm an earlier one:
+//! The file consists of frames. Each starts at a block boundary, so a torn write can't corrupt an
+//! earlier frame:
 //!
 //! | bytes | little-endian |
 //! |---|---|
 //! | 4 | CRC-32C of the rest of the frame |
 //! | 4 | length of the copy |
 //! | 8 | lap: the same for all frames since the journal was last rewound |
-//! | 8 | number of the log file |
+//! | 8 | number of the WAL file |
 //! | 8 | offset in that file |
-//! | length | the copy |
+//! | length | the copied WAL bytes |
 //!
-//! Log files are only appended to and their numbers aren't used twice, so it is always right to
-//! write a copy back, however old it is. A store that was closed has no journal.
+//! WAL files are append-only and their numbers are never reused, so writing a copy back is always
+//! safe, however old it is. A cleanly closed store has no journal.
 //!
 //! The last block of a journal that is in use begins with [`TRAILER`], which shows that the file
 //! was neither truncated nor zeroed.
@@ -30,27 +31,27 @@ use kontiki_storage::Error;
 
 use crate::wal;
 
-/// The file, in the directory of the engine.
+/// Name of the journal file in the engine's directory.
 pub const FILE: &str = "wal.journal";
 
-/// What a disk may tear without harm to what is beside it.
+/// Block size in bytes. A torn write is assumed not to affect neighboring blocks.
 pub const BLOCK: usize = 4096;
 
 const HEADER: usize = 32;
 
 const TRAILER: &[u8] = b"end of the journal";
 
-/// Above this, writing the bytes twice costs more than it saves.
+/// Maximum frame size. Above it, writing the bytes twice costs more than the faster sync saves.
 const FRAME_BYTES_MAX: usize = 8 * BLOCK;
 
-/// A place in the write-ahead log.
+/// A position in the write-ahead log: file number and byte offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub file: u64,
     pub offset: u64,
 }
 
-/// Where the log file with this number is.
+/// Returns the path of the WAL file with the given number.
 pub fn log_path(dir: &Path, file: u64) -> PathBuf {
     dir.join(format!("{file:06}.log"))
 }
@@ -60,18 +61,19 @@ pub struct Journal {
     file: File,
     capacity: usize,
     used: usize,
-    /// Random: behind the last frame lie records of clients, which must not pass for a frame.
+    /// Id of the current pass over the file. It starts at a random value, so that stale client data
+    /// after the last frame can't be mistaken for a frame.
     lap: u64,
     frame: Vec<u8>,
 }
 
 impl Journal {
-    /// Creates the file, and writes all of its blocks: those that are only allocated would cost a
-    /// record of the file system each.
+    /// Creates the file and writes all of its blocks: the first write to a block that is merely
+    /// allocated would cost a file system metadata update.
     pub fn create(dir: &Path, bytes: usize) -> io::Result<Self> {
         let file = File::create(dir.join(FILE))?;
         let capacity = bytes / BLOCK * BLOCK;
-        // One by one, or the system caches them in larger units, and writes those.
+        // Write block by block, or the kernel caches and writes back larger units.
         for at in (0..=capacity).step_by(BLOCK) {
             file.write_all_at(&[0; BLOCK], at as u64)?;
         }
@@ -80,30 +82,30 @@ impl Journal {
         Ok(Self { file, capacity, used: 0, lap: rand::random(), frame: Vec::new() })
     }
 
-    /// Writes the trailer, durably; to be called before the first copy.
+    /// Durably writes the trailer. Must be called before the first copy.
     pub fn activate(&self) -> io::Result<()> {
         self.file.write_all_at(TRAILER, self.capacity as u64)?;
         self.file.sync_data()
     }
 
-    /// The longest copy that [`Self::copy`] takes now.
+    /// Returns the maximum length that [`Self::copy`] currently accepts.
     pub fn room(&self) -> usize {
         (self.capacity - self.used).min(FRAME_BYTES_MAX).saturating_sub(HEADER)
     }
 
-    /// Makes a durable copy of so many bytes of a log file: those after the last copy, unless the
-    /// journal was rewound.
+    /// Durably copies `length` bytes of a WAL file into the journal. The bytes must directly follow
+    /// the previous copy, unless the journal was rewound.
     pub fn copy(&mut self, log: &File, from: Position, length: usize) -> io::Result<()> {
         assert!(length <= self.room(), "{length} bytes don't fit into the journal");
         let frame = &mut self.frame;
         frame.clear();
         frame.put_u32_le(0);
-        frame.put_u32_le(u32::try_from(length).expect("a frame is small"));
+        frame.put_u32_le(u32::try_from(length).expect("frame size is bounded"));
         frame.put_u64_le(self.lap);
         frame.put_u64_le(from.file);
         frame.put_u64_le(from.offset);
         let end = HEADER + length;
-        // Whole blocks: for a part of one, the system may have to read it first.
+        // Write whole blocks: for a partial block, the kernel may have to read it first.
         frame.resize(end.next_multiple_of(BLOCK), 0);
         log.read_exact_at(&mut frame[HEADER..end], from.offset)?;
         let sum = crc32c::crc32c(&frame[4..end]);
@@ -113,26 +115,26 @@ impl Journal {
         self.file.sync_data()
     }
 
-    /// Gives up all copies: the log itself is durable now.
+    /// Discards all frames and starts a new lap. Call this once the WAL itself is synced.
     pub fn rewind(&mut self) {
         self.used = 0;
         self.lap = self.lap.wrapping_add(1);
     }
 }
 
-/// The content of the journal, which is empty if there is none and none was in use.
+/// Reads the journal file. Returns no bytes if it is missing and was not in use.
 pub fn read(dir: &Path, was_in_use: bool) -> Result<Vec<u8>, Error> {
     let path = dir.join(FILE);
     let failed = |e| Error::io(format!("reading {}", path.display()), e);
     let bytes = existing(fs::read(&path)).map_err(failed)?.unwrap_or_default();
     if was_in_use && !bytes.chunks(BLOCK).last().is_some_and(|last| last.starts_with(TRAILER)) {
-        let why = "it is missing, truncated or overwritten, and the node was not stopped cleanly";
+        let why = "file is missing, truncated or overwritten, and the last shutdown was unclean";
         return Err(Error::corrupt(path.display().to_string(), why));
     }
     Ok(bytes)
 }
 
-/// Writes the copies of a journal back into the log, durably.
+/// Durably writes the journal's copies back into the WAL.
 pub fn restore(dir: &Path, bytes: &[u8]) -> Result<(), Error> {
     if let Some((from, copy)) = last_lap(bytes)
         && let Some(log) = log_reaching(dir, from)?
@@ -140,34 +142,36 @@ pub fn restore(dir: &Path, bytes: &[u8]) -> Result<(), Error> {
         let written = log.write_all_at(&copy, from.offset).and_then(|()| log.sync_data());
         written.map_err(|e| Error::io(format!("restoring the log in {}", dir.display()), e))?;
     }
-    // The journals of release 2a7ad36 have no sync markers, and only this reveals their damage.
+    // Journals of release 2a7ad36 have no sync markers, so only this check detects their
+    // corruption.
     last_frame(bytes).map_or(Ok(()), |from| log_reaching(dir, from).map(drop))
 }
 
-/// Opens a log file that was durable up to a position. `None`: its rows are in sorted files.
+/// Opens a WAL file and checks that it extends to the `durable` position. Returns `None` if the
+/// file was deleted because its rows were flushed to SST files.
 fn log_reaching(dir: &Path, durable: Position) -> Result<Option<File>, Error> {
     let path = log_path(dir, durable.file);
     let failed = |e| Error::io(format!("opening {}", path.display()), e);
     let corrupt = |why: String| Err(Error::corrupt(path.display().to_string(), why));
     let Some(log) = existing(OpenOptions::new().write(true).open(&path)).map_err(failed)? else {
         let has_successor = wal::files(dir).any(|(number, _)| number > durable.file);
-        return if has_successor { Ok(None) } else { corrupt("the file is missing".to_owned()) };
+        return if has_successor { Ok(None) } else { corrupt("file is missing".to_owned()) };
     };
     let (left, synced) = (log.metadata().map_err(failed)?.len(), durable.offset);
     if left < synced {
         return corrupt(format!(
-            "shortened, or {FILE} is damaged: {synced} bytes were durable, {left} are left"
+            "truncated, or {FILE} is corrupt: {synced} bytes were synced, {left} remain"
         ));
     }
     Ok(Some(log))
 }
 
-/// Removes the journal of a directory, if there is one.
+/// Removes the journal in `dir`, if it exists.
 pub fn remove(dir: &Path) -> io::Result<()> {
     existing(fs::remove_file(dir.join(FILE))).map(drop)
 }
 
-/// `None` instead of the error for a missing file.
+/// Converts a "not found" error to `Ok(None)`.
 pub fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -189,7 +193,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// The start of a frame, unchecked.
+/// A frame header whose checksum has not been verified.
 struct Header {
     sum: u32,
     length: u32,
@@ -209,11 +213,11 @@ impl Header {
     }
 }
 
-/// The position of the last intact frame of the first frame's lap, also behind damaged ones. A
-/// frame is written only when the log is durable up to its position.
+/// Returns the WAL position of the last intact frame in the first frame's lap, skipping corrupt
+/// frames. A frame is written only once the WAL is durable up to its position.
 fn last_frame(bytes: &[u8]) -> Option<Position> {
     let first = Header::read(bytes)?;
-    // If the lap of the first frame is damaged, its successor is known by its position.
+    // The first frame's lap may be corrupt; its successor is then identified by WAL position.
     let next =
         Position { offset: first.from.offset.wrapping_add(first.length.into()), ..first.from };
     let is_damaged = Frame::read(bytes).is_none();
@@ -222,7 +226,8 @@ fn last_frame(bytes: &[u8]) -> Option<Position> {
     of_lap.next_back().map(|frame| frame.from)
 }
 
-/// The copies up to the first frame that is torn or of an earlier lap, and where they belong.
+/// Returns the start position and the concatenated copies of all frames before the first one that
+/// is torn or belongs to an earlier lap.
 fn last_lap(mut bytes: &[u8]) -> Option<(Position, Vec<u8>)> {
     let Frame { lap, from, .. } = Frame::read(bytes)?;
     let mut copy = Vec::new();

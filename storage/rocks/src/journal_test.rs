@@ -1,10 +1,10 @@
-//! What comes back from a journal, whole or torn.
+//! Tests of restoring the WAL from an intact or torn journal.
 
 use super::*;
 
 const NUMBER: u64 = 7;
 
-/// A log file and its journal of twelve blocks.
+/// A WAL file and its journal of twelve blocks.
 struct Files {
     dir: tempfile::TempDir,
     journal: Journal,
@@ -39,12 +39,12 @@ impl Files {
         restore(self.dir.path(), &read(self.dir.path(), false)?)
     }
 
-    /// How long the log is again after it was cut to a length.
+    /// Truncates the WAL to `left` bytes, restores it from the journal and returns its new length.
     fn restored(&self, left: usize) -> Result<usize, Error> {
         fs::write(self.log(), &self.content[..left]).unwrap();
         self.restore()?;
         let log = fs::read(self.log()).unwrap();
-        assert!(self.content.starts_with(&log), "other bytes have come back");
+        assert!(self.content.starts_with(&log), "restored bytes differ from the original");
         Ok(log.len())
     }
 }
@@ -102,7 +102,7 @@ fn a_record_that_holds_a_frame_is_not_taken_for_one() {
     files.copy(0..5_000);
     files.journal.rewind();
     files.copy(5_000..5_010);
-    assert!(Frame::read(&files.stored()[BLOCK..]).is_some(), "it is where the next would be");
+    assert!(Frame::read(&files.stored()[BLOCK..]).is_some(), "frame-like data must follow");
     assert_eq!(files.restored(5_000).unwrap(), 5_010);
 }
 
@@ -116,7 +116,7 @@ fn a_log_that_is_longer_or_gone_stays_so() {
     let mut files = Files::new();
     files.copy(10..100);
     fs::remove_file(files.log()).unwrap();
-    assert!(files.restore().unwrap_err().is_corrupt(), "the newest log file is never deleted");
+    assert!(files.restore().unwrap_err().is_corrupt(), "the newest WAL file must exist");
     fs::write(log_path(files.dir.path(), NUMBER + 1), "").unwrap();
     files.restore().unwrap();
     assert!(!files.log().exists());
@@ -127,7 +127,7 @@ fn a_log_that_ends_before_the_copies_is_corrupt() {
     let mut files = Files::new();
     files.copy(10..100);
     assert!(files.restored(9).unwrap_err().is_corrupt());
-    assert!(files.restore().unwrap_err().is_corrupt(), "it stays refused");
+    assert!(files.restore().unwrap_err().is_corrupt(), "second restore must fail too");
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_damaged_frame_before_an_intact_one_is_corrupt_without_sync_markers() {
         }
         files.journal.file.write_all_at(&[files.stored()[at] ^ 1], at as u64).unwrap();
         assert!(files.restored(10).unwrap_err().is_corrupt(), "byte {at}");
-        assert_eq!(files.restored(40).unwrap(), 40, "byte {at}: the log has everything");
+        assert_eq!(files.restored(40).unwrap(), 40, "byte {at}: the WAL is complete");
     }
 }
 

@@ -1,7 +1,7 @@
-//! Second names for the log files and the journal while a store is recovered.
+//! Hard links that preserve the WAL files and the journal during recovery.
 //!
-//! Recovery deletes both before it is known whether the store is whole. In a refused store, these
-//! hard links are the only copy of the intact writes behind the damage.
+//! Recovery deletes both before it is known whether the store is intact. If the store turns out to
+//! be corrupt, these links are the only copy of the intact writes after the corruption.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,15 +11,15 @@ use crate::{journal, wal};
 
 const EXTENSION: &str = "kept";
 
-/// The record of an empty batch. Every attempt to open a refused store may leave such a log.
+/// Size of a WAL file with one empty batch. Each attempt to open a corrupt store may leave one.
 const EMPTY_LOG_BYTES: u64 = 7 + 12;
 
-/// Links the files, and leaves the links of earlier attempts whose files are gone. A failure is no
-/// reason to refuse a store: some file systems have no links.
+/// Links the WAL files and the journal. Links from earlier attempts whose originals were deleted
+/// are kept. A failure is only logged, because some file systems don't support hard links.
 pub fn link(dir: &Path) {
     if let Err(error) = try_link(dir) {
         tracing::warn!(dir = %dir.display(), %error,
-            "linking the write-ahead log failed: if it is damaged, no copy will be kept");
+            "failed to hard-link the write-ahead log; no copy will remain if it is corrupt");
     }
 }
 
@@ -36,12 +36,12 @@ fn try_link(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Removes the links of a store that is whole. Any that stay are removed at the next start.
+/// Removes the links after a successful recovery. Leftovers are removed at the next start.
 pub fn unlink(dir: &Path) {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     for path in paths.filter(|path| path.extension().is_some_and(|it| it == EXTENSION)) {
         if let Err(error) = fs::remove_file(&path) {
-            tracing::warn!(path = %path.display(), %error, "removing a link failed");
+            tracing::warn!(path = %path.display(), %error, "failed to remove hard link");
         }
     }
 }

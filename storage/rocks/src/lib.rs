@@ -1,24 +1,26 @@
 //! The storage engine on RocksDB.
 //!
-//! # What survives a crash
-//! Every write goes to RocksDB's write-ahead log, whose buffer is handed to the system by
-//! [`sync`](kontiki_storage::Engine::sync) and not by each write. Recovery replays that log up to
-//! the first record that is damaged or missing (`PointInTime`), because a power cut may leave the
-//! pages of an unfinished sync in any order: stricter modes would refuse such a store, on all
-//! nodes at once where they share the power. That alone would also drop damaged writes that had
-//! been synced. So each write carries a marker of the sequence that was durable before it, and a
-//! [mark](mark) beside the log has the newest one: a store that comes back with less is reported as
-//! corrupt. So is one whose journal or MANIFEST doesn't match its inventory.
+//! # Crash recovery
+//! Every write goes to RocksDB's write-ahead log (WAL), whose buffer is flushed to the kernel by
+//! [`sync`](kontiki_storage::Engine::sync), not by each write. Recovery replays the WAL up to the
+//! first corrupt or missing record (`PointInTime`), because a power cut may persist the pages of an
+//! unfinished sync in any order. Stricter modes would reject such a store, on all nodes at once if
+//! they share a power supply.
 //!
-//! A sync of a few bytes makes a copy of them durable instead of the log, in a
-//! [journal](Options::journal_bytes). It is written back into the log before RocksDB opens it.
+//! That mode alone would also silently drop synced writes that were corrupted later. So each write
+//! carries a marker with the sequence number that was durable before it, and a [durability
+//! mark](mark) in a separate file holds the newest one. A store that recovers fewer writes is
+//! reported as corrupt, as is one whose journal or MANIFEST doesn't match its inventory.
 //!
-//! # When the disk is full
-//! The engine refuses no write because of low disk space: callers do so before anything is
-//! committed, and what is committed may use the [reserve](Options::free_bytes_min). When that is
-//! used up as well, writes wait until there is space, while reads go on. RocksDB recovers by itself
-//! from a flush without space. If the write-ahead log can't be written, the process ends, as after
-//! any failed write or sync; the next one opens with all that was durable.
+//! A small sync copies the new WAL bytes to a [journal](Options::journal_bytes) and syncs that file
+//! instead of the WAL. The journal is written back into the WAL before RocksDB opens it.
+//!
+//! # Full disk
+//! The engine never rejects a write because of low disk space. Callers do that before anything is
+//! committed, and committed writes may use the [reserve](Options::free_bytes_min). When the reserve
+//! is exhausted too, writes block until space is free, while reads continue. RocksDB recovers by
+//! itself from a flush that ran out of space. If the WAL can't be written, the process exits, as
+//! after any failed write or sync; the next start recovers all durable writes.
 
 pub mod mark;
 

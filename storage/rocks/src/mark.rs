@@ -1,11 +1,11 @@
-//! The mark: up to which sequence all writes were durable once.
+//! The durability mark: a sequence number up to which all writes are known to have been synced.
 //!
-//! A file of two slots, each with a checksum. One is written until it has been synced, so that a
-//! torn write leaves the other. The mark is raised after every sync of the log, and synced in the
-//! background: a mark that gets lost leaves an older one, which is true as well.
+//! The file has two slots, each with a checksum. Updates go to the same slot until it has been
+//! synced, so a torn write leaves the other slot intact. The mark advances after every WAL sync and
+//! is itself synced in the background: losing an update leaves an older mark, which is still valid.
 //!
-//! The file is locked while it is open. RocksDB's own lock comes too late for the journal, which a
-//! second process would take away from the first.
+//! The file is locked while it is open. RocksDB takes its own lock too late to protect the journal,
+//! which a second process would delete while the first one uses it.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -15,34 +15,34 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use kontiki_storage::Error;
 
-/// The file, in the directory of the engine.
+/// Name of the durability mark's file in the engine's directory.
 pub const FILE: &str = "durable.mark";
 
 const MAGIC: &[u8; 4] = b"kmk1";
-/// Slots are blocks apart, so that one torn block harms one of them.
+/// Distance between the slots: one block, so that a torn block affects only one slot.
 pub(crate) const STRIDE: u64 = 4096;
 const SLOT: usize = 16;
 
-/// The open file.
+/// The open, locked file of the durability mark.
 #[derive(Debug)]
 pub struct Mark {
     file: Arc<File>,
     sequence: u64,
-    /// The slot that is written; the other one is durable.
+    /// Index of the slot that receives updates; the other slot is durable.
     slot: u64,
     is_dirty: bool,
 }
 
 impl Mark {
-    /// Opens the mark of a directory; creates it where the store is new.
+    /// Opens and locks the durability mark in `dir`, creating it for a new store.
     ///
     /// # Errors
-    /// I/O; [`Error::Corrupt`] where a store has no mark, or none that can be read.
+    /// I/O errors. [`Error::Corrupt`] if an existing store has no readable mark.
     pub fn open(dir: &Path, store_exists: bool) -> Result<Self, Error> {
         let path = dir.join(FILE);
         let io = |e| Error::io(format!("opening {}", path.display()), e);
         if store_exists && !path.exists() {
-            return Err(Error::corrupt(path.display().to_string(), "the file is missing"));
+            return Err(Error::corrupt(path.display().to_string(), "file is missing"));
         }
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
@@ -52,12 +52,12 @@ impl Mark {
         let newest = (0u64..).zip(slots).filter_map(|(n, s)| Some((s?, n))).max();
         match newest {
             Some((sequence, slot)) => {
-                // After a kill, the newest slot may be in memory only.
+                // After a process crash, the newest slot may exist only in the page cache.
                 file.sync_data().map_err(io)?;
                 Ok(Self { file: Arc::new(file), sequence, slot: 1 - slot, is_dirty: false })
             }
             None if !store_exists => Self::create(file, dir).map_err(io),
-            None => Err(Error::corrupt(path.display().to_string(), "no slot can be read")),
+            None => Err(Error::corrupt(path.display().to_string(), "no valid slot found")),
         }
     }
 
@@ -69,16 +69,16 @@ impl Mark {
         Ok(Self { file: Arc::new(file), sequence: 0, slot: 1, is_dirty: false })
     }
 
-    /// The newest mark.
+    /// Returns the highest sequence number recorded as durable.
     #[must_use]
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// Raises the mark to a sequence that is durable. Lower ones change nothing.
+    /// Advances the mark to a durable sequence number. Lower values are ignored.
     ///
     /// # Errors
-    /// I/O. The next sync repeats the write.
+    /// I/O errors. The next sync retries the write.
     pub fn raise(&mut self, sequence: u64) -> io::Result<()> {
         if sequence <= self.sequence {
             return Ok(());
@@ -104,7 +104,7 @@ impl Mark {
         if !mark.is_dirty {
             return Ok(());
         }
-        // After a failed sync, the system may take the page for clean.
+        // Write again: after a failed sync, the kernel may have marked the page as clean.
         mark.write()?;
         let (file, sequence) = (Arc::clone(&mark.file), mark.sequence);
         drop(mark);
@@ -113,7 +113,8 @@ impl Mark {
         Ok(())
     }
 
-    /// A slot that was written during its sync can still be torn, so the other one has to stay.
+    /// Switches slots after a sync of `sequence`. If the slot was updated during the sync, it can
+    /// still be torn, so the other slot must not be overwritten yet.
     fn synced(&mut self, sequence: u64) {
         if self.is_dirty && sequence == self.sequence {
             self.slot = 1 - self.slot;
@@ -128,14 +129,16 @@ impl Mark {
 
 impl Drop for Mark {
     fn drop(&mut self) {
-        // Closing isn't enough while a process that is being started shares the file.
+        // Closing doesn't release the lock while a forked child process still shares the file.
         let _ = self.file.unlock();
     }
 }
 
 fn locked(error: TryLockError) -> io::Error {
     match error {
-        TryLockError::WouldBlock => io::Error::other("the store is open already: stop its node"),
+        TryLockError::WouldBlock => {
+            io::Error::other("store is already open; stop the node that uses it")
+        }
         TryLockError::Error(error) => error,
     }
 }
@@ -149,7 +152,7 @@ fn encode(sequence: u64) -> [u8; SLOT] {
     bytes
 }
 
-/// The sequences in both slots.
+/// Reads the sequence numbers of both slots; `None` for an invalid slot.
 fn slots(file: &File) -> io::Result<[Option<u64>; 2]> {
     Ok([read(file, 0)?, read(file, 1)?])
 }
@@ -161,7 +164,7 @@ fn read(file: &File, slot: u64) -> io::Result<Option<u64>> {
         Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         Err(e) => return Err(e),
     }
-    let sequence = u64::from_le_bytes(bytes[4..12].try_into().expect("eight bytes"));
+    let sequence = u64::from_le_bytes(bytes[4..12].try_into().expect("slice is eight bytes long"));
     Ok((bytes == encode(sequence)).then_some(sequence))
 }
 

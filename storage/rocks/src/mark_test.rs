@@ -1,4 +1,4 @@
-//! Torn writes and failures of the mark.
+//! Tests of the durability mark: torn writes and I/O failures.
 
 use super::*;
 use crate::RocksEngine;
@@ -15,7 +15,7 @@ fn the_synced_slot_is_kept_until_the_other_is_synced() {
     mark.sync().unwrap();
     (5..=6).for_each(|n| mark.raise(n).unwrap());
     assert_eq!(slots(&mark.file).unwrap(), [Some(6), Some(4)]);
-    // A sync that began before the last write.
+    // Simulates a sync that started before the last write.
     mark.synced(5);
     mark.raise(7).unwrap();
     assert_eq!(slots(&mark.file).unwrap(), [Some(7), Some(4)]);

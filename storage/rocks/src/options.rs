@@ -1,40 +1,44 @@
-//! The engine's limits.
+//! Configuration of the RocksDB engine.
 
 use serde::{Deserialize, Serialize};
 
 const MIB: usize = 1 << 20;
 
-/// Limits of memory, files and work. Sizes are bytes.
+/// Memory, file and background work limits of RocksDB. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// Cached blocks of sorted files, with their indexes and filters.
+    /// Size of RocksDB's block cache, which also holds index and filter blocks.
     pub block_cache_bytes: usize,
-    /// Rows of the log in memory before they become a sorted file.
+    /// Size of the write buffer (memtable) for Raft log rows. A full buffer is flushed to an SST
+    /// file.
     pub log_write_buffer_bytes: usize,
-    /// Rows of the state in memory before they become a sorted file.
+    /// Size of the write buffer (memtable) for state rows. A full buffer is flushed to an SST file.
     pub state_write_buffer_bytes: usize,
-    /// All rows in memory: above it the fullest buffer is flushed early.
+    /// Total size of all write buffers. Above it, the fullest buffer is flushed early.
     pub write_buffers_bytes: usize,
-    /// Threads that flush and compact.
+    /// Maximum number of RocksDB threads for flushes and compactions.
     pub max_background_jobs: u32,
-    /// The write-ahead log: above it the rows that hold its oldest file are flushed.
+    /// Maximum total size of RocksDB's write-ahead log. Above it, write buffers are flushed so that
+    /// the oldest log file can be deleted.
     pub wal_bytes_max: u64,
-    /// A file that takes small writes, as it is faster to sync than the write-ahead log. That is
-    /// synced when the journal is full. 0: none.
+    /// Size of the journal, a preallocated file that makes small writes durable faster than the
+    /// write-ahead log does. The write-ahead log is synced when the journal is full. 0: disabled.
     pub journal_bytes: usize,
-    /// Disk space kept in reserve, in a file in the data directory, if eight times as much is free.
-    /// It is released when the disk is full, so that committed entries can be applied, rows be
-    /// removed, and the node be started. 0: none.
+    /// Size of a reserve file in the data directory, allocated if eight times as much space is
+    /// free. It is released when the disk is full, so that the node can still apply committed
+    /// entries, delete rows and start. 0: disabled.
     pub free_bytes_min: u64,
-    /// Flushes and compactions hand this much to the disk at a time; 0 leaves it to the system.
+    /// Flushes and compactions start writing to disk each time they have produced this many bytes.
+    /// 0: the operating system decides.
     pub bytes_per_sync: u64,
-    /// Files that are open at a time.
+    /// Maximum number of files that RocksDB keeps open.
     pub open_files_max: u32,
-    /// Keys and values of one write.
+    /// Maximum total size of the keys and values in one write batch.
     pub batch_bytes_max: usize,
-    /// Milliseconds between background syncs of the mark of what is durable. After a power cut, a
-    /// write-ahead log that lacks only writes of this period can't be told from a torn one.
+    /// Interval in milliseconds between background syncs of `durable.mark`, which records the last
+    /// synced write. After a power cut, the loss of synced writes from within this interval can't
+    /// be distinguished from a torn write.
     pub mark_interval_ms: u64,
 }
 
@@ -57,36 +61,36 @@ impl Default for Options {
     }
 }
 
-/// A value that can't be used.
+/// An option with an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{field} is {value}; it must be {rule}")]
+#[error("{field} must be {rule}, but is {value}")]
 pub struct InvalidOption {
-    /// The option.
+    /// Name of the option.
     pub field: &'static str,
-    /// What it was set to.
+    /// The configured value.
     pub value: u64,
-    /// What it may be.
+    /// Description of the allowed values.
     pub rule: &'static str,
 }
 
 impl Options {
-    /// Checks all values.
+    /// Validates all options.
     ///
     /// # Errors
-    /// Names the first field that can't be used.
+    /// Returns the first invalid option.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         let buffers = self.write_buffers_bytes as u64;
-        at_least("block_cache_bytes", self.block_cache_bytes as u64, 1 << 20, "1 MiB or more")?;
+        at_least("block_cache_bytes", self.block_cache_bytes as u64, 1 << 20, "at least 1 MiB")?;
         let log = self.log_write_buffer_bytes as u64;
-        at_least("log_write_buffer_bytes", log, 1 << 16, "64 KiB or more")?;
+        at_least("log_write_buffer_bytes", log, 1 << 16, "at least 64 KiB")?;
         let state = self.state_write_buffer_bytes as u64;
-        at_least("state_write_buffer_bytes", state, 1 << 16, "64 KiB or more")?;
-        let rule = "as much as the larger write buffer, or more";
+        at_least("state_write_buffer_bytes", state, 1 << 16, "at least 64 KiB")?;
+        let rule = "at least the size of the larger write buffer";
         at_least("write_buffers_bytes", buffers, log.max(state), rule)?;
         at_least("max_background_jobs", self.max_background_jobs.into(), 1, "1 to 64")?;
         at_most("max_background_jobs", self.max_background_jobs.into(), 64, "1 to 64")?;
-        at_least("wal_bytes_max", self.wal_bytes_max, 1 << 20, "1 MiB or more")?;
-        at_most("journal_bytes", self.journal_bytes as u64, 16 << 20, "16 MiB or less")?;
+        at_least("wal_bytes_max", self.wal_bytes_max, 1 << 20, "at least 1 MiB")?;
+        at_most("journal_bytes", self.journal_bytes as u64, 16 << 20, "at most 16 MiB")?;
         at_least("open_files_max", self.open_files_max.into(), 32, "32 to 1048576")?;
         at_most("open_files_max", self.open_files_max.into(), 1 << 20, "32 to 1048576")?;
         let batch = self.batch_bytes_max as u64;

@@ -1,4 +1,4 @@
-//! A power cut leaves of the write-ahead log what was synced, and any part of the rest.
+//! Tests of power cuts, which preserve the synced part of the WAL and arbitrary parts of the rest.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::engine_test::{image, newest, numbers, put, refused, small, sync, with
 use crate::journal::{BLOCK, FILE};
 use crate::{Options, RocksEngine};
 
-/// How often RocksDB has synced its log, by its own count.
+/// Returns the number of WAL syncs according to RocksDB's statistics.
 fn log_syncs(engine: &RocksEngine) -> u64 {
     engine.store.db_options.get_ticker_count(Ticker::WalFileSynced)
 }
@@ -25,14 +25,14 @@ fn log_end(dir: &Path) -> (PathBuf, usize) {
     (log, length)
 }
 
-/// Has RocksDB begin another log file, and waits until it leaves the directory alone.
+/// Flushes a family, which starts a new WAL file, and waits for background work to finish.
 pub fn flush(engine: &RocksEngine, family: Family) {
     let store = &engine.store;
     store.db.flush_cf(store.handle(family)).unwrap();
     store.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
 }
 
-/// Takes the end off the newest log file, and blocks out of it, behind what is durable.
+/// Randomly truncates the newest WAL file and zeroes blocks in it, after the first `durable` bytes.
 fn tear(dir: &Path, durable: usize, random: &mut SmallRng) {
     let log = newest(dir, "log");
     let mut bytes = fs::read(&log).unwrap();
@@ -95,7 +95,7 @@ fn small_writes_sync_the_log_once_for_each_lap_of_the_journal() {
         assert_eq!(log_syncs(&engine) - before, expected);
         assert_eq!(dir.path().join(FILE).exists(), journal_bytes > 0);
         drop(engine);
-        assert!(!dir.path().join(FILE).exists(), "a closed store needs none");
+        assert!(!dir.path().join(FILE).exists(), "closing must remove the journal");
     }
 }
 
@@ -115,7 +115,7 @@ fn the_journal_is_needed_after_a_crash_and_its_loss_is_noticed() {
     }
     fs::remove_file(lost.join(FILE)).unwrap();
     for dir in [killed, cut] {
-        // Turning it off doesn't give up what it holds.
+        // Disabling the journal must not discard the writes in an existing one.
         let engine = RocksEngine::open(&dir, Options { journal_bytes: 0, ..small() }).unwrap();
         assert_eq!(numbers(&*engine, Family::Log, Order::Forward), [0, 1]);
     }

@@ -1,8 +1,8 @@
-//! Replaces the deletion of a range that has few rows with deletions of those rows.
+//! Replaces a range deletion that covers few rows with point deletions.
 //!
-//! RocksDB sorts all range tombstones of a write buffer again after each new one, and every read
-//! pays for them. A point tombstone costs only the reads of its own key, and an empty range needs
-//! no tombstone at all.
+//! RocksDB re-sorts all range tombstones of a write buffer after each new one, and they slow down
+//! every read. A point tombstone affects only reads of its own key, and an empty range needs no
+//! tombstone at all.
 
 use std::collections::BTreeSet;
 
@@ -20,15 +20,16 @@ const TOMBSTONES_MAX: u64 = 1_024;
 /// Finds the state rows that the range deletions of one batch remove.
 #[derive(Default)]
 pub struct SmallRanges {
-    /// Keys that the batch has put so far. Collected only when a range is deleted.
+    /// Keys that the batch has put so far. Collected lazily, when a range is deleted.
     puts: BTreeSet<Bytes>,
-    /// Operations whose keys have been collected.
+    /// Number of batch operations already collected into `puts`.
     collected: usize,
 }
 
 impl SmallRanges {
-    /// The keys in a range that is not empty, after the `earlier` operations of the batch. `None`
-    /// if there are too many, or if they can't be read: damaged rows must remain deletable.
+    /// Returns the keys in a non-empty `range`, including those put by the batch's `earlier`
+    /// operations. Returns `None` if there are too many or the read fails: corrupt rows must remain
+    /// deletable.
     pub fn keys(
         &mut self,
         db: &DB,

@@ -1,9 +1,10 @@
-//! Returns the disk space of deleted rows, which RocksDB does only as a side effect of more writes.
+//! Reclaims the disk space of deleted rows, which RocksDB does only as a side effect of more
+//! writes.
 //!
-//! A thread flushes the write buffers, so that the write-ahead log is removed and tombstones reach
-//! the sorted files. Once enough may have been deleted, it compares the files with the live rows,
-//! slice by slice, and compacts only the slices with much dead data. A compaction that fills the
-//! disk or meets a damaged block stops all writes, so both are checked first.
+//! A thread flushes the write buffers, so that WAL files are deleted and tombstones reach the SST
+//! files. Once enough may have been deleted, it compares file sizes with the live rows for each
+//! slice (key range), and compacts only the slices with much dead data. A compaction that fills the
+//! disk or hits a corrupt block stops all writes, so both are checked first.
 
 use std::cell::OnceCell;
 use std::io;
@@ -24,32 +25,33 @@ use crate::wal;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A store that writes more than this is busy. Its passes are `BUSY_INTERVAL` apart, and after each
-/// slice it pauses `BUSY_PAUSE_FACTOR` times as long as the slice took.
+/// Write rate above which a store counts as busy. Reclaim passes are then `BUSY_INTERVAL` apart,
+/// and each slice is followed by a pause of `BUSY_PAUSE_FACTOR` times the time it took.
 const BUSY_BYTES_PER_SECOND: f64 = 16_384.0;
 const BUSY_INTERVAL: Duration = Duration::from_secs(60);
 const BUSY_PAUSE_FACTOR: u32 = 20;
 
-/// Long enough to tell whether the store is busy.
+/// Shortest pause; long enough to measure whether the store is busy.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
-/// Less than this, in the write-ahead log or in a family, is not worth a pass.
+/// A WAL or column family smaller than this is not worth a reclaim pass.
 const SLACK_BYTES: u64 = 16 << 20;
 
-/// Free space below which nothing is flushed or compacted. A compaction must leave half of it.
+/// Free space below which nothing is flushed or compacted. A compaction must leave at least half of
+/// this amount free.
 pub const FREE_BYTES_MIN: u64 = 128 << 20;
 
-/// Slices end where files do, after at least this many bytes.
+/// Minimum size of a slice. Slices end at SST file boundaries.
 const SLICE_BYTES: u64 = 32 << 20;
 
-/// The assumed size of a row that is deleted unread: the largest payload that is stored in a row.
+/// Assumed size of a row that is deleted without being read: the largest inline payload.
 pub const ROW_BYTES: u64 = 4 << 10;
 
-/// Assumed to be deleted when a store is opened. Files don't say how much their range tombstones
-/// cover, and RocksDB compacts them by itself above this size (`max_bytes_for_level_base`).
+/// Bytes assumed to be deleted when a store is opened. SST files don't record how much their range
+/// tombstones cover, and above this size (`max_bytes_for_level_base`) RocksDB compacts them itself.
 const OPENING_BYTES: u64 = 256 << 20;
 
-/// An estimate of the bytes that were deleted since each family's last pass.
+/// An estimate of the bytes deleted in each column family since its last reclaim pass.
 #[derive(Default)]
 pub struct DeletedBytes {
     log: AtomicU64,
@@ -72,8 +74,8 @@ impl DeletedBytes {
         }
     }
 
-    /// Counts all writes since the last call: any of them may have overwritten a row, or may have
-    /// been covered by a range tombstone before it reached a file.
+    /// Counts all bytes written since the last call as deleted: any write may have overwritten a
+    /// row, or may have been covered by a range tombstone before it reached an SST file.
     pub fn add_written(&self, total: u64) {
         let bytes = total.saturating_sub(self.written.swap(total, Ordering::Relaxed));
         for family in Family::ALL {
@@ -82,7 +84,7 @@ impl DeletedBytes {
     }
 }
 
-/// The thread. Dropping this interrupts and ends it.
+/// Handle of the thread that reclaims disk space. Dropping it interrupts and joins the thread.
 pub struct Reclaimer {
     store: Arc<Store>,
     stop: SyncSender<()>,
@@ -108,22 +110,22 @@ impl Reclaimer {
 
 impl Drop for Reclaimer {
     fn drop(&mut self) {
-        // These fail only if the thread has panicked, which has been reported.
+        // The send and the join fail only if the thread panicked, which was already reported.
         let _ = self.stop.send(());
         if self.in_pass.load(Ordering::SeqCst) {
-            // The only way to interrupt a compaction. Reads and the last sync still work.
+            // Only this interrupts a running compaction. Reads and the final sync still work.
             self.store.db.cancel_all_background_work(false);
         }
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
-/// Why a pass has ended early.
+/// Reason why a reclaim pass ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum Interrupted {
     #[error("the store is closing")]
     Closing,
-    #[error("the disk is full, or the store has failed")]
+    #[error("the disk is full or the store has failed")]
     Unwritable,
     #[error("a compaction needs {0} bytes of free disk space")]
     NoRoom(u64),
@@ -132,7 +134,7 @@ pub enum Interrupted {
 }
 
 fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
-    // Returns whether the store was busy meanwhile.
+    // Sleeps for `time` and returns whether the store was busy during it.
     let wait = |time: Duration| {
         let before = store.written_bytes();
         if stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout) {
@@ -163,22 +165,22 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
             Err(Interrupted::Closing) => return,
             Err(error @ Interrupted::NoRoom(_)) => {
                 failed = true;
-                tracing::warn!(%error, "the space of deleted rows can't be reclaimed yet");
+                tracing::warn!(%error, "cannot reclaim the space of deleted rows yet");
             }
             Err(Interrupted::Failed(error)) => {
                 failed = true;
                 if error.kind() != rocksdb::ErrorKind::ShutdownInProgress {
-                    tracing::warn!(%error, "reclaiming the space of deleted rows failed; retrying");
+                    tracing::warn!(%error, "failed to reclaim the space of deleted rows; retrying");
                 }
             }
         }
     }
 }
 
-/// Called with the time that each step has taken.
+/// Throttling callback, called with the duration of each step.
 type Pause<'a> = &'a dyn Fn(Duration) -> Result<(), Interrupted>;
 
-/// Flushes and compacts as far as it is worthwhile, and as the `free` disk space allows.
+/// Runs one reclaim pass: flushes and compacts where worthwhile and `free` disk space allows.
 pub fn pass(store: &Store, free: &dyn Fn() -> u64, pause: Pause<'_>) -> Result<(), Interrupted> {
     let flush = |family: Family| -> Result<(), Interrupted> {
         if free() < FREE_BYTES_MIN {
@@ -192,7 +194,7 @@ pub fn pass(store: &Store, free: &dyn Fn() -> u64, pause: Pause<'_>) -> Result<(
     let mut result = Ok(());
     for family in Family::ALL.into_iter().filter(|family| is_due(store, *family)) {
         let deleted = store.deleted.of(family).load(Ordering::Relaxed);
-        // Every deletion that is counted must be in the files that are measured.
+        // Flush first, so that the measured SST files contain every counted deletion.
         flush(family)?;
         match shrink(store, family, free, pause) {
             Ok(()) => {
@@ -205,8 +207,8 @@ pub fn pass(store: &Store, free: &dyn Fn() -> u64, pause: Pause<'_>) -> Result<(
     result
 }
 
-/// Compacts the sparse slices, the emptiest first: they make room for the others. Fails at the end
-/// if a slice was skipped for a reason that may pass.
+/// Compacts the sparse slices, emptiest first, which frees space for the others. If a slice was
+/// skipped for a transient reason, returns that error after processing the rest.
 fn shrink(
     store: &Store,
     family: Family,
@@ -231,7 +233,7 @@ fn shrink(
             unchecked.checked.get_or_init(|| unchecked.check(store, family));
             pause(started.elapsed())?;
         }
-        // RocksDB's errors name the file.
+        // RocksDB's error messages contain the file name.
         let is_input = |error: &rocksdb::Error| {
             inputs.iter().any(|file| error.to_string().contains(&file.name))
         };
@@ -252,7 +254,7 @@ fn shrink(
     }
     for error in slices.iter().filter_map(Slice::error) {
         if error.kind() == rocksdb::ErrorKind::Corruption {
-            tracing::warn!(%error, "the space of deleted rows near a damaged file stays in use");
+            tracing::warn!(%error, "cannot reclaim the space of deleted rows near a corrupt file");
         } else {
             result = Err(error.clone().into());
         }
@@ -260,8 +262,8 @@ fn shrink(
     result
 }
 
-/// The files that a compaction of the slice rewrites: its own, and for each of them the files that
-/// it overlaps in the next level. Files of level 0 overlap each other, so all of them are taken.
+/// Returns the files that compacting the slice rewrites: those that overlap the slice, and those
+/// that they overlap in the next level. Level 0 files overlap each other, so all are included.
 fn inputs(files: &[LiveFile], slice: &Slice) -> Vec<LiveFile> {
     let has_level_0 = files.iter().any(|file| file.level == 0 && slice.overlaps(file));
     let is_own = |file: &LiveFile| slice.overlaps(file) || (has_level_0 && file.level == 0);
@@ -273,7 +275,8 @@ fn inputs(files: &[LiveFile], slice: &Slice) -> Vec<LiveFile> {
     files.iter().filter(|file| is_own(file) || is_below_own(file)).cloned().collect()
 }
 
-/// After a pass, two thirds of the bytes are live; more than half are until an eighth is deleted.
+/// Whether a family needs a reclaim pass. After a pass, two thirds of its bytes are live, and more
+/// than half stay live until an eighth is deleted.
 fn is_due(store: &Store, family: Family) -> bool {
     let size =
         store.db.property_int_value_cf(store.handle(family), properties::LIVE_SST_FILES_SIZE);
@@ -288,16 +291,16 @@ fn files(store: &Store, family: Family) -> Result<Vec<LiveFile>, rocksdb::Error>
     Ok(files)
 }
 
-/// Keys from `first` to `last`, both included, as RocksDB's compaction takes them.
+/// A key range from `first` to `last`, both inclusive, as RocksDB's manual compaction expects.
 #[derive(Default)]
 struct Slice {
     first: Bytes,
     last: Bytes,
-    /// Live rows account for less than two thirds of its bytes in files.
+    /// Whether live rows account for less than two thirds of the slice's size in SST files.
     is_sparse: bool,
-    /// Unless it is sparse, all its bytes in files.
+    /// Size of the live rows if the slice is sparse, otherwise its total size in SST files.
     live_bytes: u64,
-    /// Whether its blocks can be read, once that is known.
+    /// Result of reading all blocks of the slice, once that check has run.
     checked: OnceCell<Result<(), rocksdb::Error>>,
 }
 
@@ -317,7 +320,7 @@ impl Slice {
 
     fn measure(&mut self, store: &Store, family: Family) {
         self.live_bytes = store.file_bytes(family, &self.range());
-        // A little dead data is not worth rewriting the files around it.
+        // A small amount of dead data is not worth rewriting the surrounding files.
         let enough = (self.live_bytes / 3 * 2).saturating_sub(SLACK_BYTES / 16);
         match self.read(store, family, ReadOptions::default(), enough) {
             Ok(live) if live < enough => (self.is_sparse, self.live_bytes) = (true, live),
@@ -326,8 +329,8 @@ impl Slice {
         }
     }
 
-    /// Reads deleted ranges too, as a compaction does. The rows of a damaged replica are in one
-    /// after it has been rebuilt.
+    /// Checks that all blocks are readable, including deleted ranges, which compaction also reads.
+    /// After a replica is rebuilt, its corrupt rows lie in such a range.
     #[expect(deprecated, reason = "no other option reads the blocks of deleted ranges")]
     fn check(&self, store: &Store, family: Family) -> Result<(), rocksdb::Error> {
         let mut read = ReadOptions::default();
@@ -335,7 +338,7 @@ impl Slice {
         self.read(store, family, read, u64::MAX).map(|_| ())
     }
 
-    /// Counts the bytes of its rows, until there are `enough`.
+    /// Sums the sizes of the slice's rows, stopping once the sum reaches `enough`.
     fn read(
         &self,
         store: &Store,
@@ -375,7 +378,7 @@ fn slices(store: &Store, family: Family) -> Result<Vec<Slice>, rocksdb::Error> {
     Ok(slices)
 }
 
-/// A failure becomes RocksDB's background error, which the next write reports.
+/// Compacts a slice. A failure becomes RocksDB's background error, which the next write reports.
 fn compact(store: &Store, family: Family, slice: &Slice) {
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);

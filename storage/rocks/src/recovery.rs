@@ -1,4 +1,5 @@
-//! Checks of a store before RocksDB opens it, and the thread that keeps their evidence durable.
+//! Checks that run before RocksDB opens a store, and the thread that syncs the durability mark and
+//! the inventory on which they rely.
 
 use std::io;
 use std::path::Path;
@@ -16,29 +17,31 @@ use crate::{journal, kept, wal};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// After so many failed syncs in a row, the mark is too old to reveal lost writes.
+/// After this many consecutive failed syncs, the durability mark is too stale to detect lost
+/// writes.
 const FAILURES_MAX: u32 = 3;
 
-/// Restores the log from the journal, and raises the mark to the highest sequence that is known to
-/// have been synced. RocksDB has to recover at least that.
+/// Restores the WAL from the journal, and advances the durability mark to the highest sequence
+/// number known to have been synced. RocksDB must recover at least up to that number.
 pub fn prepare(dir: &Path, mark: &mut Mark, inventory: &mut Inventory) -> Result<(), Error> {
     let failed = |e| Error::io(format!("recovering {}", dir.display()), e);
     if mark.sequence() > 0 && wal::files(dir).next().is_none() {
-        return Err(Error::corrupt(dir.display().to_string(), "its write-ahead log is missing"));
+        return Err(Error::corrupt(dir.display().to_string(), "write-ahead log is missing"));
     }
     let copies = journal::read(dir, inventory.has_journal())?;
     journal::restore(dir, &copies)?;
     if let Some(markers) = SyncMarkers::of(dir)? {
         let synced = markers.scan_logs(dir)?.max(markers.highest_in(&copies));
-        // RocksDB deletes the log with its markers, and a damaged store must stay refused.
+        // Persist the mark now: RocksDB deletes the WAL with its sync markers, and a corrupt store
+        // must also fail to open next time.
         mark.raise(synced).and_then(|()| mark.sync()).map_err(failed)?;
     }
     kept::link(dir);
     inventory.set_journal(false).and_then(|()| journal::remove(dir)).map_err(failed)
 }
 
-/// Syncs the mark and refreshes the inventory periodically, so that no commit waits for them. The
-/// thread ends when this is dropped.
+/// Syncs the durability mark and refreshes the inventory periodically, so that no commit waits for
+/// them. Dropping this value stops the thread.
 pub struct BackgroundSync {
     stop: SyncSender<()>,
     thread: Option<JoinHandle<()>>,
@@ -61,8 +64,8 @@ impl BackgroundSync {
                 if let Err(error) = &synced
                     && failures >= FAILURES_MAX
                 {
-                    // Only the first reason is kept.
-                    let _ = poison.set(format!("syncing durable.mark keeps failing: {error}"));
+                    // Only the first cause is recorded.
+                    let _ = poison.set(format!("repeatedly failed to sync durable.mark: {error}"));
                     return;
                 }
                 if let Err(error) = synced.and(refreshed) {
@@ -77,7 +80,7 @@ impl BackgroundSync {
 
 impl Drop for BackgroundSync {
     fn drop(&mut self) {
-        // These fail only if the thread has ended with an error, which has been reported.
+        // These fail only if the thread already exited with an error, which was reported.
         let _ = self.stop.send(());
         let _ = self.thread.take().map(JoinHandle::join);
     }

@@ -1,11 +1,11 @@
 //! The disk reserve: a preallocated file that is shrunk when the disk is full.
 //!
-//! Free-space limits keep this node's own writes away from the end of the disk, but not those of
-//! other programs. When they have taken the last block, committed entries still have to be applied,
-//! and RocksDB can't even open a store, because it flushes what it replays.
+//! Free-space limits stop this node from filling the disk, but they don't stop other programs. Even
+//! on a full disk, committed entries must still be applied, and RocksDB needs space to open a
+//! store, because it flushes the replayed WAL.
 //!
-//! The file is shrunk in steps, one per call of [`Reserve::maintain`]: a program that is still
-//! filling the disk takes one step, and not the whole reserve.
+//! The file is shrunk in steps, one per call of [`Reserve::maintain`], so that a program that is
+//! still filling the disk consumes one step, not the whole reserve.
 
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -14,35 +14,37 @@ use kontiki_storage::Error;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-/// The file, in the directory of the engine.
+/// Name of the reserve file in the engine's directory.
 pub const FILE: &str = "reserve.space";
 
-/// The reserve is released in so many steps.
+/// Number of steps in which the reserve is released.
 const STEPS: u64 = 4;
 
-/// The file is only allocated where so many times its size is free.
+/// The reserve is allocated only if the free space is at least this multiple of its size.
 const FREE_FACTOR: u64 = 8;
 
-/// This part of the reserve's size has to be free for a write: RocksDB must not run out of space
-/// while it writes its log. Another program may take some of it between the check and the write.
+/// A write needs the reserve's size divided by this as extra free space. RocksDB must not run out
+/// of space while writing its WAL, and another program may use some between the check and the
+/// write.
 const WRITE_DIVISOR: u64 = 8;
 
-/// The reserve of one directory.
+/// The disk reserve of one directory.
 #[derive(Debug)]
 pub struct Reserve {
     dir: PathBuf,
-    /// Every write asks for the free space, and resolving the path would cost more than that.
+    /// The open directory. Every write queries the free space, and resolving the path would cost
+    /// more than the query.
     opened: Option<File>,
     bytes: u64,
 }
 
 impl Reserve {
-    /// The reserve of an existing directory; allocates nothing.
+    /// Creates the reserve for an existing directory, without allocating the file.
     pub fn new(dir: &Path, bytes: u64) -> Self {
         Self { dir: dir.to_owned(), opened: File::open(dir).ok(), bytes }
     }
 
-    /// Free bytes of the disk; the reserve is not among them.
+    /// Returns the free disk space in bytes, not counting the reserve.
     pub fn free(&self) -> Result<u64, Error> {
         let stat = (self.opened.as_ref())
             .map_or_else(|| rustix::fs::statvfs(&self.dir), rustix::fs::fstatvfs)
@@ -54,7 +56,7 @@ impl Reserve {
         self.dir.join(FILE)
     }
 
-    /// Bytes that the file holds at the moment.
+    /// Returns the current size of the reserve file.
     pub fn held(&self) -> u64 {
         fs::metadata(self.path()).map_or(0, |file| file.len())
     }
@@ -67,8 +69,8 @@ impl Reserve {
         Ok(())
     }
 
-    /// Releases one step if the disk is full, and allocates the file again once there is plenty of
-    /// space. Returns the free bytes.
+    /// Releases one step if the disk is full, and reallocates the file once there is plenty of
+    /// space. Returns the free disk space in bytes.
     pub fn maintain(&self) -> Result<u64, Error> {
         let free = self.free()?;
         let held = self.held();
@@ -85,7 +87,7 @@ impl Reserve {
         Ok(self.free()? >= (self.bytes / WRITE_DIVISOR).saturating_add(bytes))
     }
 
-    /// A failure is only logged: until the disk is full, a node works without a reserve.
+    /// Resizes the reserve file. A failure is only logged: the reserve matters only on a full disk.
     fn resize(&self, bytes: u64) {
         let path = self.path();
         let before = self.held();
@@ -97,22 +99,23 @@ impl Reserve {
             let allocated = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes);
             allocated.or_else(|errno| {
                 file.set_len(before)?;
-                // Some file systems can't allocate in advance.
+                // Some file systems don't support preallocation.
                 if errno == Errno::OPNOTSUPP { Ok(()) } else { Err(errno.into()) }
             })
         });
         let file = path.display();
         match resized {
             Ok(()) if bytes < before => {
-                tracing::warn!(%file, before, bytes, "the disk is full: releasing reserved space");
+                tracing::warn!(%file, before, bytes, "disk is full; releasing reserved space");
             }
             Ok(()) => {}
-            Err(error) => tracing::warn!(%file, %error, "disk space can't be reserved"),
+            Err(error) => tracing::warn!(%file, %error, "failed to resize the disk reserve"),
         }
     }
 }
 
-/// The size that the file should have, given its configured and current size and the free bytes.
+/// Returns the target size of the reserve file, given its configured and current size and the free
+/// disk space.
 fn target_bytes(configured: u64, held: u64, free: u64) -> u64 {
     if held > configured {
         return configured;
@@ -130,7 +133,7 @@ mod tests {
     #[test]
     fn it_is_released_in_steps_and_allocated_when_there_is_plenty_of_space() {
         let rows = [
-            // held, free, target
+            // (allocated, free, expected target)
             (0, 10_000, 100),
             (0, 800, 100),
             (0, 799, 0),
@@ -145,7 +148,7 @@ mod tests {
             (400, 0, 100),
         ];
         for (held, free, expected) in rows {
-            assert_eq!(target_bytes(100, held, free), expected, "{held} held, {free} free");
+            assert_eq!(target_bytes(100, held, free), expected, "{held} allocated, {free} free");
         }
         assert_eq!((target_bytes(0, 0, 0), target_bytes(0, 0, 1_000)), (0, 0), "disabled");
     }
@@ -160,7 +163,7 @@ mod tests {
         let smaller = Reserve::new(dir.path(), 1 << 16);
         smaller.maintain().unwrap();
         assert_eq!(smaller.held(), 1 << 16);
-        // More than the disk has.
+        // A reserve larger than the disk.
         let huge = Reserve::new(dir.path(), u64::MAX / 2);
         huge.release_for_open().unwrap();
         assert_eq!(huge.held(), 0);

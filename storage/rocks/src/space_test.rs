@@ -1,4 +1,4 @@
-//! Deletions leave no range tombstones that they don't need, and their space returns.
+//! Tests that deletions avoid needless range tombstones and that their disk space is reclaimed.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -21,7 +21,7 @@ fn range(from: u32, to: u32) -> KeyRange {
     KeyRange::new(key(from), key(to))
 }
 
-/// 3,000 bytes that don't compress.
+/// Returns 3,000 incompressible bytes.
 fn value(n: u32) -> Vec<u8> {
     let next = |x: &u64| Some(x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
     let numbers = std::iter::successors(Some(u64::from(n) << 20), next);
@@ -43,7 +43,7 @@ fn pass(engine: &RocksEngine) {
     reclaim::pass(&engine.store, &|| u64::MAX, &|_| Ok(())).unwrap();
 }
 
-/// A store with 36 MB in the files of one family, which RocksDB doesn't compact by itself.
+/// Creates a store with 36 MB of SST files in one family and automatic compaction disabled.
 fn filled(dir: &Path, family: Family) -> Arc<RocksEngine> {
     let mut engine = with_journal(dir, small());
     Arc::get_mut(&mut engine).unwrap().reclaimer = None;
@@ -74,7 +74,7 @@ fn deleting_an_empty_range_writes_nothing() {
 
 #[test]
 fn a_range_deletion_covers_earlier_puts_of_its_batch_and_no_later_ones() {
-    // Below and above the number of rows that are deleted one by one.
+    // One case below and one above the limit for point deletions.
     for stored in [3, 1_000] {
         let dir = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(dir.path(), small()).unwrap();
@@ -142,7 +142,7 @@ fn files_that_are_mostly_live_are_not_rewritten() {
     let before = engine.stats().compaction_bytes;
     write(&engine, |batch| (0..ROWS).step_by(5).for_each(|n| batch.delete(Family::State, key(n))));
     pass(&engine);
-    assert_eq!(buffered(&engine, Family::State), 0, "the pass was due");
+    assert_eq!(buffered(&engine, Family::State), 0, "the pass must have flushed");
     assert!(engine.stats().compaction_bytes - before < 1 << 20);
 }
 
@@ -156,7 +156,7 @@ fn overwritten_rows_are_reclaimed_once_the_store_is_quiet() {
     assert!(file_bytes(&engine) < 4 << 20, "{} bytes", file_bytes(&engine));
 }
 
-/// A store with `count` files of 36 MB in the last level.
+/// Creates a store with `count` files of 36 MB in the last level.
 fn in_large_files(dir: &Path, count: u32) -> Arc<RocksEngine> {
     let mut engine = with_journal(dir, small());
     Arc::get_mut(&mut engine).unwrap().reclaimer = None;
@@ -177,7 +177,7 @@ fn in_large_files(dir: &Path, count: u32) -> Arc<RocksEngine> {
 fn a_compaction_waits_for_room_for_the_live_rows_that_it_rewrites() {
     let dir = tempfile::tempdir().unwrap();
     let engine = in_large_files(dir.path(), 3);
-    // The file with these two changes spans all others, which are rewritten with it.
+    // The SST file with these two changes overlaps all others, so compaction rewrites them too.
     write(&engine, |batch| {
         batch.delete_range(Family::State, range(0, ROWS));
         batch.put(Family::State, key(3 * ROWS), "");
@@ -201,7 +201,7 @@ fn a_damaged_file_is_left_alone_and_later_slices_shrink() {
     write(&engine, |batch| batch.delete_range(Family::State, range(ROWS + 1, 2 * ROWS)));
     pass(&engine);
     assert!(file_bytes(&engine) < 40 << 20, "{} bytes", file_bytes(&engine));
-    // As after a rebuild, the damaged rows are dead.
+    // Delete the corrupt rows, as a replica rebuild does.
     write(&engine, |batch| batch.delete_range(Family::State, range(0, ROWS)));
     pass(&engine);
     write(&engine, |batch| batch.put(Family::State, key(0), "still writable"));

@@ -1,8 +1,8 @@
-//! A marker file for a store whose compaction or flush has met a damaged or unreadable file.
+//! A flag file that records that a compaction or flush hit a corrupt or unreadable file.
 //!
-//! RocksDB refuses all writes after that, but opens the store again without complaint. With the
-//! marker, the next start reads all sorted files first, and so fails at once unless the error has
-//! passed.
+//! RocksDB then rejects all writes, but reopens the store without an error. If the flag file
+//! exists, the next start reads all SST files first, and so fails immediately unless the error was
+//! transient.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -15,22 +15,22 @@ use crate::engine::Store;
 
 const FILE: &str = "damage.suspected";
 
-/// Best effort: without the marker, the next compaction finds the damage again.
+/// Creates the flag file. Best effort: without it, the next compaction finds the corruption again.
 pub fn mark(dir: &Path, damage: &Error) {
     let written = File::create(dir.join(FILE)).and_then(|mut file| writeln!(file, "{damage}"));
     if let Err(error) = written {
-        tracing::warn!(dir = %dir.display(), %error, "writing {FILE} failed");
+        tracing::warn!(dir = %dir.display(), %error, "failed to write {FILE}");
     }
 }
 
-/// Rewrites all sorted files of a marked store. A scan would not do: it skips deleted ranges,
+/// Rewrites all SST files if the flag file exists. A scan is not enough: it skips deleted ranges,
 /// which compaction has to read.
 pub fn verify(dir: &Path, store: &Store) -> Result<(), Error> {
     let path = dir.join(FILE);
     if !path.exists() {
         return Ok(());
     }
-    tracing::warn!(dir = %dir.display(), "damage was found before the restart; checking all rows");
+    tracing::warn!(dir = %dir.display(), "corruption found before restart; checking all rows");
     compact_all(store);
     // The C API drops the result of a manual compaction, but a failure makes writes fail.
     let probe = store.write(kontiki_storage::WriteBatch::new());
@@ -81,7 +81,7 @@ mod tests {
         drop(engine);
 
         assert!(refused(dir.path()).is_corrupt());
-        assert!(refused(dir.path()).is_corrupt(), "it stays refused");
+        assert!(refused(dir.path()).is_corrupt(), "second open must fail too");
         flip(&file);
         put(&RocksEngine::open(dir.path(), small()).unwrap(), 1);
         assert!(!dir.path().join(FILE).exists());

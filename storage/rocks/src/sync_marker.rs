@@ -1,8 +1,8 @@
-//! Sync markers: each write tells the write-ahead log up to which sequence it has been synced.
+//! Sync markers: each write records in the write-ahead log (WAL) the last synced sequence number.
 //!
-//! RocksDB stops at the first damaged record, and can't tell a torn tail from damage to synced
-//! records. A marker behind that record can, and it becomes durable with the write that carries it,
-//! without a sync of its own. The journal copies markers with the rest of the log.
+//! RocksDB stops at the first corrupt record, and can't distinguish a torn tail from corruption of
+//! synced records. A marker after that record distinguishes them. It becomes durable with the write
+//! that carries it and needs no extra sync. The journal copies markers with the rest of the WAL.
 //!
 //! | bytes | little-endian |
 //! |---|---|
@@ -10,7 +10,8 @@
 //! | 8 | sequence |
 //! | 4 | CRC-32C of both |
 //!
-//! A marker is RocksDB's "log data", which takes no sequence and is skipped by every release.
+//! A marker is stored as RocksDB "log data", which uses no sequence number and which every release
+//! skips during replay.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
@@ -26,22 +27,23 @@ use crate::{journal, wal};
 const TAG_BYTES: usize = 16;
 const MARKER_BYTES: usize = TAG_BYTES + 12;
 
-/// The framing of RocksDB's log (`db/log_format.h`): blocks of records, each behind a header of
-/// checksum (4 bytes), length (2) and type (1).
+/// Block size of RocksDB's WAL (`db/log_format.h`). Each record in a block has a header with a
+/// checksum (4 bytes), a length (2) and a type (1).
 pub const LOG_BLOCK_BYTES: usize = 32 << 10;
 const LOG_HEADER_BYTES: usize = 7;
-/// A whole record, and its first, middle and last fragment. All other types belong to options that
-/// are off: recycling, compression and `track_and_verify_wals` of the log, and user timestamps.
+/// Record types for a full record and for a first, middle and last fragment. All other types belong
+/// to disabled options: WAL recycling, WAL compression, `track_and_verify_wals` and user
+/// timestamps.
 const RECORD_TYPES: RangeInclusive<u8> = 1..=4;
 
-/// Writes and finds the markers of one store.
+/// Encodes and finds the sync markers of one store.
 #[derive(Clone, Copy)]
 pub struct SyncMarkers {
     tag: [u8; TAG_BYTES],
 }
 
 impl SyncMarkers {
-    /// `None` if the store has no id: RocksDB writes it when it opens the store.
+    /// Reads the store's id. Returns `None` if it has none yet: RocksDB writes it on open.
     pub fn of(dir: &Path) -> Result<Option<Self>, Error> {
         let path = dir.join("IDENTITY");
         let id = journal::existing(fs::read(&path))
@@ -49,7 +51,7 @@ impl SyncMarkers {
         Ok(id.and_then(|id| id.last_chunk().copied()).map(|tag| Self { tag }))
     }
 
-    /// The marker for a sequence that is durable.
+    /// Encodes the marker for a durable sequence number.
     pub fn encode(self, sequence: u64) -> [u8; MARKER_BYTES] {
         let mut marker = [0; MARKER_BYTES];
         let (body, sum) = marker.split_at_mut(TAG_BYTES + 8);
@@ -59,7 +61,8 @@ impl SyncMarkers {
         marker
     }
 
-    /// The highest sequence of all markers, or 0. It ignores the framing, which may be damaged.
+    /// Returns the highest sequence number of all markers in `bytes`, or 0. Ignores the record
+    /// framing, which may be corrupt.
     pub fn highest_in(self, bytes: &[u8]) -> u64 {
         let sequence_at = |at: usize| {
             let marker = bytes.get(at..at + MARKER_BYTES)?;
@@ -69,7 +72,8 @@ impl SyncMarkers {
         memmem::find_iter(bytes, &self.tag).filter_map(sequence_at).max().unwrap_or(0)
     }
 
-    /// The highest sequence in all log files. Also makes recovery stop at invalid headers in them.
+    /// Returns the highest marked sequence number in all WAL files. Also patches invalid record
+    /// headers so that recovery stops at them.
     pub fn scan_logs(self, dir: &Path) -> Result<u64, Error> {
         wal::files(dir).try_fold(0, |highest, (_, entry)| {
             let path = entry.path();
@@ -89,9 +93,9 @@ impl SyncMarkers {
             }
             highest = highest.max(self.highest_in(&block));
             if let Some(at) = invalid_type(&block) {
-                // RocksDB looks at the type before the checksum. It takes a header of zeros for
+                // RocksDB checks the type before the checksum. It treats an all-zero header as
                 // padding and skips the rest of the block, and it loops forever on the types of
-                // recycled files. With a plain type, the checksum decides.
+                // recycled files. Write a regular type, so that the checksum is verified.
                 log.write_all_at(&[*RECORD_TYPES.start()], offset + at as u64)?;
             }
         }
@@ -99,7 +103,7 @@ impl SyncMarkers {
     }
 }
 
-/// The offset of the first record type in a block that this store never writes.
+/// Returns the offset of the first type byte in `block` with a value that this store never writes.
 fn invalid_type(block: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {

@@ -1,4 +1,4 @@
-//! How RocksDB is set up.
+//! RocksDB configuration.
 
 use kontiki_storage::Family;
 use rocksdb::statistics::StatsLevel;
@@ -9,22 +9,22 @@ use rocksdb::{
 
 use crate::options::Options;
 
-/// A write buffer is flushed when it has so many range tombstones, which every read pays for, or
-/// when one step of a scan skips so many of its deleted rows. The crate has no setters for these.
+/// Flushes a write buffer once it holds 500 range tombstones, which slow down every read, or once
+/// one scan step skips 32,768 deleted rows. The `rocksdb` crate has no setters for these options.
 const TOMBSTONE_LIMITS: &str =
     "memtable_max_range_deletions=500;memtable_op_scan_flush_trigger=32768";
 
-/// For the whole store. Statistics are counted in the returned options.
+/// Returns the database-wide options. Statistics are collected in the returned value.
 pub fn database(options: &Options) -> rocksdb::Options {
     let mut db = rocksdb::Options::default();
     db.create_if_missing(true);
     db.create_missing_column_families(true);
     db.set_paranoid_checks(true);
     db.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-    // Recovery would otherwise skip an older log file that is missing or truncated.
+    // Recovery would otherwise skip an older WAL file that is missing or truncated.
     db.set_track_and_verify_wals_in_manifest(true);
     db.set_manual_wal_flush(true);
-    // A file that is used again may end in old records: a torn tail couldn't be told from them.
+    // A recycled WAL file may end in stale records, which are indistinguishable from a torn tail.
     db.set_recycle_log_file_num(0);
     db.set_max_total_wal_size(options.wal_bytes_max);
     let jobs = i32::try_from(options.max_background_jobs).expect("validated");
@@ -32,7 +32,7 @@ pub fn database(options: &Options) -> rocksdb::Options {
     db.set_max_open_files(i32::try_from(options.open_files_max).expect("validated"));
     db.set_max_file_opening_threads(1);
     db.set_bytes_per_sync(options.bytes_per_sync);
-    // No stalls: it is a target, and the buffers of one family are flushed when it is reached.
+    // Don't stall writes at this limit: reaching it only flushes the buffers of one family.
     let manager = WriteBufferManager::new_write_buffer_manager(options.write_buffers_bytes, false);
     db.set_write_buffer_manager(&manager);
     db.set_keep_log_file_num(4);
@@ -44,8 +44,8 @@ pub fn database(options: &Options) -> rocksdb::Options {
     db
 }
 
-/// Blocks that were read, of both families. It has few parts, each with a lock of its own: one that
-/// is smaller than a block can't keep it.
+/// Creates the block cache shared by both families. It has few shards, each with its own lock,
+/// because a cache shard can't hold a block larger than itself.
 pub fn cache(options: &Options) -> Cache {
     let mut cache = LruCacheOptions::default();
     cache.set_capacity(options.block_cache_bytes);
@@ -53,7 +53,7 @@ pub fn cache(options: &Options) -> Cache {
     Cache::new_lru_cache_opts(&cache)
 }
 
-/// Both families.
+/// Returns the descriptors of both column families.
 pub fn families(options: &Options, cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
     let family = |f: Family| ColumnFamilyDescriptor::new(f.name(), family(f, options, cache));
     Family::ALL.into_iter().map(family).collect()
@@ -62,13 +62,13 @@ pub fn families(options: &Options, cache: &Cache) -> Vec<ColumnFamilyDescriptor>
 fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options {
     let mut cf = rocksdb::Options::default()
         .get_options_from_string(TOMBSTONE_LIMITS)
-        .expect("the one version of RocksDB that is linked knows these options");
+        .expect("the pinned RocksDB version supports these options");
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    // In one piece, the filter of a file of a million rows is larger than a part of the cache: it
-    // would be read anew, and its checksum computed, for every row that is looked up.
+    // Partition the filters. The whole filter of a million-row file is larger than a cache shard,
+    // so every lookup would read and checksum it again.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_metadata_block_size(4 << 10);
@@ -78,8 +78,8 @@ fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options 
     cf.set_level_compaction_dynamic_level_bytes(true);
     cf.set_max_write_buffer_number(3);
     match family {
-        // Keys of a shard come in order and leave from the front: levels hardly overlap, and
-        // few of them let the tombstones of ranges reach the bottom, where they end.
+        // A shard's log keys are appended in order and deleted from the front, so levels hardly
+        // overlap. With few levels, range tombstones soon reach the bottom and are dropped.
         Family::Log => {
             cf.set_write_buffer_size(options.log_write_buffer_bytes);
             cf.set_num_levels(3);
@@ -92,7 +92,8 @@ fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options 
             cf.set_write_buffer_size(options.state_write_buffer_bytes);
             cf.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
             table.set_block_size(8 << 10);
-            // What is flushed lives for a short time: a filter that is made faster is enough.
+            // Freshly flushed files are short-lived, so the top levels use Bloom filters, which are
+            // faster to build.
             table.set_hybrid_ribbon_filter(10.0, 2);
             table.set_whole_key_filtering(true);
             table.set_optimize_filters_for_memory(true);

@@ -1,4 +1,4 @@
-//! Reads, from the store as it is or from a snapshot.
+//! Reads from the current state of the store or from a snapshot.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ self_cell::self_cell!(
     }
 );
 
-/// The rows of one moment. Keeps the store open.
+/// A point-in-time view of the rows. Keeps the store open.
 pub struct Snapshot(Cell);
 
 impl Snapshot {
@@ -85,7 +85,7 @@ pub fn scan(
     }
     let mut bytes = 0usize;
     while let Some((key, value)) = at.item() {
-        // The row that reaches a limit is the last one.
+        // The row that reaches a limit is included and ends the scan.
         bytes = bytes.saturating_add(key.len() + value.len());
         rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
         if rows.len() >= limit.rows || bytes >= limit.bytes {
@@ -96,12 +96,12 @@ pub fn scan(
             Order::Reverse => at.prev(),
         }
     }
-    // An iterator also ends where it can't read on.
+    // An iterator also ends on a read error, so check its status.
     at.status().map_err(|e| failure("scan", family, &e))?;
     Ok(rows)
 }
 
-/// What RocksDB reports, in the words of the contract.
+/// Converts a RocksDB read error to a storage error.
 pub fn failure(op: &str, family: Family, error: &rocksdb::Error) -> Error {
     convert(&format!("{op} of {} rows", family.name()), error)
 }

@@ -1,5 +1,5 @@
-//! Makes RocksDB's write-ahead log durable: a few new bytes by a copy in the [`Journal`], anything
-//! else by a sync of the log itself, which is also the answer to every doubt.
+//! Makes RocksDB's write-ahead log (WAL) durable. Small appends are copied to the [`Journal`]; in
+//! every other case, or when in doubt, the WAL itself is synced.
 
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
@@ -16,44 +16,44 @@ use crate::error::convert;
 use crate::inventory::Inventory;
 use crate::journal::{self, Journal, Position};
 
-/// While the journal is used, the log is handed to the disk in pieces of this size. Syncs wait
-/// behind a piece: with 256 KiB, the p99 of single writes was 40% longer.
+/// While the journal is used, WAL writeback is started in chunks of this size. Syncs queue behind a
+/// chunk: with 256 KiB, the p99 latency of single writes was 40% higher.
 const PIECE_BYTES: u64 = 32 << 10;
 
 /// The write-ahead log of an open store.
 pub struct Wal {
     dir: PathBuf,
     journal: Option<Journal>,
-    /// Whether the inventory lists the journal, which it must before the first copy.
+    /// Whether the inventory lists the journal, which is required before the first copy.
     journal_is_listed: bool,
     inventory: Arc<Mutex<Inventory>>,
-    /// All before this is durable, in the log or in the journal.
+    /// Everything before this position is durable, either in the WAL or in the journal.
     durable: Option<End>,
 }
 
-/// Where the log ended at some time.
+/// The end position of the WAL at some point in time.
 #[derive(Clone, Copy)]
 struct End {
     position: Position,
-    /// See [`version`].
+    /// Changes whenever RocksDB may have switched WAL files; see [`version`].
     version: u64,
 }
 
 impl Wal {
-    /// With a journal of this size, if that isn't 0 and it can be created.
+    /// Uses a journal of `journal_bytes`, unless that is 0 or the file can't be created.
     pub fn new(dir: &Path, journal_bytes: usize, inventory: Arc<Mutex<Inventory>>) -> Self {
         let created = (journal_bytes > 0).then(|| Journal::create(dir, journal_bytes)).transpose();
         let journal = created.unwrap_or_else(|error| {
             tracing::warn!(dir = %dir.display(), %error,
-                "the journal can't be created: small writes are slower until the next start");
-            // What there is of it has no frames, and only takes space.
+                "failed to create the journal; small writes will be slower until restart");
+            // A partially created journal has no frames and only wastes space.
             let _ = journal::remove(dir);
             None
         });
         Self { dir: dir.to_owned(), journal, journal_is_listed: false, inventory, durable: None }
     }
 
-    /// Makes all writes durable that have returned.
+    /// Makes all completed writes durable.
     pub fn sync(&mut self, db: &DB, journal_allowed: bool) -> Result<(), Error> {
         let flush = |sync| db.flush_wal(sync).map_err(|e| convert("sync", &e));
         let Some(journal) = self.journal.as_mut().filter(|_| journal_allowed) else {
@@ -69,7 +69,7 @@ impl Wal {
         let now = current_file(&self.dir, db, before);
         let added = before.zip(now.as_ref()).and_then(|(before, (log, end))| {
             let length = usize::try_from(end.since(before)?).ok()?;
-            // A file that hasn't grown may not be the one that is written.
+            // If the file hasn't grown, RocksDB may be writing to another one.
             (1..=journal.room()).contains(&length).then_some((log, before.position, length))
         });
         if let Some((log, from, length)) = added {
@@ -85,12 +85,12 @@ impl Wal {
         Ok(())
     }
 
-    /// Syncs the log itself, and removes the journal.
+    /// Syncs the WAL itself and removes the journal.
     pub fn close(&mut self, db: &DB) -> Result<(), Error> {
         self.journal = None;
         self.sync(db, false)?;
         let mut inventory = lock(&self.inventory);
-        // One that stays does no harm.
+        // Best effort: a leftover journal is harmless.
         let _ = inventory.set_journal(false).and_then(|()| journal::remove(&self.dir));
         inventory.refresh().map_err(|e| Error::io(format!("closing {}", self.dir.display()), e))
     }
@@ -101,27 +101,27 @@ fn lock(inventory: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
 }
 
 impl End {
-    /// The bytes that were added, if all of them are in one file.
+    /// Returns the number of bytes appended since `before`, if all of them are in one file.
     fn since(self, before: Self) -> Option<u64> {
         let added = self.position.offset.checked_sub(before.position.offset);
         added.filter(|_| self.version == before.version)
     }
 }
 
-/// Has the system begin to write the piece of the log that new bytes have completed, so that the
-/// sync at the end of the journal's lap has little to wait for.
+/// Starts writeback of the WAL chunk that the new bytes complete, so that the WAL sync has little
+/// left to write when the journal is full.
 fn write_behind(log: &File, from: u64, length: u64) {
     let piece = from - from % PIECE_BYTES;
     if from + length >= piece + PIECE_BYTES {
-        // Only a hint. It doesn't wait, and drops nothing that is still to be written.
+        // Only a hint: it doesn't block and doesn't discard dirty pages.
         let _ = rustix::fs::fadvise(log, piece, NonZeroU64::new(PIECE_BYTES), Advice::DontNeed);
     }
 }
 
-/// The file that is written, and its end. It isn't kept open, because it would keep its space on
-/// the disk when RocksDB deletes it.
+/// Opens the current WAL file and returns it with its end position. The handle is not cached,
+/// because it would keep the disk space in use after RocksDB deletes the file.
 fn current_file(dir: &Path, db: &DB, before: Option<End>) -> Option<(File, End)> {
-    // First the version: if another file is begun after this, the next sync notices.
+    // Read the version first: if RocksDB switches files afterwards, the next sync detects it.
     let version = version(db)?;
     let file = match before {
         Some(before) if before.version == version => before.position.file,
@@ -132,8 +132,8 @@ fn current_file(dir: &Path, db: &DB, before: Option<End>) -> Option<(File, End)>
     Some((log, End { position: Position { file, offset }, version }))
 }
 
-/// A number that rises before anything is written to another log file: RocksDB begins one only
-/// together with a new write buffer of some family, the unused default one included.
+/// Returns a number that increases before anything is written to a new WAL file. RocksDB starts one
+/// only together with a new write buffer in some family, including the unused default family.
 fn version(db: &DB) -> Option<u64> {
     let of_default = db.property_int_value(CURRENT_SUPER_VERSION_NUMBER).ok()?;
     let of_family = |family: Family| {
@@ -142,7 +142,7 @@ fn version(db: &DB) -> Option<u64> {
     Family::ALL.into_iter().map(of_family).chain([of_default]).sum()
 }
 
-/// The log's files, with their numbers.
+/// Lists the WAL files with their numbers.
 pub fn files(dir: &Path) -> impl Iterator<Item = (u64, fs::DirEntry)> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| {
@@ -150,7 +150,7 @@ pub fn files(dir: &Path) -> impl Iterator<Item = (u64, fs::DirEntry)> {
     })
 }
 
-/// Bytes of the log's files, for which RocksDB has no property.
+/// Returns the total size of the WAL files, for which RocksDB has no property.
 pub fn bytes(dir: &Path) -> u64 {
     files(dir).filter_map(|(_, entry)| Some(entry.metadata().ok()?.len())).sum()
 }

@@ -1,4 +1,4 @@
-//! What is in this crate, held to the suites.
+//! Runs the conformance suites against this crate's implementations.
 
 use std::sync::Arc;
 
@@ -33,14 +33,16 @@ fn payloads_in_memory_conform() {
 fn payloads_in_files_conform() {
     for preallocate in [true, false] {
         super::payloads(&|| -> OpenPayloads {
-            let dir = tempfile::tempdir().expect("there is space");
+            let dir = tempfile::tempdir().expect("temp dir is writable");
             let options = files::Options {
                 segment_bytes: 8 << 10,
                 free_bytes_min: 0,
                 preallocate,
                 open_files_max: 3,
             };
-            Box::new(move || Arc::new(Files::open(dir.path(), options.clone()).expect("it opens")))
+            Box::new(move || {
+                Arc::new(Files::open(dir.path(), options.clone()).expect("open failed"))
+            })
         });
     }
 }

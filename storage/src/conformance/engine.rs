@@ -1,4 +1,4 @@
-//! The suite of engines.
+//! Conformance suite for engines.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use super::{Numbers, OpenEngine};
 use crate::WriteBatch;
 use crate::engine::{Engine, Family, KeyRange, Order, ScanLimit, Sequence, View};
 
-/// Runs all checks, each at a place of its own.
+/// Runs all checks, each on a new empty store from `place`.
 ///
 /// # Panics
-/// Where the engine doesn't do what it must.
+/// If the engine violates its contract.
 pub fn engine(place: &dyn Fn() -> OpenEngine) {
     batches_are_whole_and_in_order(place()().as_ref());
     scans_are_ordered_and_limited(place()().as_ref());
@@ -34,18 +34,18 @@ fn all() -> KeyRange {
 fn write(engine: &dyn Engine, fill: impl FnOnce(&mut WriteBatch)) -> Sequence {
     let mut batch = WriteBatch::new();
     fill(&mut batch);
-    engine.write(batch).expect("it is written")
+    engine.write(batch).expect("write failed")
 }
 
 fn sync(engine: &dyn Engine) -> Sequence {
-    engine.sync().now_or_never().expect("it blocks").expect("it is synced")
+    engine.sync().now_or_never().expect("sync is blocking").expect("sync failed")
 }
 
 fn scan(view: &dyn View, family: Family, range: KeyRange, order: Order) -> Vec<(Bytes, Bytes)> {
-    view.scan(family, range, order, ScanLimit::rows(usize::MAX)).expect("it can be scanned")
+    view.scan(family, range, order, ScanLimit::rows(usize::MAX)).expect("scan failed")
 }
 
-/// Keys as text.
+/// Returns all keys of a family, separated by spaces.
 fn keys(view: &dyn View, family: Family) -> String {
     let rows = scan(view, family, all(), Order::Forward);
     let keys: Vec<_> = rows.iter().map(|(key, _)| key.escape_ascii().to_string()).collect();
@@ -53,7 +53,7 @@ fn keys(view: &dyn View, family: Family) -> String {
 }
 
 fn get(view: &dyn View, key: &'static str) -> Option<Bytes> {
-    view.get(Family::State, key.as_bytes()).expect("it can be read")
+    view.get(Family::State, key.as_bytes()).expect("read failed")
 }
 
 fn batches_are_whole_and_in_order(engine: &dyn Engine) {
@@ -68,9 +68,9 @@ fn batches_are_whole_and_in_order(engine: &dyn Engine) {
         batch.delete(Family::State, "c");
         batch.put(Family::State, "c", "after its deletion");
     });
-    assert_eq!(get(engine, "a").expect("it is there"), "two");
+    assert_eq!(get(engine, "a").expect("row exists"), "two");
     assert_eq!(keys(engine, Family::State), "a c");
-    assert_eq!(keys(engine, Family::Log), "a", "the families are apart");
+    assert_eq!(keys(engine, Family::Log), "a", "families must be independent");
     write(engine, |_| {});
     write(engine, |batch| {
         batch.put(Family::State, "d", "deleted with the range");
@@ -85,8 +85,8 @@ fn batches_are_whole_and_in_order(engine: &dyn Engine) {
     });
     assert_eq!(keys(engine, Family::State), "b e", "empty ranges have no keys");
     write(engine, |batch| batch.put(Family::State, "c", "again"));
-    assert_eq!(get(engine, "c").expect("it is there"), "again");
-    assert_eq!(keys(engine, Family::Log), "a", "ranges are of one family");
+    assert_eq!(get(engine, "c").expect("row exists"), "again");
+    assert_eq!(keys(engine, Family::Log), "a", "a range must affect only one family");
 }
 
 fn scans_are_ordered_and_limited(engine: &dyn Engine) {
@@ -96,7 +96,7 @@ fn scans_are_ordered_and_limited(engine: &dyn Engine) {
     write(engine, |batch| batch.delete(Family::Log, vec![1, 50]));
     let numbers = |range: KeyRange, order, rows, bytes| -> Vec<u8> {
         let limit = ScanLimit { rows, bytes };
-        let found = engine.scan(Family::Log, range, order, limit).expect("it can be scanned");
+        let found = engine.scan(Family::Log, range, order, limit).expect("scan failed");
         for (key, value) in &found {
             assert_eq!(value, &vec![key[1]; 8]);
         }
@@ -108,9 +108,9 @@ fn scans_are_ordered_and_limited(engine: &dyn Engine) {
     assert_eq!(numbers(some(), Order::Reverse, max, max), [52, 51, 49, 48]);
     assert_eq!(numbers(some(), Order::Forward, 2, max), [48, 49]);
     assert_eq!(numbers(some(), Order::Reverse, 3, max), [52, 51, 49]);
-    assert_eq!(numbers(some(), Order::Forward, max, 20), [48, 49], "two reach the limit");
-    assert_eq!(numbers(some(), Order::Reverse, max, 21), [52, 51, 49], "two don't");
-    assert_eq!(numbers(some(), Order::Forward, max, 1), [48], "one row whatever its size");
+    assert_eq!(numbers(some(), Order::Forward, max, 20), [48, 49], "two rows reach the limit");
+    assert_eq!(numbers(some(), Order::Reverse, max, 21), [52, 51, 49], "needs a third row");
+    assert_eq!(numbers(some(), Order::Forward, max, 1), [48], "at least one row");
     assert_eq!(numbers(KeyRange::new(vec![1, 9], vec![1, 9]), Order::Forward, max, max), []);
     assert_eq!(numbers(KeyRange::new(vec![1, 9], vec![1, 3]), Order::Reverse, max, max), []);
     let mut range = KeyRange::prefix(&[1]);
@@ -143,10 +143,10 @@ fn keys_and_values_of_all_kinds(engine: &dyn Engine) {
     let found = scan(engine, Family::State, all(), Order::Forward);
     assert!(found.iter().map(|(k, v)| (k.to_vec(), v.clone())).eq(rows.iter().cloned()));
     for (key, value) in &rows {
-        assert_eq!(engine.get(Family::State, key).expect("it can be read").as_ref(), Some(value));
+        assert_eq!(engine.get(Family::State, key).expect("read failed").as_ref(), Some(value));
     }
     let found = scan(engine, Family::State, KeyRange::prefix(&[0xff]), Order::Reverse);
-    assert_eq!(found.len(), 2, "a prefix that has none after it");
+    assert_eq!(found.len(), 2, "a prefix without a successor");
     write(engine, |batch| batch.delete_range(Family::State, KeyRange::prefix(&[0])));
     assert_eq!(scan(engine, Family::State, all(), Order::Forward).len(), 4);
 }
@@ -167,14 +167,14 @@ fn snapshots_stay_as_they_are(engine: &dyn Engine) {
     write(engine, |batch| batch.delete_range(Family::State, KeyRange::new("a", "z")));
     sync(engine);
     assert_eq!(keys(old.as_ref(), Family::State), "a b c");
-    assert_eq!(get(old.as_ref(), "a").expect("it was there"), "old");
+    assert_eq!(get(old.as_ref(), "a").expect("row is in the snapshot"), "old");
     assert_eq!(get(old.as_ref(), "d"), None);
     assert_eq!(keys(newer.as_ref(), Family::State), "a c d");
     assert_eq!(get(newer.as_ref(), "b"), None);
     let rows = scan(newer.as_ref(), Family::State, all(), Order::Reverse);
     assert_eq!(rows[0].0, "d");
     drop(old);
-    assert_eq!(get(newer.as_ref(), "a").expect("it was there"), "new");
+    assert_eq!(get(newer.as_ref(), "a").expect("row is in the snapshot"), "new");
     assert_eq!(keys(engine, Family::State), "");
 }
 
@@ -183,7 +183,7 @@ fn sequences_grow(engine: &dyn Engine) {
     let first = write(engine, |batch| batch.put(Family::Log, "a", "1"));
     let second = write(engine, |batch| batch.put(Family::Log, "b", "2"));
     assert!(first < second);
-    assert!(sync(engine) >= second, "a sync covers what was written before");
+    assert!(sync(engine) >= second, "a sync must cover all earlier writes");
     let third = write(engine, |batch| batch.delete(Family::Log, "a"));
     assert!(third > second && sync(engine) >= third);
     assert_eq!(engine.stats().syncs, before + 2);
@@ -192,7 +192,7 @@ fn sequences_grow(engine: &dyn Engine) {
 fn a_view_shows_the_newest(engine: Arc<dyn Engine>) {
     let view = engine.clone().into_view();
     write(engine.as_ref(), |batch| batch.put(Family::State, "a", "later"));
-    assert_eq!(get(view.as_ref(), "a").expect("it is there"), "later");
+    assert_eq!(get(view.as_ref(), "a").expect("row exists"), "later");
 }
 
 fn threads_see_whole_batches(engine: &dyn Engine) {
@@ -215,10 +215,10 @@ fn threads_see_whole_batches(engine: &dyn Engine) {
         let reader = || {
             while !done.load(Ordering::Acquire) {
                 let view = engine.snapshot();
-                let read = |family, writer| view.get(family, &key(writer)).expect("it reads");
+                let read = |family, writer| view.get(family, &key(writer)).expect("read failed");
                 for writer in 0..3 {
                     let (log, state) = (read(Family::Log, writer), read(Family::State, writer));
-                    assert_eq!(log, state, "a part of a batch is seen");
+                    assert_eq!(log, state, "saw a partially applied batch");
                 }
             }
         };
@@ -290,7 +290,7 @@ fn it_behaves_like_a_map(open: &OpenEngine) {
             [inside.clone().take(rows).collect(), inside.rev().take(rows).collect()];
         for (order, expected) in [Order::Forward, Order::Reverse].into_iter().zip(expected) {
             let found = engine.scan(Family::State, range.clone(), order, limit);
-            let found = found.expect("it can be scanned");
+            let found = found.expect("scan failed");
             let found = found.iter().map(|(k, v)| (k.to_vec(), v.to_vec()));
             let expected = expected.into_iter().map(|(k, v)| (k.clone(), v.clone()));
             assert!(found.eq(expected), "round {round}, {order:?} from {from}");

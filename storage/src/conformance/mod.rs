@@ -1,8 +1,8 @@
-//! What every engine and every payload store must do, as suites for their tests.
+//! Conformance test suites that every engine and every payload store must pass.
 //!
-//! A suite is given something that makes empty places, and a place something that opens the store
-//! that is there. Opening is called again after everything that was opened before has been
-//! dropped; a place that can lose what was not synced should do so then.
+//! A suite takes a factory that creates an empty store and returns a function to open it. The suite
+//! opens a store again only after dropping all earlier handles. A store that can simulate the loss
+//! of unsynced writes should do so at that point.
 
 mod engine;
 mod payloads;
@@ -14,17 +14,17 @@ pub use self::payloads::payloads;
 use crate::engine::Engine;
 use crate::payload::Payloads;
 
-/// Opens the engine of a place.
+/// Opens or reopens one engine under test.
 pub type OpenEngine = Box<dyn Fn() -> Arc<dyn Engine>>;
 
-/// Opens the payloads of a place. Segments must be of 8 KiB or less.
+/// Opens or reopens one payload store under test. Its segments must be at most 8 KiB.
 pub type OpenPayloads = Box<dyn Fn() -> Arc<dyn Payloads>>;
 
-/// Numbers without a pattern, the same in each run.
+/// A deterministic pseudo-random number generator.
 struct Numbers(u64);
 
 impl Numbers {
-    /// The next one, less than a bound.
+    /// Returns the next number, which is less than `bound`.
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (self.0 >> 33) % bound

@@ -1,4 +1,4 @@
-//! The suite of payload stores.
+//! Conformance suite for payload stores.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -14,10 +14,10 @@ use crate::payload::{PayloadLocation, Payloads};
 
 const SHARD: ShardId = ShardId(1);
 
-/// Runs all checks, each at a place of its own.
+/// Runs all checks, each on a new empty store from `place`.
 ///
 /// # Panics
-/// Where the store doesn't do what it must.
+/// If the store violates its contract.
 pub fn payloads(place: &dyn Fn() -> OpenPayloads) {
     what_is_appended_can_be_read(place()().as_ref());
     wrong_locations_are_noticed(place()().as_ref());
@@ -35,18 +35,18 @@ fn payload(n: u64) -> Bytes {
 
 fn append(payloads: &dyn Payloads, payload: &Bytes) -> PayloadLocation {
     let locations = payloads.append(SHARD, std::slice::from_ref(payload));
-    locations.expect("it is appended")[0]
+    locations.expect("append failed")[0]
 }
 
 fn sync(payloads: &dyn Payloads) {
-    payloads.sync().now_or_never().expect("it blocks").expect("it is synced");
+    payloads.sync().now_or_never().expect("sync is blocking").expect("sync failed");
 }
 
 fn assert_read(payloads: &dyn Payloads, at: PayloadLocation, payload: &Bytes) {
-    assert_eq!(&payloads.read(at).expect("it can be read"), payload);
+    assert_eq!(&payloads.read(at).expect("read failed"), payload);
 }
 
-/// Appends until one more segment is sealed; returns where the first payload is.
+/// Appends until one more segment is sealed, and returns the location of the first payload.
 fn fill(payloads: &dyn Payloads) -> PayloadLocation {
     let sealed = || payloads.segments().iter().filter(|segment| segment.sealed).count();
     let before = sealed();
@@ -58,11 +58,11 @@ fn fill(payloads: &dyn Payloads) -> PayloadLocation {
 }
 
 fn what_is_appended_can_be_read(payloads: &dyn Payloads) {
-    assert_eq!(payloads.append(SHARD, &[]).expect("nothing is no error"), []);
+    assert_eq!(payloads.append(SHARD, &[]).expect("an empty append is valid"), []);
     let mut written: Vec<(PayloadLocation, Bytes)> = Vec::new();
     for n in 0..40 {
         let some: Vec<Bytes> = (0..n % 7).map(|m| payload(n * 10 + m)).collect();
-        let at = payloads.append(ShardId(n as u32), &some).expect("it is appended");
+        let at = payloads.append(ShardId(n as u32), &some).expect("append failed");
         assert_eq!(at.len(), some.len());
         written.extend(at.into_iter().zip(some));
         if n % 9 == 0 {
@@ -89,7 +89,7 @@ fn wrong_locations_are_noticed(payloads: &dyn Payloads) {
         PayloadLocation { offset: first.offset, ..at },
     ];
     for at in wrong {
-        let error = payloads.read(at).expect_err("it is not what is there");
+        let error = payloads.read(at).expect_err("the location doesn't match the frame");
         assert!(matches!(error, Error::Corrupt { .. }), "{at:?}: {error}");
     }
     let missing = [
@@ -98,7 +98,7 @@ fn wrong_locations_are_noticed(payloads: &dyn Payloads) {
         PayloadLocation { segment: SegmentId(0), ..at },
     ];
     for at in missing {
-        let error = payloads.read(at).expect_err("nothing is there");
+        let error = payloads.read(at).expect_err("the location doesn't exist");
         assert!(matches!(error, Error::NoPayload { .. }), "{at:?}: {error}");
     }
 }
@@ -109,7 +109,7 @@ fn segments_follow_each_other(payloads: &dyn Payloads) {
     }
     let segments = payloads.segments();
     assert!(segments.is_sorted_by_key(|segment| segment.id));
-    let (newest, sealed) = segments.split_last().expect("there are some");
+    let (newest, sealed) = segments.split_last().expect("segments were created");
     assert!(sealed.len() == 3 && sealed.iter().all(|segment| segment.sealed) && !newest.sealed);
     for segment in sealed {
         assert!((1_000..10_000).contains(&segment.bytes), "{segment:?}");
@@ -118,23 +118,23 @@ fn segments_follow_each_other(payloads: &dyn Payloads) {
 }
 
 fn segments_are_removed_unless_pinned(payloads: &dyn Payloads) {
-    let remove = |at: PayloadLocation| payloads.remove(at.segment).expect("it is no failure");
+    let remove = |at: PayloadLocation| payloads.remove(at.segment).expect("remove failed");
     let [a, b, c] = [fill(payloads), fill(payloads), fill(payloads)];
     assert!(remove(a));
-    assert!(!remove(a), "it is gone");
+    assert!(!remove(a), "already removed");
     assert!(matches!(payloads.read(a), Err(Error::NoPayload { .. })));
     assert_read(payloads, b, &payload(7));
     let pin = payloads.pin();
     let copy = pin.clone();
     let later = [fill(payloads), fill(payloads)];
     drop(pin);
-    assert!(!remove(b) && !remove(c), "a pin is held");
-    assert!(!remove(later[0]), "it was appended to when the pin was taken");
-    assert!(remove(later[1]), "it was begun afterwards");
+    assert!(!remove(b) && !remove(c), "pinned segments must stay");
+    assert!(!remove(later[0]), "this segment was active when the pin was taken");
+    assert!(remove(later[1]), "this segment was created after the pin");
     drop(copy);
     assert!(remove(b) && remove(c) && remove(later[0]));
     let newest = append(payloads, &payload(8));
-    assert!(!remove(newest), "it is appended to");
+    assert!(!remove(newest), "the active segment must stay");
     assert_read(payloads, newest, &payload(8));
     assert_eq!(payloads.segments().len(), 1);
 }
@@ -153,13 +153,13 @@ fn costs_are_counted(payloads: &dyn Payloads) {
 fn threads_append_and_read(payloads: &dyn Payloads) {
     let written = Mutex::new(Vec::new());
     let done = AtomicBool::new(false);
-    let lock = || written.lock().expect("nobody panics meanwhile");
+    let lock = || written.lock().expect("lock is not poisoned");
     std::thread::scope(|scope| {
         let appender = |shard: u64| {
             move || {
                 for n in 0..150 {
                     let some = [payload(shard * 1_000 + n), payload(n)];
-                    let at = payloads.append(ShardId(shard as u32), &some).expect("it appends");
+                    let at = payloads.append(ShardId(shard as u32), &some).expect("append failed");
                     if n % 32 == 0 {
                         sync(payloads);
                     }
@@ -183,7 +183,7 @@ fn threads_append_and_read(payloads: &dyn Payloads) {
     assert_eq!(written.len(), 900);
     written.iter().for_each(|(at, payload)| assert_read(payloads, *at, payload));
     let places: BTreeSet<_> = written.iter().map(|(at, _)| (at.segment, at.offset)).collect();
-    assert_eq!(places.len(), 900, "no two are at one place");
+    assert_eq!(places.len(), 900, "locations must be unique");
 }
 
 fn what_was_synced_is_kept(open: &OpenPayloads) {
@@ -194,11 +194,11 @@ fn what_was_synced_is_kept(open: &OpenPayloads) {
         written.iter().for_each(|(at, payload)| assert_read(payloads, *at, payload));
         let (newest, sealed) = {
             let mut segments = payloads.segments();
-            (segments.pop().expect("one is begun"), segments)
+            (segments.pop().expect("opening starts a segment"), segments)
         };
         assert!(sealed.iter().all(|segment| segment.sealed), "round {round}");
         let last = written.last().map_or(SegmentId(0), |(at, _)| at.segment);
-        assert!(!newest.sealed && newest.id > last, "what is there is not appended to");
+        assert!(!newest.sealed && newest.id > last, "reopening must start a new segment");
         for n in 0..30 {
             let payload = payload(n + round);
             written.push((append(payloads, &payload), payload));

@@ -1,4 +1,4 @@
-//! The directory of the segments: names, creation, syncs, free space.
+//! The segment directory: file names, creation, syncs and free space.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -14,42 +14,42 @@ use crate::id::SegmentId;
 
 const EXTENSION: &str = "segment";
 
-/// What needs the space, in errors.
-const OP: &str = "append of payloads";
+/// Name of the operation in disk-full errors.
+const OP: &str = "appending payloads";
 
-/// An open directory. One process has it at a time.
+/// The open segment directory, locked against other processes.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
     file: File,
-    /// Must stay free on its disk.
+    /// Minimum free disk space in bytes.
     free_bytes_min: u64,
 }
 
-/// The disk has no space left, or the quota is used up.
+/// Whether the error means that the disk is full or the quota is exhausted.
 pub fn is_full(errno: Errno) -> bool {
     errno == Errno::NOSPC || errno == Errno::DQUOT
 }
 
 impl Directory {
-    /// Opens it, and creates it where it is missing.
+    /// Opens and locks the directory, creating it if it is missing.
     pub fn open(path: &Path, free_bytes_min: u64) -> Result<Self, Error> {
         let op = || format!("opening {}", path.display());
         fs::create_dir_all(path).map_err(|e| Error::io(op(), e))?;
         let file = File::open(path).map_err(|e| Error::io(op(), e))?;
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|e| {
-            let text = format!("locking {}; does another node use it?", path.display());
+            let text = format!("locking {} (is another node using it?)", path.display());
             Error::io(text, e.into())
         })?;
         Ok(Self { path: path.to_owned(), file, free_bytes_min })
     }
 
-    /// The file of a segment.
+    /// Returns the path of a segment's file.
     pub fn path(&self, segment: SegmentId) -> PathBuf {
         self.path.join(format!("{:020}.{EXTENSION}", segment.0))
     }
 
-    /// The segments that have files, in order.
+    /// Returns the ids of all segment files, in ascending order.
     pub fn list(&self) -> Result<Vec<SegmentId>, Error> {
         let error = |e| Error::io(format!("listing {}", self.path.display()), e);
         let mut found = Vec::new();
@@ -60,7 +60,7 @@ impl Directory {
             match number {
                 Some(id) if self.path(id) == path => found.push(id),
                 Some(_) | None => {
-                    tracing::warn!(file = %path.display(), "no segment has this name; left alone");
+                    tracing::warn!(file = %path.display(), "ignoring file that is not a segment");
                 }
             }
         }
@@ -68,8 +68,8 @@ impl Directory {
         Ok(found)
     }
 
-    /// Makes a segment with its header, and with `bytes` of space where they are wanted. Leaves
-    /// nothing behind where it fails for want of space.
+    /// Creates a segment file with its header, and preallocates `bytes` if given. Leaves no file
+    /// behind if the disk is full.
     pub fn create(&self, id: SegmentId, bytes: Option<u64>) -> Result<File, Error> {
         let path = self.path(id);
         let options = OpenOptions::new().read(true).write(true).create_new(true).to_owned();
@@ -95,45 +95,45 @@ impl Directory {
         }
     }
 
-    /// Removes a segment's file. A damaged one that can't be removed is left until the next start,
+    /// Removes a segment's file. A corrupt file that can't be removed is left until the next start,
     /// so that it doesn't block the removal of others.
     pub fn remove(&self, id: SegmentId) -> Result<(), Error> {
         let path = self.path(id);
         let Err(error) = fs::remove_file(&path) else { return Ok(()) };
         if Errno::from_io_error(&error).is_some_and(|errno| DAMAGE_ERRNOS.contains(&errno)) {
-            tracing::warn!(file = %path.display(), %error, "removing a damaged segment failed");
+            tracing::warn!(file = %path.display(), %error, "failed to remove corrupt segment");
             return Ok(());
         }
         Err(Error::io(format!("removing {}", path.display()), error))
     }
 
-    /// Makes names durable.
+    /// Makes the directory entries durable.
     pub fn sync(&self) -> Result<(), Error> {
         let synced = rustix::fs::fsync(&self.file);
         synced.map_err(|e| Error::io(format!("syncing {}", self.path.display()), e.into()))
     }
 
-    /// Free bytes of the disk.
+    /// Returns the free disk space in bytes.
     pub fn free(&self) -> Result<u64, Error> {
         self.space().map(|(free, _)| free)
     }
 
-    /// Free bytes of the disk, and all that files may have.
+    /// Returns the free and the total usable disk space in bytes.
     pub fn space(&self) -> Result<(u64, u64), Error> {
         let stat = rustix::fs::fstatvfs(&self.file)
             .map_err(|e| Error::io(format!("statvfs of {}", self.path.display()), e.into()))?;
-        // Without what is kept for root: of a full disk, nothing is free.
+        // Exclude the blocks reserved for root, so that a full disk shows as 100% used.
         let total = stat.f_blocks.saturating_sub(stat.f_bfree.saturating_sub(stat.f_bavail));
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
         Ok((bytes(stat.f_bavail), bytes(total)))
     }
 
-    /// Free bytes that may be used.
+    /// Returns the free bytes above the configured minimum.
     pub fn room(&self) -> Result<u64, Error> {
         Ok(self.free()?.saturating_sub(self.free_bytes_min))
     }
 
-    /// Refuses to use space that must stay free.
+    /// Fails if using `bytes` would leave less than the minimum free space.
     pub fn reserve(&self, bytes: u64) -> Result<(), Error> {
         let free = self.free()?;
         let limit = self.free_bytes_min;
@@ -143,13 +143,13 @@ impl Directory {
         Ok(())
     }
 
-    /// The error that says that the disk is full.
+    /// Creates the error for a full disk.
     pub fn full(&self) -> Error {
         Error::Full { op: OP, free: self.free().unwrap_or(0), limit: self.free_bytes_min }
     }
 }
 
-/// Some file systems can't: segments grow as they are written there.
+/// Preallocates `bytes`. On file systems without `fallocate`, segments grow as they are written.
 fn allocate(file: &File, bytes: u64) -> Result<(), Errno> {
     match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, bytes) {
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),

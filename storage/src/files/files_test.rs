@@ -1,4 +1,4 @@
-//! What segment files keep, refuse and notice.
+//! Tests of segment files: durability, error handling and corruption detection.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -34,7 +34,7 @@ fn append(files: &Files, n: u8, length: usize) -> PayloadLocation {
 }
 
 fn sync(files: &Files) -> Result<(), Error> {
-    files.sync().now_or_never().expect("it blocks")
+    files.sync().now_or_never().expect("sync is blocking")
 }
 
 fn path(dir: &Path, segment: SegmentId) -> std::path::PathBuf {
@@ -74,7 +74,7 @@ fn what_was_appended_is_read_and_survives_a_reopening() {
     assert!(found.iter().map(|s| (s.id, s.bytes)).eq(before.iter().map(|s| (s.id, s.bytes))));
     for segment in found {
         let length = fs::metadata(path(dir.path(), segment.id)).unwrap().len();
-        assert_eq!(length, segment.bytes, "unused space is given back");
+        assert_eq!(length, segment.bytes, "unused space must be released");
     }
     let next = append(&files, 9, 10);
     assert!(next.segment > locations.last().unwrap().segment);
@@ -82,7 +82,7 @@ fn what_was_appended_is_read_and_survives_a_reopening() {
     drop(open(dir.path()));
     drop(open(dir.path()));
     let files = fs::read_dir(dir.path()).unwrap().count();
-    assert_eq!(files, found.len() + 2, "segments without payloads don't pile up");
+    assert_eq!(files, found.len() + 2, "empty segments must not accumulate");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_torn_tail_is_kept_apart_from_what_follows() {
     let torn = append(&files, 2, 9000);
     let lost = append(&files, 3, 100);
     drop(files);
-    // A power cut left the header of the second frame and a part of its payload.
+    // Simulates a power cut that keeps the second frame's header and part of its payload.
     let file = OpenOptions::new().write(true).open(path(dir.path(), kept.segment)).unwrap();
     let length = file.metadata().unwrap().len();
     file.set_len(u64::from(torn.offset) + 4000).unwrap();
@@ -115,7 +115,7 @@ fn a_torn_tail_is_kept_apart_from_what_follows() {
     assert!(files.read(torn).unwrap_err().is_corrupt());
     assert!(matches!(files.read(lost), Err(Error::NoPayload { .. } | Error::Corrupt { .. })));
     let next = append(&files, 4, 50);
-    assert!(next.segment > kept.segment, "nothing is written where an old frame was");
+    assert!(next.segment > kept.segment, "an old frame must never be overwritten");
     assert_eq!(files.read(next).unwrap(), payload(4, 50));
 }
 
@@ -136,15 +136,15 @@ fn frames_behind_a_damaged_one_are_kept() {
         other => panic!("{other:?}"),
     };
     assert_eq!(files.read(all[0]).unwrap(), payload(0, 6000));
-    assert!(why(all[1]).contains("header is damaged"), "{}", why(all[1]));
+    assert!(why(all[1]).contains("invalid frame header"), "{}", why(all[1]));
     assert!(why(all[2]).contains("CRC"), "{}", why(all[2]));
     assert!(why(all[2]).contains("00000000000000000001.segment"), "{}", why(all[2]));
     assert_eq!(files.read(all[3]).unwrap(), payload(3, 6000));
-    // A location that is not what is there.
+    // Locations that don't match the stored frame.
     let wrong = PayloadLocation { crc: all[3].crc ^ 1, ..all[3] };
-    assert!(why(wrong).contains("another payload"));
+    assert!(why(wrong).contains("different payload"));
     let within = PayloadLocation { offset: all[3].offset + 1, length: 10, ..all[3] };
-    assert!(why(within).contains("no frame starts there"));
+    assert!(why(within).contains("no frame at this offset"));
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_file_that_is_no_segment_does_not_stop_the_others() {
     drop(files);
     flip(dir.path(), first.segment, 3);
     fs::write(dir.path().join("notes.txt"), "not ours").unwrap();
-    // Begun, and then the power was cut.
+    // Simulates a power cut right after a segment was created.
     let unwritten = File::create(path(dir.path(), SegmentId(7))).unwrap();
     unwritten.set_len(64 << 10).unwrap();
 
@@ -168,7 +168,7 @@ fn a_file_that_is_no_segment_does_not_stop_the_others() {
     assert_eq!(files.read(second).unwrap(), payload(2, 60_000));
     let ids: Vec<_> = files.segments().iter().map(|segment| segment.id.0).collect();
     assert_eq!(ids, [1, 2, 8]);
-    assert!(files.remove(first.segment).unwrap(), "it can be got rid of");
+    assert!(files.remove(first.segment).unwrap(), "a corrupt segment must be removable");
     assert!(dir.path().join("notes.txt").exists());
 }
 
@@ -199,10 +199,10 @@ fn a_failed_write_or_sync_is_the_last() {
     files.writer().replace_file(read_only);
     assert!(matches!(files.append(SHARD, &[payload(2, 9)]), Err(Error::Io { .. })));
     poisoned(&files);
-    assert_eq!(files.read(before).unwrap(), payload(1, 100), "it can still be read");
+    assert_eq!(files.read(before).unwrap(), payload(1, 100), "reads must still work");
     drop(files);
 
-    // This file takes writes and can't be synced.
+    // Writes to /dev/null succeed, but syncs fail.
     let files = open(dir.path());
     files.writer().replace_file(OpenOptions::new().write(true).open("/dev/null").unwrap());
     append(&files, 3, 10);
@@ -210,7 +210,7 @@ fn a_failed_write_or_sync_is_the_last() {
     poisoned(&files);
     drop(files);
 
-    // No next segment can be begun.
+    // Creating the next segment fails.
     let files = open(&dir.path().join("gone"));
     append(&files, 4, 60_000);
     fs::remove_dir_all(dir.path().join("gone")).unwrap();
@@ -235,9 +235,9 @@ fn a_full_disk_refuses_appends_and_nothing_else() {
 
     let full = Options { free_bytes_min: u64::MAX / 2, ..small() };
     let files = Files::open(dir.path(), full.clone()).unwrap();
-    assert!(files.segments().iter().all(|segment| segment.sealed), "none is begun");
+    assert!(files.segments().iter().all(|segment| segment.sealed), "no segment is created");
     assert!(files.append(SHARD, &[payload(4, 100)]).unwrap_err().is_full());
-    assert!(files.append(SHARD, &[payload(4, 100)]).unwrap_err().is_full(), "and not poisoned");
+    assert!(files.append(SHARD, &[payload(4, 100)]).unwrap_err().is_full(), "must not be poisoned");
     assert_eq!(files.read(before).unwrap(), payload(1, 60_000));
     sync(&files).unwrap();
     assert!(files.remove(before.segment).unwrap());
@@ -254,14 +254,14 @@ fn segments_are_removed_unless_they_are_pinned() {
     let free = files.pin();
     drop(free);
     assert!(files.remove(all[0].segment).unwrap());
-    assert!(!files.remove(all[0].segment).unwrap(), "it is gone");
-    assert!(!files.remove(all[3].segment).unwrap(), "it is appended to");
+    assert!(!files.remove(all[0].segment).unwrap(), "already removed");
+    assert!(!files.remove(all[3].segment).unwrap(), "the active segment must stay");
     assert!(matches!(files.read(all[0]), Err(Error::NoPayload { .. })));
     let (pin, later) = (files.pin(), append(&files, 5, 60_000));
     append(&files, 6, 60_000);
     assert!(!files.remove(all[1].segment).unwrap());
     assert_eq!(files.read(all[1]).unwrap(), payload(1, 60_000));
-    assert!(files.remove(later.segment).unwrap(), "it is newer than the pin");
+    assert!(files.remove(later.segment).unwrap(), "the segment is newer than the pin");
     drop(pin);
     assert!(files.remove(all[1].segment).unwrap());
     assert!(!path(dir.path(), all[1].segment).exists());
@@ -279,7 +279,7 @@ fn syncs_happen_only_where_there_is_something_to_sync() {
         append(&files, n, 40_000);
     }
     let unsynced = files.writer().take_unsynced();
-    assert_eq!(unsynced.files.len(), 5, "those that were sealed too");
+    assert_eq!(unsynced.files.len(), 5, "sealed segments must be included");
     assert!(unsynced.directory);
     append(&files, 9, 10);
     sync(&files).unwrap();
@@ -332,7 +332,7 @@ fn payloads_are_read_while_others_are_appended_and_removed() {
     }
     let starts: std::collections::BTreeSet<_> =
         written.iter().map(|(at, _)| (at.segment, at.offset)).collect();
-    assert_eq!(starts.len(), 1600, "no two are at one place");
+    assert_eq!(starts.len(), 1600, "locations must be unique");
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn an_unreadable_segment_is_damage_that_can_pass_and_blocks_nothing() {
     fs::rename(&file, &away).unwrap();
     assert!(files.read(old).unwrap_err().is_unreadable());
     let after = append(&files, 3, 100);
-    assert!(after.segment > before.segment, "a rebuild goes to a new file");
+    assert!(after.segment > before.segment, "rebuilt data must go to a new file");
     assert!(files.read(old).unwrap_err().is_unreadable());
     assert_eq!(append(&files, 4, 100).segment, after.segment, "one new file is enough");
 

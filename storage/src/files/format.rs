@@ -1,29 +1,29 @@
-//! The bytes of a segment file. Numbers are big-endian.
+//! The segment file format. Numbers are big-endian.
 //!
 //! ```text
 //! file    [magic 8 = "KONTISEG"][version u32 = 1][segment u64][zero 8][crc u32 of what precedes]
 //! frame   [magic u32][length u32][shard u32][payload crc u32][header crc u32][payload]
 //! ```
 //!
-//! All CRCs are CRC32C. That of a frame's header also covers the segment and the offset, so that a
-//! frame which is at the wrong place, or left from another file, is noticed. Frames follow each
-//! other without gaps. The file may go on with zeros: space that isn't used yet.
+//! All CRCs are CRC32C. The CRC of a frame header also covers the segment id and the offset, which
+//! detects a misplaced frame or one left over from another file. Frames follow each other without
+//! gaps. The file may end in zeros, which are unused preallocated space.
 //!
-//! A change of this needs a new version, and code that still reads the old one.
+//! Changing this format requires a new version, and code that still reads the old one.
 
 use crate::id::{SegmentId, ShardId};
 use crate::payload::PayloadLocation;
 
-/// Bytes in front of the first frame.
+/// Size of the file header, which precedes the first frame.
 pub const FILE_HEADER_BYTES: usize = 32;
-/// Bytes in front of each payload.
+/// Size of the frame header, which precedes each payload.
 pub const FRAME_HEADER_BYTES: usize = 20;
 
 const FILE_MAGIC: &[u8; 8] = b"KONTISEG";
 const VERSION: u32 = 1;
 const FRAME_MAGIC: u32 = 0x6b66_7231;
 
-/// The header of a segment's file.
+/// Encodes the header of a segment file.
 pub fn file_header(segment: SegmentId) -> [u8; FILE_HEADER_BYTES] {
     let mut header = [0; FILE_HEADER_BYTES];
     header[..8].copy_from_slice(FILE_MAGIC);
@@ -35,29 +35,29 @@ pub fn file_header(segment: SegmentId) -> [u8; FILE_HEADER_BYTES] {
 }
 
 fn number(bytes: &[u8], at: usize) -> u32 {
-    u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
+    u32::from_be_bytes(bytes[at..at + 4].try_into().expect("slice is four bytes long"))
 }
 
-/// What is wrong with a file's header, if anything.
+/// Validates a file header. The error describes the problem.
 pub fn check_file_header(header: &[u8], segment: SegmentId) -> Result<(), String> {
     if header.len() < FILE_HEADER_BYTES {
-        return Err(format!("{} bytes are no header", header.len()));
+        return Err(format!("file header is truncated to {} bytes", header.len()));
     }
     let header = &header[..FILE_HEADER_BYTES];
     if &header[..8] != FILE_MAGIC {
-        return Err("it is not a segment".to_owned());
+        return Err("not a segment file".to_owned());
     }
     let version = number(header, 8);
     if version != VERSION {
-        return Err(format!("its version is {version}; this release knows {VERSION}"));
+        return Err(format!("unsupported segment version {version}; this release reads {VERSION}"));
     }
     if header != file_header(segment) {
-        return Err("its header is damaged, or that of another segment".to_owned());
+        return Err("file header is corrupt or belongs to another segment".to_owned());
     }
     Ok(())
 }
 
-/// The header of a frame.
+/// Encodes the header of a frame.
 pub fn frame_header(at: &PayloadLocation, shard: ShardId) -> [u8; FRAME_HEADER_BYTES] {
     let mut header = [0; FRAME_HEADER_BYTES];
     header[..4].copy_from_slice(&FRAME_MAGIC.to_be_bytes());
@@ -75,13 +75,13 @@ fn header_crc(header: &[u8], segment: SegmentId, offset: u32) -> u32 {
     crc32c::crc32c_append(crc, &offset.to_be_bytes())
 }
 
-/// Bytes of a frame with a payload of this length.
+/// Returns the size of a frame whose payload has `length` bytes.
 pub fn frame_bytes(length: usize) -> u64 {
     (FRAME_HEADER_BYTES + length) as u64
 }
 
-/// The payload that a frame's header announces, and whose it is; `None`: it is no header, or not
-/// one of this place.
+/// Decodes a frame header into the payload's location and shard. Returns `None` if the header is
+/// invalid or was written for another segment or offset.
 pub fn frame_at(
     header: &[u8],
     segment: SegmentId,
@@ -95,16 +95,16 @@ pub fn frame_at(
     good.then_some((at, ShardId(number(header, 8))))
 }
 
-/// What is wrong with a frame that was read from a location, if anything.
+/// Validates a frame against the location that it was read from. The error describes the problem.
 pub fn check_frame(frame: &[u8], at: &PayloadLocation) -> Result<(), &'static str> {
     let Some((found, _)) = frame_at(frame, at.segment, at.offset) else {
-        return Err("the frame's header is damaged, or no frame starts there");
+        return Err("invalid frame header, or no frame at this offset");
     };
     if found != *at {
-        return Err("another payload is there");
+        return Err("frame holds a different payload");
     }
     if crc32c::crc32c(&frame[FRAME_HEADER_BYTES..]) != at.crc {
-        return Err("its CRC doesn't match");
+        return Err("CRC mismatch");
     }
     Ok(())
 }

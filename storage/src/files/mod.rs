@@ -1,11 +1,11 @@
 //! Payload segments on disk.
 //!
-//! A directory of append-only [files](format). Appends of all shards go to the newest one, with one
-//! vectored write for each call; when it is full it is sealed, and stays as it is until it is
-//! removed. Reads open files as they need them and check what they read.
+//! A directory of append-only [files](format). All shards append to the newest segment, with one
+//! vectored write per call. A full segment is sealed and stays unchanged until it is removed. Reads
+//! open files on demand and verify checksums.
 //!
-//! After a failed write or sync nothing more is written until the directory is opened anew: the
-//! kernel may have dropped what it could not write, and would report success the next time.
+//! After a failed write or sync, all writes fail until the directory is reopened: the kernel may
+//! have dropped the unwritten pages, and would report success on a retry.
 
 mod directory;
 mod format;
@@ -34,7 +34,7 @@ use crate::id::{SegmentId, ShardId};
 use crate::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
 use crate::pins::Pins;
 
-/// The segments of one directory.
+/// A payload store backed by the segment files in one directory.
 #[derive(Debug)]
 pub struct Files {
     directory: Directory,
@@ -42,7 +42,7 @@ pub struct Files {
     table: Table,
     pins: Arc<Pins>,
     writer: Mutex<Writer>,
-    /// Held by the one sync that runs: what it has taken is durable when it is let go.
+    /// Serializes syncs, so that a sync can't return while another is still flushing its data.
     syncing: Mutex<()>,
     poison: OnceLock<String>,
     appended_bytes: AtomicU64,
@@ -50,15 +50,15 @@ pub struct Files {
 }
 
 impl Files {
-    /// Opens the segments of a directory; creates it where it is missing. What is found is sealed,
-    /// and a new segment is begun, later if the disk is full.
+    /// Opens the segments in a directory, creating it if it is missing. Existing segments are
+    /// sealed and a new one is started; on a full disk, that is deferred to the next append.
     ///
     /// # Errors
-    /// I/O, also where the directory is open already, and for invalid options. A damaged segment
-    /// is no error: reads from it are.
+    /// I/O fails, the directory is already open, or the options are invalid. A corrupt segment does
+    /// not fail the open, only reads from it.
     pub fn open(directory: &Path, options: Options) -> Result<Self, Error> {
         let invalid = |e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e);
-        options.validate().map_err(|e| Error::io("checking the options", invalid(e)))?;
+        options.validate().map_err(|e| Error::io("validating options", invalid(e)))?;
         let directory = Directory::open(directory, options.free_bytes_min)?;
         let ids = directory.list()?;
         let last = ids.last().copied().unwrap_or_default();
@@ -74,7 +74,7 @@ impl Files {
                 writer.take_directory();
             }
             Err(error) if error.is_full() => {
-                tracing::warn!(%error, "no segment is begun for now");
+                tracing::warn!(%error, "disk is full; not creating a new segment yet");
             }
             Err(error) => return Err(error),
         }
@@ -92,7 +92,7 @@ impl Files {
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().expect("no code panics while it appends")
+        self.writer.lock().expect("lock is not poisoned")
     }
 
     fn healthy(&self) -> Result<(), Error> {
@@ -104,14 +104,14 @@ impl Files {
 
     fn poisoned_by(&self, error: Error) -> Error {
         if !error.is_full() {
-            // Only the first reason is kept.
+            // Only the first cause is recorded.
             let _ = self.poison.set(error.to_string());
         }
         error
     }
 
     fn sync_now(&self) -> Result<(), Error> {
-        let _turn = self.syncing.lock().expect("no code panics while it syncs");
+        let _turn = self.syncing.lock().expect("lock is not poisoned");
         self.healthy()?;
         let unsynced = self.writer().take_unsynced();
         if unsynced.files.is_empty() {
@@ -132,14 +132,14 @@ impl Files {
 
     fn read_frame(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         let path = self.directory.path(at.segment);
-        let what = || format!("payload at {} of {}", at.offset, path.display());
+        let what = || format!("payload at offset {} of {}", at.offset, path.display());
         let length = FRAME_HEADER_BYTES + at.length as usize;
         let end = u64::from(at.offset) + length as u64;
         let file = self.table.file(&at, end, || File::open(&path), what)?;
         let frame = transfer::read(&file, length, u64::from(at.offset))
             .map_err(|e| Error::unreadable(what(), e.into()))?;
         if frame.len() < length {
-            return Err(Error::corrupt(what(), "the file ends within it"));
+            return Err(Error::corrupt(what(), "unexpected end of file"));
         }
         format::check_frame(&frame, &at).map_err(|why| Error::corrupt(what(), why))?;
         Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..))
@@ -148,7 +148,7 @@ impl Files {
     fn remove_now(&self, id: SegmentId) -> Result<bool, Error> {
         self.healthy()?;
         let Some(segment) = self.table.take(id) else { return Ok(false) };
-        // First the name of the newest: numbers are not used again after a crash.
+        // Sync the newest segment's directory entry first, so that a crash can't cause id reuse.
         let removed = if self.writer().take_directory() {
             self.directory.sync().map_err(|error| self.poisoned_by(error))
         } else {
@@ -164,10 +164,10 @@ impl Files {
 
 impl Payloads for Files {
     fn append(&self, shard: ShardId, payloads: &[Bytes]) -> Result<Vec<PayloadLocation>, Error> {
-        // Frames begin below this, and end below 4 GiB.
+        // Frames start below 1 GiB and must end below 4 GiB.
         let limit = u64::from(u32::MAX) - (1 << 30);
         if let Some(large) = payloads.iter().find(|payload| payload.len() as u64 > limit) {
-            return Err(Error::TooLarge { what: "a payload", size: large.len() as u64, limit });
+            return Err(Error::TooLarge { what: "payload", size: large.len() as u64, limit });
         }
         let payloads: Vec<_> =
             payloads.iter().map(|payload| (payload.clone(), crc32c::crc32c(payload))).collect();
@@ -186,7 +186,7 @@ impl Payloads for Files {
 
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         self.read_frame(at).inspect_err(|error| {
-            // The rebuilt replica must not be written to a file that may be affected as well.
+            // The rebuilt replica must not be written to a file that may also be affected.
             if error.is_unreadable() && self.table.note_unreadable(at.segment) {
                 self.writer().end_segment();
             }
@@ -209,7 +209,7 @@ impl Payloads for Files {
 
     fn stats(&self) -> PayloadStats {
         let (segments, disk_bytes) = self.table.size();
-        // Unknown is not zero: nobody should act on a failed question.
+        // Report unknown as unlimited, so that a failed query does not look like a full disk.
         let (free_bytes, total_bytes) = self.directory.space().unwrap_or((u64::MAX, u64::MAX));
         PayloadStats {
             segments,

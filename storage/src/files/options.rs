@@ -1,21 +1,20 @@
-//! The segments' limits.
+//! Configuration of the segment files.
 
 use serde::{Deserialize, Serialize};
 
-/// Limits of the segment files. Sizes are bytes.
+/// Limits of the payload segment files. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// A segment that is about to grow beyond this is sealed, and the next one begun; a payload
-    /// that is larger gets a segment of its own. Large segments are removed late, small ones are
-    /// many files.
+    /// Maximum size of a segment file before a new one is started. A larger payload gets its own
+    /// segment. Large segments delay freeing disk space; small ones need more files.
     pub segment_bytes: u64,
-    /// Must stay free on the disk: no new segment is begun below it.
+    /// Minimum free disk space. Below it, no new segment is created.
     pub free_bytes_min: u64,
-    /// Segments get their space from the disk when they are begun. Syncs are about twice as fast
-    /// then.
+    /// Whether to preallocate disk space for each new segment, which makes syncs about twice as
+    /// fast.
     pub preallocate: bool,
-    /// Segment files that are open for reads at a time.
+    /// Maximum number of segment files kept open for reads.
     pub open_files_max: usize,
 }
 
@@ -30,23 +29,23 @@ impl Default for Options {
     }
 }
 
-/// A value that can't be used.
+/// An option with an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{field} is {value}; it must be {rule}")]
+#[error("{field} must be {rule}, but is {value}")]
 pub struct InvalidOption {
-    /// The option.
+    /// Name of the option.
     pub field: &'static str,
-    /// What it was set to.
+    /// The configured value.
     pub value: u64,
-    /// What it may be.
+    /// Description of the allowed values.
     pub rule: &'static str,
 }
 
 impl Options {
-    /// Checks all values.
+    /// Validates all options.
     ///
     /// # Errors
-    /// Names the first field that can't be used.
+    /// Returns the first invalid option.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         if !(4 << 10..=1 << 30).contains(&self.segment_bytes) {
             let rule = "4 KiB to 1 GiB";

@@ -1,8 +1,8 @@
-//! What was there when the segments were opened.
+//! Recovers the existing segments when the directory is opened.
 //!
-//! After a crash the newest segments may end with unused space or with a torn frame. Everything
-//! that is found is sealed, and the next append begins a new segment. Only space that was never
-//! written is given back: a frame may be damaged and those behind it may still be referred to.
+//! After a crash, the newest segments may end with unused space or a torn frame. All existing
+//! segments are sealed, and the next append starts a new one. Only space that was never written is
+//! released: rows may still refer to frames after a corrupt one.
 
 use std::fs::File;
 
@@ -15,26 +15,26 @@ use super::transfer;
 use crate::error::Error;
 use crate::id::SegmentId;
 
-/// Bytes looked at at once.
+/// Number of bytes per read when checking for trailing zeros.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// A segment that was found.
+/// A segment that existed when the directory was opened.
 #[derive(Debug)]
 pub struct Found {
-    /// Its number.
+    /// Id of the segment.
     pub id: SegmentId,
-    /// Bytes of its file.
+    /// File size in bytes.
     pub bytes: u64,
-    /// Why nothing can be read from it.
+    /// Description of the corruption, if the whole segment is unusable.
     pub damaged: Option<String>,
 }
 
-/// Looks at a segment; `None`: nothing was ever written to it, and it is gone.
+/// Inspects and trims a segment. Returns `None` if it held no payloads and was removed.
 pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error> {
     match inspect(directory, id) {
-        // The error may pass, so each read tries again; frames have checksums of their own.
+        // The error may be transient, so later reads retry. Each frame has its own checksum.
         Err(error) if error.is_unreadable() => {
-            tracing::error!(%error, "a segment can't be read");
+            tracing::error!(%error, "failed to read segment");
             let metadata = std::fs::metadata(directory.path(id)).map_err(|_| error)?;
             Ok(Some(Found { id, bytes: metadata.len(), damaged: None }))
         }
@@ -54,13 +54,13 @@ fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error>
     }
     let header = transfer::read(&file, FILE_HEADER_BYTES, 0).map_err(|e| error(e.into()))?;
     if let Err(why) = format::check_file_header(&header, id) {
-        tracing::error!(file = %path.display(), why, "a segment can't be read");
+        tracing::error!(file = %path.display(), why, "invalid segment header");
         return Ok(Some(Found { id, bytes: length, damaged: Some(why) }));
     }
     let used = match used_end(&file, id, written, length) {
         Ok(used) => used,
         Err(errno) => {
-            tracing::error!(file = %path.display(), %errno, "a segment can't be read to its end");
+            tracing::error!(file = %path.display(), %errno, "failed to read segment to its end");
             return Ok(Some(Found { id, bytes: length, damaged: None }));
         }
     };
@@ -75,7 +75,7 @@ fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error>
     Ok(Some(Found { id, bytes: used, damaged: None }))
 }
 
-/// Where the last written part of the file ends, as far as the file system knows.
+/// Returns the end of the file's last data extent, according to `SEEK_DATA` and `SEEK_HOLE`.
 fn written_end(file: &File, length: u64) -> Result<u64, Errno> {
     let mut end = 0;
     loop {
@@ -92,10 +92,10 @@ fn written_end(file: &File, length: u64) -> Result<u64, Errno> {
     }
 }
 
-/// Where the last frame ends; where there is more than zeros behind it, the end of that.
+/// Returns the end of the last valid frame, or `written` if non-zero bytes follow that frame.
 fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64, Errno> {
     if written == length {
-        // It was sealed, or space isn't taken in advance.
+        // The segment was sealed, or preallocation is off.
         return Ok(length);
     }
     let last = frames_end(file, id, length)?;
@@ -113,7 +113,7 @@ fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64
     Ok(last)
 }
 
-/// Goes from header to header as long as they are good.
+/// Follows the frame headers up to the first invalid one, and returns its offset.
 fn frames_end(file: &File, segment: SegmentId, length: u64) -> Result<u64, Errno> {
     let mut end = FILE_HEADER_BYTES as u64;
     while let Ok(offset) = u32::try_from(end) {

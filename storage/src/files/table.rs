@@ -1,4 +1,4 @@
-//! Which segments there are, and their open files.
+//! The table of segments, with an LRU cache of their open files.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,22 +10,22 @@ use crate::error::Error;
 use crate::id::SegmentId;
 use crate::payload::{PayloadLocation, SegmentInfo};
 
-/// What is known of a segment.
+/// In-memory metadata of a segment.
 #[derive(Debug)]
 pub struct Segment {
-    /// Nothing is appended any more.
+    /// Whether the segment is closed for appends.
     pub sealed: bool,
-    /// Bytes written.
+    /// Number of bytes written.
     pub bytes: u64,
-    /// Bytes of the file.
+    /// File size in bytes, including preallocated space.
     pub file_bytes: u64,
-    /// Why nothing can be read.
+    /// Description of the corruption, if the whole segment is unusable.
     damaged: Option<String>,
-    /// A read has failed.
+    /// Whether a read has failed.
     unreadable: bool,
-    /// Its file, where it is open for reads.
+    /// The cached file handle, if the file is open for reads.
     file: Option<Arc<File>>,
-    /// When it was read last, in reads.
+    /// Value of the table's read counter at the last access, for LRU eviction.
     used: u64,
 }
 
@@ -44,7 +44,7 @@ pub struct Table {
 }
 
 impl Inner {
-    /// Keeps a file open, and closes the one that was not used for longest.
+    /// Caches an open file, and closes the least recently used ones above `max`.
     fn keep_open(&mut self, id: SegmentId, file: Arc<File>, max: usize) {
         let reads = self.reads;
         let Some(segment) = self.segments.get_mut(&id) else { return };
@@ -63,7 +63,7 @@ impl Inner {
 }
 
 impl Table {
-    /// Those that were found.
+    /// Creates the table from the recovered segments.
     pub fn new(found: Vec<Found>, open_files_max: usize) -> Self {
         let segment = |found: Found| Segment {
             sealed: true,
@@ -80,10 +80,10 @@ impl Table {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code panics while it holds the table")
+        self.inner.lock().expect("lock is not poisoned")
     }
 
-    /// A new one, that is appended to.
+    /// Adds a new active segment.
     pub fn insert(&self, id: SegmentId, file: Arc<File>, bytes: u64, file_bytes: u64) {
         let segment = Segment {
             sealed: false,
@@ -100,7 +100,7 @@ impl Table {
         inner.keep_open(id, file, self.open_files_max);
     }
 
-    /// More was appended.
+    /// Records a segment's new size after an append.
     pub fn grown(&self, id: SegmentId, bytes: u64) {
         if let Some(segment) = self.lock().segments.get_mut(&id) {
             segment.bytes = bytes;
@@ -108,7 +108,7 @@ impl Table {
         }
     }
 
-    /// Nothing is appended any more; unused space was given back.
+    /// Marks a segment as sealed and its preallocated space as released.
     pub fn sealed(&self, id: SegmentId) {
         if let Some(segment) = self.lock().segments.get_mut(&id) {
             segment.sealed = true;
@@ -128,7 +128,8 @@ impl Table {
         is_first
     }
 
-    /// Takes a sealed one out, and lets go of its file. Returns whether it was there.
+    /// Removes a sealed segment from the table and closes its file. Returns `None` if the segment
+    /// is active or does not exist.
     pub fn take(&self, id: SegmentId) -> Option<Segment> {
         let mut inner = self.lock();
         if !inner.segments.get(&id)?.sealed {
@@ -141,17 +142,17 @@ impl Table {
         Some(segment)
     }
 
-    /// Puts one back that could not be removed.
+    /// Reinserts a segment whose file could not be removed.
     pub fn put_back(&self, id: SegmentId, segment: Segment) {
         self.lock().segments.insert(id, segment);
     }
 
-    /// The newest one.
+    /// Returns the id of the newest segment, or 0 if there is none.
     pub fn newest(&self) -> SegmentId {
         self.lock().segments.last_key_value().map_or(SegmentId(0), |(id, _)| *id)
     }
 
-    /// All of them.
+    /// Lists all segments, oldest first.
     pub fn infos(&self) -> Vec<SegmentInfo> {
         let info = |(id, segment): (&SegmentId, &Segment)| SegmentInfo {
             id: *id,
@@ -161,14 +162,14 @@ impl Table {
         self.lock().segments.iter().map(info).collect()
     }
 
-    /// How many there are, and the bytes of their files.
+    /// Returns the number of segments and the total size of their files.
     pub fn size(&self) -> (u64, u64) {
         let inner = self.lock();
         let bytes = inner.segments.values().map(|segment| segment.file_bytes).sum();
         (inner.segments.len() as u64, bytes)
     }
 
-    /// The file that has a payload, opened if it isn't.
+    /// Returns the file that contains a payload, opening it if necessary.
     pub fn file(
         &self,
         at: &PayloadLocation,
@@ -196,7 +197,8 @@ impl Table {
         match open() {
             Ok(file) => {
                 let file = Arc::new(file);
-                // Not for one that was removed meanwhile: its space would not be given back.
+                // Does not cache the file if the segment was removed meanwhile: an open handle
+                // would keep its disk space in use.
                 self.lock().keep_open(at.segment, file.clone(), self.open_files_max);
                 Ok(file)
             }

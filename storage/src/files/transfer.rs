@@ -1,4 +1,4 @@
-//! Whole reads and writes at a place of a file.
+//! Positional reads and writes that retry until complete.
 
 use std::fs::File;
 use std::io::IoSlice;
@@ -6,10 +6,10 @@ use std::io::IoSlice;
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 
-/// Buffers that the system takes at once.
+/// Maximum number of buffers per `pwritev` call (`IOV_MAX`).
 const BUFFERS_MAX: usize = 1024;
 
-/// Writes all buffers one after the other.
+/// Writes all buffers contiguously, starting at `offset`.
 pub fn write(file: &File, mut buffers: &mut [IoSlice<'_>], mut offset: u64) -> Result<(), Errno> {
     while !buffers.is_empty() {
         let some = buffers.len().min(BUFFERS_MAX);
@@ -26,7 +26,7 @@ pub fn write(file: &File, mut buffers: &mut [IoSlice<'_>], mut offset: u64) -> R
     Ok(())
 }
 
-/// Reads bytes; fewer where the file ends.
+/// Reads `length` bytes at `offset`, or fewer at the end of the file.
 pub fn read(file: &File, length: usize, offset: u64) -> Result<Vec<u8>, Errno> {
     let mut bytes = Vec::with_capacity(length);
     while bytes.len() < length {
@@ -37,7 +37,7 @@ pub fn read(file: &File, length: usize, offset: u64) -> Result<Vec<u8>, Errno> {
             Err(errno) => return Err(errno),
         }
     }
-    // The capacity may be more than was asked for.
+    // The vector's capacity may exceed the requested length.
     bytes.truncate(length);
     Ok(bytes)
 }

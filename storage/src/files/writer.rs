@@ -1,4 +1,4 @@
-//! Where payloads are appended.
+//! Appends payloads to the active segment.
 
 use std::fs::File;
 use std::io::IoSlice;
@@ -14,51 +14,51 @@ use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::PayloadLocation;
 
-/// The segment that is appended to.
+/// The segment that receives appends.
 #[derive(Debug)]
 struct Active {
     id: SegmentId,
     file: Arc<File>,
     end: u64,
-    /// It is sealed before it grows beyond this.
+    /// Size limit in bytes. The segment is sealed before it would grow beyond this.
     limit: u64,
-    /// It is in [`Unsynced`].
+    /// Whether the segment is listed in [`Unsynced`].
     dirty: bool,
 }
 
-/// What a sync has to make durable.
+/// The files that the next sync must make durable.
 #[derive(Debug, Default)]
 pub struct Unsynced {
-    /// Files with payloads, oldest first.
+    /// Files with unsynced payloads, oldest first.
     pub files: Vec<(SegmentId, Arc<File>)>,
-    /// Files were created.
+    /// Whether files were created, so that the directory needs a sync.
     pub directory: bool,
 }
 
-/// Appends to the newest segment and begins new ones.
+/// Appends to the newest segment and starts new ones.
 #[derive(Debug)]
 pub struct Writer {
     active: Option<Active>,
-    /// The newest segment that there ever was.
+    /// The highest segment id ever used.
     last: SegmentId,
     unsynced: Unsynced,
 }
 
 impl Writer {
-    /// Begins after the segments that are there.
+    /// Creates a writer whose first segment follows `last`.
     pub fn new(last: SegmentId) -> Self {
         Self { active: None, last, unsynced: Unsynced::default() }
     }
 
-    /// Appends go to another file from now on; returns the one before.
+    /// Redirects appends to another file and returns the previous one.
     #[cfg(test)]
     pub fn replace_file(&mut self, file: impl Into<Arc<File>>) -> Arc<File> {
-        let active = self.active.as_mut().expect("there is one");
+        let active = self.active.as_mut().expect("a segment is active");
         active.dirty = false;
         std::mem::replace(&mut active.file, file.into())
     }
 
-    /// What was appended, and created, since this was called before.
+    /// Takes the files that were appended to or created since the previous call.
     pub fn take_unsynced(&mut self) -> Unsynced {
         if self.unsynced.files.is_empty() {
             return Unsynced::default();
@@ -69,19 +69,19 @@ impl Writer {
         std::mem::take(&mut self.unsynced)
     }
 
-    /// Whether names have to be made durable; they count as durable afterwards.
+    /// Returns and clears the flag that the directory needs a sync. The caller must perform it.
     pub fn take_directory(&mut self) -> bool {
         std::mem::take(&mut self.unsynced.directory)
     }
 
-    /// Makes the next append begin a new segment.
+    /// Makes the next append start a new segment.
     pub fn end_segment(&mut self) {
         if let Some(active) = &mut self.active {
             active.limit = active.end;
         }
     }
 
-    /// Begins a segment that has space for at least `frame` bytes, and seals the one before.
+    /// Starts a segment with space for at least `frame` bytes, and seals the previous one.
     pub fn begin(
         &mut self,
         directory: &Directory,
@@ -110,7 +110,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Appends payloads whose CRCs are known.
+    /// Appends payloads, each paired with its CRC.
     pub fn append(
         &mut self,
         directory: &Directory,
@@ -130,7 +130,7 @@ impl Writer {
             if self.active.as_ref().is_none_or(|active| active.end + frame > active.limit) {
                 self.begin(directory, table, options, frame)?;
             }
-            let active = self.active.as_mut().expect("one has just been begun");
+            let active = self.active.as_mut().expect("a segment was started above");
             if !active.dirty {
                 active.dirty = true;
                 self.unsynced.files.push((active.id, active.file.clone()));
@@ -140,13 +140,13 @@ impl Writer {
             table.grown(active.id, active.end);
             rest = &rest[locations.len() - before..];
         }
-        assert_eq!(locations.len(), payloads.len(), "every payload has its place");
+        assert_eq!(locations.len(), payloads.len(), "every payload must have a location");
         Ok(locations)
     }
 }
 
 impl Active {
-    /// Appends as many payloads as there is space for, at least one, with one write.
+    /// Appends as many payloads as fit, at least one, with a single write.
     fn append(
         &mut self,
         directory: &Directory,
@@ -163,8 +163,8 @@ impl Active {
             }
             let at = PayloadLocation {
                 segment: self.id,
-                offset: u32::try_from(end).expect("frames begin below 1 GiB"),
-                length: u32::try_from(payload.len()).expect("longer ones were refused"),
+                offset: u32::try_from(end).expect("frames start below 1 GiB"),
+                length: u32::try_from(payload.len()).expect("larger payloads were rejected"),
                 crc: *crc,
             };
             frames.push((at, format::frame_header(&at, shard), payload));
@@ -176,7 +176,7 @@ impl Active {
             .collect();
         match transfer::write(&self.file, &mut buffers, self.end) {
             Ok(()) => {}
-            // What was written before the space ran out is written over by the next append.
+            // The next append overwrites any partial write.
             Err(errno) if directory::is_full(errno) => return Err(directory.full()),
             Err(errno) => {
                 let path = directory.path(self.id);
@@ -189,8 +189,8 @@ impl Active {
     }
 }
 
-/// The size of a new segment that has to hold `least` bytes, with `room` bytes of usable space. It
-/// is smaller than `wanted` on a disk that is nearly full, so that compaction can still free space.
+/// Returns the size of a new segment that must hold `least` bytes, given `room` usable bytes. It is
+/// smaller than `wanted` on a nearly full disk, so that compaction can still free space.
 fn segment_bytes(wanted: u64, least: u64, room: u64) -> u64 {
     wanted.min(room).max(least)
 }
@@ -204,6 +204,6 @@ mod tests {
         assert_eq!(segment_bytes(64, 10, u64::MAX), 64);
         assert_eq!(segment_bytes(64, 100, u64::MAX), 100, "for one large payload");
         assert_eq!(segment_bytes(64, 10, 30), 30);
-        assert_eq!(segment_bytes(64, 10, 3), 10, "which is refused then");
+        assert_eq!(segment_bytes(64, 10, 3), 10, "the space check then fails");
     }
 }

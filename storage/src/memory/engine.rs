@@ -1,4 +1,4 @@
-//! The engine in memory.
+//! The in-memory engine.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,26 +12,26 @@ use crate::batch::{Op, WriteBatch};
 use crate::engine::{Engine, EngineStats, Family, KeyRange, Order, Row, ScanLimit, Sequence, View};
 use crate::error::Error;
 
-/// The keys that a write touched.
+/// The sequence number of a write and the keys that it changed.
 type Touched = (u64, Vec<(Family, Bytes)>);
 
-/// The rows of a disk.
+/// The part of a simulated disk that stores rows.
 #[derive(Debug, Clone, Default)]
 pub(super) struct RowsDevice {
     pub(super) condition: Condition,
     log: Rows,
     state: Rows,
-    /// The last write.
+    /// Sequence number of the last write.
     written: u64,
-    /// The last write that a crash keeps.
+    /// Sequence number of the last write that is guaranteed to survive a crash.
     durable: u64,
     /// Writes after `durable`.
     unsynced: VecDeque<Touched>,
-    /// Keys with versions that can be forgotten once nobody sees what was before the write.
+    /// Keys whose older versions can be pruned once neither a snapshot nor a crash needs them.
     outdated: VecDeque<(u64, Family, Bytes)>,
-    /// How many snapshots there are of each write.
+    /// Number of open snapshots at each sequence number.
     snapshots: BTreeMap<u64, usize>,
-    /// Damaged rows; those with an error are on bad sectors, the others fail their checksum.
+    /// Corrupt rows. `Some` simulates a bad sector, `None` a checksum mismatch.
     corrupt: BTreeMap<(Family, Bytes), Option<ReadError>>,
     written_bytes: u64,
 }
@@ -66,7 +66,8 @@ impl RowsDevice {
 
     fn lose(&mut self, keep: usize) {
         while self.unsynced.len() > keep {
-            let (sequence, keys) = self.unsynced.pop_back().expect("it is longer than that");
+            let (sequence, keys) =
+                self.unsynced.pop_back().expect("the loop condition checked the length");
             for (family, key) in keys {
                 self.rows_mut(family).undo(&key, sequence - 1);
             }
@@ -132,7 +133,8 @@ impl RowsDevice {
         let oldest = self.snapshots.keys().next().copied().unwrap_or(u64::MAX);
         let horizon = oldest.min(self.durable);
         while self.outdated.front().is_some_and(|(sequence, ..)| *sequence <= horizon) {
-            let (_, family, key) = self.outdated.pop_front().expect("it has a front");
+            let (_, family, key) =
+                self.outdated.pop_front().expect("the loop condition checked the front");
             self.rows_mut(family).forget(&key, horizon);
         }
     }
@@ -141,10 +143,10 @@ impl RowsDevice {
         if !self.corrupt.is_empty()
             && let Some(error) = self.corrupt.get(&(family, key.clone()))
         {
-            let what = format!("row {} of the {}", key.escape_ascii(), family.name());
+            let what = format!("row {} in family {}", key.escape_ascii(), family.name());
             return Err(match error {
                 Some(error) => error.error(what),
-                None => Error::corrupt(what, "it was told to be"),
+                None => Error::corrupt(what, "injected corruption"),
             });
         }
         Ok(())
@@ -173,7 +175,7 @@ impl RowsDevice {
     }
 }
 
-/// An engine whose rows are in memory.
+/// An engine that stores its rows on a simulated in-memory disk.
 #[derive(Debug)]
 pub struct MemoryEngine {
     disk: Disk,
@@ -181,7 +183,7 @@ pub struct MemoryEngine {
 }
 
 impl MemoryEngine {
-    /// Opens the rows of a disk; engines that were opened on it before are stale.
+    /// Opens the rows of a disk. Engines opened on it earlier become stale.
     #[must_use]
     pub fn open(disk: &Disk) -> Arc<Self> {
         let epoch = disk.rows().open();
@@ -217,7 +219,7 @@ impl Engine for MemoryEngine {
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<Sequence, Error>> {
-        // Before the future is polled: a sync covers what was written before the call.
+        // Read the sequence before the future is polled: a sync covers the writes before the call.
         let (sequence, delay) = {
             let device = self.disk.rows();
             (device.written, device.condition.switches.delay)
@@ -305,7 +307,7 @@ impl Drop for Snapshot {
     }
 }
 
-/// Looks at a disk beside its engine.
+/// A view that reads a disk's rows directly, without opening an engine.
 pub(super) struct Look(pub(super) Disk);
 
 impl View for Look {

@@ -1,4 +1,4 @@
-//! What makes a disk in memory fail.
+//! Fault injection for the in-memory disk.
 
 use std::time::Duration;
 
@@ -9,37 +9,38 @@ use crate::engine::{Family, KeyRange};
 use crate::error::Error;
 use crate::payload::PayloadLocation;
 
-/// Which of the two stores of a disk.
+/// One of the two stores on a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Device {
     /// The engine's rows.
     Rows,
-    /// The payloads.
+    /// The payload segments.
     Payloads,
 }
 
-/// How many writes that were not synced survive a crash, counted from the first of them.
+/// Number of unsynced writes that survive a crash, counted from the oldest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Keep {
-    /// Batches of rows.
+    /// Number of row write batches.
     pub writes: usize,
-    /// Calls that appended payloads.
+    /// Number of payload append calls.
     pub appends: usize,
 }
 
 impl Keep {
-    /// All that was not synced is lost.
+    /// Only synced data survives, as in a worst-case power cut.
     pub const SYNCED: Self = Self { writes: 0, appends: 0 };
-    /// Only the process died.
+    /// All writes survive, as when only the process dies.
     pub const ALL: Self = Self { writes: usize::MAX, appends: usize::MAX };
 }
 
-/// The error with which a bad sector is reported.
+/// The error returned by a read from a simulated bad sector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadError {
     /// [`Error::unreadable`], as the real stores report it.
     Unreadable,
-    /// [`Error::io`], which is not treated as damage: a deliberate bug of the simulation.
+    /// [`Error::io`], which is not treated as corruption. The simulation injects it as a deliberate
+    /// bug.
     Io,
 }
 
@@ -62,7 +63,8 @@ pub(super) struct Switches {
     pub delay: Duration,
 }
 
-/// Makes a disk fail. Clones are of the same disk. Switches stay as they are over crashes.
+/// Injects faults into a disk. Clones refer to the same disk. Fault settings persist across
+/// crashes.
 #[derive(Debug, Clone)]
 pub struct Faults {
     disk: Disk,
@@ -80,20 +82,20 @@ impl Faults {
         }
     }
 
-    /// The machine stops. What was synced and `keep` of what was written later remains; handles
-    /// of before refuse everything with [`Error::Stopped`].
+    /// Simulates a machine crash. Synced data survives, plus the unsynced writes that `keep`
+    /// specifies. Existing handles then fail with [`Error::Stopped`].
     pub fn crash(&self, keep: Keep) {
         self.disk.rows().crash(keep.writes);
         self.disk.payloads().crash(keep.appends);
     }
 
-    /// [`crash`](Self::crash) that keeps as much as a number says: the same one each time.
-    /// Returns what was kept.
+    /// Like [`crash`](Self::crash), but derives the number of surviving writes deterministically
+    /// from `seed`, and returns it.
     pub fn crash_seeded(&self, seed: u64) -> Keep {
         let unsynced = self.unsynced();
         let pick = |salt: u64, of: usize| {
             let number = mix(seed ^ salt) % (of as u64 + 1);
-            usize::try_from(number).expect("it is not more than a usize")
+            usize::try_from(number).expect("the value is bounded by a usize")
         };
         let keep = Keep {
             writes: pick(0x57_72, unsynced.writes),
@@ -103,35 +105,35 @@ impl Faults {
         keep
     }
 
-    /// How many writes are not synced.
+    /// Returns the number of unsynced writes and appends.
     #[must_use]
     pub fn unsynced(&self) -> Keep {
         Keep { writes: self.disk.rows().unsynced(), appends: self.disk.payloads().unsynced() }
     }
 
-    /// The next sync fails and poisons its store. What was not synced is lost when the store is
-    /// opened anew.
+    /// Makes the next sync fail and poison its store. Unsynced data is lost when the store is
+    /// reopened.
     pub fn fail_next_sync(&self, device: Device) {
         self.switch(device, |switches| switches.fail_sync = true);
     }
 
-    /// The disk is full from now on, or has space again. Payloads are refused; rows are still
-    /// written, as real engines have a reserve for them.
+    /// Sets whether the disk is full. Payload appends then fail; row writes still succeed, because
+    /// real engines have a reserve for them.
     pub fn set_full(&self, device: Device, full: bool) {
         self.switch(device, |switches| switches.full = full);
     }
 
-    /// Syncs succeed and do nothing, or are honest again.
+    /// Sets whether syncs report success without making anything durable.
     pub fn set_lying_sync(&self, device: Device, lie: bool) {
         self.switch(device, |switches| switches.lie = lie);
     }
 
-    /// Syncs take effect, and return, so much later, by tokio's clock.
+    /// Delays each sync by `delay`, measured on Tokio's clock.
     pub fn set_sync_delay(&self, device: Device, delay: Duration) {
         self.switch(device, |switches| switches.delay = delay);
     }
 
-    /// Syncs hang from now on, or those that hang complete.
+    /// Sets whether syncs hang. Pending syncs complete when the stall is cleared.
     pub fn set_stalled(&self, device: Device, stalled: bool) {
         self.switch(device, |switches| switches.stalled = stalled);
     }
@@ -146,25 +148,25 @@ impl Faults {
         self.disk.payloads().fail_reads(location, error)
     }
 
-    /// Damages a row: reads of it fail until it is written again.
+    /// Corrupts a row: reads of it fail until it is written again.
     pub fn corrupt_row(&self, family: Family, key: &[u8]) {
         self.disk.rows().corrupt(family, Bytes::copy_from_slice(key), None);
     }
 
-    /// The keys of all rows of a family, in order: to choose one to damage.
+    /// Returns all keys of a family in order, for choosing a row to corrupt.
     #[must_use]
     pub fn row_keys(&self, family: Family) -> Vec<Bytes> {
         let all = KeyRange::new(Vec::new(), vec![0xff; 64]);
         self.disk.rows().keys(family, &all)
     }
 
-    /// The payloads that are stored, in order: to choose one to damage.
+    /// Returns the locations of all stored payloads in order, for choosing one to corrupt.
     #[must_use]
     pub fn payload_locations(&self) -> Vec<PayloadLocation> {
         self.disk.payloads().locations()
     }
 
-    /// Flips a bit of a stored payload. Returns false where there is none, or an empty one.
+    /// Flips a bit of a stored payload. Returns false if the payload is missing or empty.
     pub fn corrupt_payload(&self, location: PayloadLocation) -> bool {
         self.disk.payloads().corrupt(location)
     }

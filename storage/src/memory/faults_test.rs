@@ -1,4 +1,4 @@
-//! Stalled syncs and bad sectors of a disk in memory.
+//! Tests of stalled syncs and bad sectors on the in-memory disk.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a disk in memory loses and keeps.
+//! Tests of which data the in-memory disk keeps or loses after faults.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ fn put(engine: &MemoryEngine, key: u8) {
 }
 
 fn sync(engine: &dyn Engine) -> Result<(), Error> {
-    engine.sync().now_or_never().expect("it has no delay").map(|_| ())
+    engine.sync().now_or_never().expect("no sync delay is set").map(|_| ())
 }
 
 fn keys(view: &dyn View) -> Vec<u8> {
@@ -45,7 +45,11 @@ fn a_crash_keeps_a_prefix_and_makes_handles_stale() {
     let engine = MemoryEngine::open(&disk);
     assert_eq!(keys(&*engine), [0, 1, 2, 3, 4]);
     disk.faults().crash(Keep::SYNCED);
-    assert_eq!(keys(&*MemoryEngine::open(&disk)), [0, 1, 2, 3, 4], "what a crash left is durable");
+    assert_eq!(
+        keys(&*MemoryEngine::open(&disk)),
+        [0, 1, 2, 3, 4],
+        "recovered rows must be durable"
+    );
 }
 
 #[test]
@@ -72,7 +76,7 @@ fn a_failed_sync_poisons_and_loses_what_was_not_synced() {
     assert!(matches!(sync(&*engine), Err(Error::Io { .. })));
     assert!(matches!(sync(&*engine), Err(Error::Poisoned(_))));
     assert!(matches!(engine.write(WriteBatch::new()), Err(Error::Poisoned(_))));
-    assert_eq!(keys(&*engine), [1, 2], "it can still be read");
+    assert_eq!(keys(&*engine), [1, 2], "reads must still work");
     assert_eq!(keys(&*MemoryEngine::open(&disk)), [1]);
 }
 
@@ -86,12 +90,12 @@ fn lies_damage_and_a_full_disk() {
     assert!(engine.get(Family::State, &[1]).unwrap_err().is_corrupt());
     assert_eq!(engine.get(Family::Log, &[1]).unwrap().unwrap(), vec![1]);
     put(&engine, 1);
-    assert_eq!(keys(&*engine), [1], "a new value is good");
+    assert_eq!(keys(&*engine), [1], "overwriting must clear the corruption");
     faults.set_full(Device::Rows, true);
     let mut batch = WriteBatch::new();
     batch.put(Family::State, vec![2], vec![2]);
     engine.write(batch).unwrap();
-    assert_eq!(keys(&*engine), [1, 2], "rows have their reserve");
+    assert_eq!(keys(&*engine), [1, 2], "row writes use the reserve");
     assert_eq!(engine.maintain_reserve(), 0);
     faults.set_full(Device::Rows, false);
     assert!(engine.maintain_reserve() > 0);
@@ -184,8 +188,8 @@ fn check(view: &dyn View, model: &Model) {
 }
 
 proptest! {
-    /// Each version of the rows is kept as a whole map; versions after the durable one can be
-    /// lost from the end.
+    /// The model stores each version of the rows as a complete map. A crash may drop the newest
+    /// versions, down to the durable one.
     #[test]
     fn property_rows_behave_like_a_map(steps in steps()) {
         let disk = Disk::new();

@@ -1,10 +1,10 @@
-//! An engine and payload segments in memory, on a [`Disk`] that loses and damages data as real ones
-//! do, when it is told to.
+//! An in-memory engine and payload store, on a simulated [`Disk`] that loses and corrupts data on
+//! demand.
 //!
-//! The disk outlives the handles: after a [crash](Faults::crash) handles of before refuse
-//! everything, and new ones that are opened on it find what a crash has left. At most one engine
-//! and one payload store are in use at a time; opening one makes older handles of the same kind
-//! stale. Nothing here is random or depends on time, except for syncs that were told to take some.
+//! The disk outlives its handles: after a [crash](Faults::crash), existing handles fail every call,
+//! and newly opened ones see the surviving data. At most one engine and one payload store are in
+//! use at a time; opening one makes older handles of the same kind stale. Nothing here is random or
+//! depends on time, except for injected sync delays and stalls.
 
 mod engine;
 mod faults;
@@ -20,10 +20,10 @@ pub use payloads::{MemoryPayloads, Options};
 
 use crate::error::Error;
 
-/// How often a stalled sync checks whether the stall is over.
+/// Interval at which a stalled sync checks whether the stall has ended.
 const STALL_POLL: Duration = Duration::from_millis(10);
 
-/// What survives a crash of one node. Clones are the same disk.
+/// The simulated disk of one node, which survives crashes. Clones refer to the same disk.
 #[derive(Clone, Default)]
 pub struct Disk {
     rows: Arc<Mutex<engine::RowsDevice>>,
@@ -31,13 +31,13 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// An empty disk without faults.
+    /// Creates an empty disk without faults.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Another disk with the same contents, as a snapshot of a volume: only synced data is on it.
+    /// Returns an independent copy with only the synced data, like a volume snapshot.
     #[must_use]
     pub fn copy(&self) -> Self {
         let (rows, payloads) = (self.rows().clone(), self.payloads().clone());
@@ -46,14 +46,14 @@ impl Disk {
         copy
     }
 
-    /// What makes it fail.
+    /// Returns the handle for injecting faults into this disk.
     #[must_use]
     pub fn faults(&self) -> Faults {
         Faults::new(self.clone())
     }
 
-    /// Looks at the rows as they are, synced or not, without making handles stale; also while a
-    /// node has the disk open.
+    /// Returns a view of the current rows, synced or not. It doesn't make handles stale, so it can
+    /// be used while a node has the disk open.
     #[must_use]
     pub fn look(&self) -> impl crate::engine::View + use<> {
         engine::Look(self.clone())
@@ -70,11 +70,11 @@ impl Disk {
     }
 
     fn rows(&self) -> MutexGuard<'_, engine::RowsDevice> {
-        self.rows.lock().expect("no code panics while it holds the rows")
+        self.rows.lock().expect("lock is not poisoned")
     }
 
     fn payloads(&self) -> MutexGuard<'_, payloads::PayloadsDevice> {
-        self.payloads.lock().expect("no code panics while it holds the payloads")
+        self.payloads.lock().expect("lock is not poisoned")
     }
 }
 
@@ -84,12 +84,12 @@ impl std::fmt::Debug for Disk {
     }
 }
 
-/// What both devices have: which handle is the newest, and how they are told to fail.
+/// State that the row and payload devices both have: the current handle and the fault settings.
 #[derive(Debug, Clone, Default)]
 struct Condition {
-    /// Handles of other epochs are stale.
+    /// Incremented on every open or crash. Handles with another epoch are stale.
     epoch: u64,
-    /// Why the newest handle is poisoned.
+    /// The error that poisoned the current handle, if any.
     poison: Option<String>,
     switches: faults::Switches,
     syncs: u64,
@@ -116,13 +116,13 @@ impl Condition {
         if self.switches.full { 0 } else { u64::MAX }
     }
 
-    /// The end of a sync: whether it takes effect.
+    /// Completes a sync. Returns whether it makes the data durable.
     fn synced(&mut self, epoch: u64, device: &str) -> Result<bool, Error> {
         self.writable(epoch)?;
         if std::mem::take(&mut self.switches.fail_sync) {
             let error = Error::io(
-                format!("syncing the {device} in memory"),
-                std::io::Error::other("it was told to fail"),
+                format!("syncing in-memory {device}"),
+                std::io::Error::other("injected sync failure"),
             );
             self.poison = Some(error.to_string());
             return Err(error);
@@ -131,7 +131,7 @@ impl Condition {
         Ok(!self.switches.lie)
     }
 
-    /// A new handle, and whether what was not synced is lost: after a failed sync it is.
+    /// Starts a new epoch. Returns it, and whether unsynced data is lost because a sync failed.
     fn reopen(&mut self) -> (u64, bool) {
         self.epoch += 1;
         self.syncs = 0;

@@ -1,4 +1,4 @@
-//! Payload segments in memory.
+//! In-memory payload segments.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use crate::id::{SegmentId, ShardId};
 use crate::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
 use crate::pins::Pins;
 
-/// Bytes in front of the first frame of a segment, and of each payload.
+/// Simulated size of both the segment header and each frame header.
 const HEADER_BYTES: u64 = 20;
 
-/// Limits of the segments.
+/// Limits of the in-memory segments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// Bytes of a segment; no payload may be larger.
+    /// Maximum size of a segment in bytes. No payload may be larger.
     pub segment_bytes: u32,
 }
 
@@ -34,7 +34,7 @@ impl Default for Options {
 struct Frame {
     payload: Bytes,
     crc: u32,
-    /// Set if it is on a bad sector.
+    /// Set if the frame is on a simulated bad sector.
     read_error: Option<ReadError>,
 }
 
@@ -51,16 +51,16 @@ impl Segment {
     }
 }
 
-/// The payloads of a disk.
+/// The part of a simulated disk that stores payloads.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PayloadsDevice {
     pub(super) condition: Condition,
     segments: BTreeMap<SegmentId, Segment>,
-    /// The last segment that was ever there.
+    /// The highest segment id ever used.
     last: SegmentId,
-    /// Calls that appended.
+    /// Number of append calls.
     appends: u64,
-    /// What the calls appended that are not synced.
+    /// Unsynced append calls, each with its number and the locations it wrote.
     unsynced: VecDeque<(u64, Vec<PayloadLocation>)>,
     appended_bytes: u64,
 }
@@ -90,7 +90,8 @@ impl PayloadsDevice {
 
     fn lose(&mut self, keep: usize) {
         while self.unsynced.len() > keep {
-            let (_, locations) = self.unsynced.pop_back().expect("it is longer than that");
+            let (_, locations) =
+                self.unsynced.pop_back().expect("the loop condition checked the length");
             for at in locations.into_iter().rev() {
                 let segment = self.segments.get_mut(&at.segment);
                 if let Some(segment) = segment
@@ -123,7 +124,7 @@ impl PayloadsDevice {
     }
 
     fn active(&mut self) -> &mut Segment {
-        self.segments.get_mut(&self.last).expect("the last segment isn't removed")
+        self.segments.get_mut(&self.last).expect("the active segment is never removed")
     }
 
     fn append(&mut self, payload: &Bytes, limit: u32) -> PayloadLocation {
@@ -149,21 +150,21 @@ impl PayloadsDevice {
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         let missing = Error::NoPayload { segment: at.segment, offset: at.offset };
         let Some(segment) = self.segments.get(&at.segment) else { return Err(missing) };
-        let what = || format!("payload at {} of segment {}", at.offset, at.segment);
+        let what = || format!("payload at offset {} of segment {}", at.offset, at.segment);
         let Some(frame) = segment.frames.get(&at.offset) else {
-            // Beyond the end nothing was ever written, or it was lost.
+            // An offset past the end was never written, or was lost in a crash.
             let beyond = u64::from(at.offset) >= segment.bytes;
-            let corrupt = || Error::corrupt(what(), "no frame starts there");
+            let corrupt = || Error::corrupt(what(), "no frame at this offset");
             return Err(if beyond { missing } else { corrupt() });
         };
         if let Some(error) = frame.read_error {
             return Err(error.error(what()));
         }
         if frame.payload.len() as u64 != u64::from(at.length) || frame.crc != at.crc {
-            return Err(Error::corrupt(what(), "another payload is there"));
+            return Err(Error::corrupt(what(), "frame holds a different payload"));
         }
         if crc32c::crc32c(&frame.payload) != at.crc {
-            return Err(Error::corrupt(what(), "its CRC doesn't match"));
+            return Err(Error::corrupt(what(), "CRC mismatch"));
         }
         Ok(frame.payload.clone())
     }
@@ -191,7 +192,7 @@ impl PayloadsDevice {
     }
 }
 
-/// Payload segments in memory.
+/// A payload store that keeps its segments on a simulated in-memory disk.
 #[derive(Debug)]
 pub struct MemoryPayloads {
     disk: Disk,
@@ -201,8 +202,8 @@ pub struct MemoryPayloads {
 }
 
 impl MemoryPayloads {
-    /// Opens the payloads of a disk and starts a new segment; stores that were opened on it
-    /// before are stale.
+    /// Opens the payloads of a disk and starts a new segment. Stores opened on it earlier become
+    /// stale.
     #[must_use]
     pub fn open(disk: &Disk, options: Options) -> Arc<Self> {
         let epoch = disk.payloads().open();
@@ -217,12 +218,12 @@ impl Payloads for MemoryPayloads {
         device.condition.writable(self.epoch)?;
         let limit = u64::from(self.options.segment_bytes).saturating_sub(2 * HEADER_BYTES);
         if let Some(large) = payloads.iter().find(|payload| payload.len() as u64 > limit) {
-            return Err(Error::TooLarge { what: "a payload", size: large.len() as u64, limit });
+            return Err(Error::TooLarge { what: "payload", size: large.len() as u64, limit });
         }
         if payloads.is_empty() {
             return Ok(Vec::new());
         }
-        device.condition.space("append of payloads")?;
+        device.condition.space("appending payloads")?;
         let segment_bytes = self.options.segment_bytes;
         let locations: Vec<_> =
             payloads.iter().map(|payload| device.append(payload, segment_bytes)).collect();
@@ -233,7 +234,7 @@ impl Payloads for MemoryPayloads {
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), Error>> {
-        // Before the future is polled: a sync covers what was appended before the call.
+        // Read the count before the future is polled: a sync covers the appends before the call.
         let (appends, delay) = {
             let device = self.disk.payloads();
             (device.appends, device.condition.switches.delay)

@@ -1,4 +1,4 @@
-//! Rows of one family in several versions: a snapshot and a crash see those of an earlier write.
+//! Multi-version rows of one family. Snapshots and crashes use the versions of earlier writes.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::engine::{KeyRange, Order, Row, ScanLimit};
 
-/// The value that a write gave a key; none where it was deleted.
+/// The sequence number of a write and the value it set; `None` for a deletion.
 type Version = (u64, Option<Bytes>);
 
-/// Rows by key, each with its versions in ascending order of their writes.
+/// Rows by key, each with its versions in ascending sequence order.
 #[derive(Debug, Clone, Default)]
 pub struct Rows {
     map: BTreeMap<Bytes, Vec<Version>>,
@@ -21,12 +21,12 @@ fn at(versions: &[Version], sequence: u64) -> Option<&Bytes> {
 }
 
 impl Rows {
-    /// The value after a write.
+    /// Returns the value of `key` as of write `sequence`.
     pub fn get(&self, key: &[u8], sequence: u64) -> Option<&Bytes> {
         at(self.map.get(key)?, sequence)
     }
 
-    /// Rows after a write.
+    /// Returns the rows of a range as of write `sequence`.
     pub fn scan(
         &self,
         range: &KeyRange,
@@ -48,7 +48,7 @@ impl Rows {
         }
     }
 
-    /// Gives a key a value, or none, by a write that is not older than those before.
+    /// Sets or deletes a key. `sequence` must not be lower than that of any earlier write.
     pub fn set(&mut self, key: Bytes, value: Option<Bytes>, sequence: u64) {
         let versions = self.map.entry(key).or_default();
         match versions.last_mut() {
@@ -57,14 +57,14 @@ impl Rows {
         }
     }
 
-    /// Keys of a range that have a value after the newest write.
+    /// Returns the keys in a range that currently have a value.
     pub fn keys(&self, range: &KeyRange) -> Vec<Bytes> {
         let all = ScanLimit { rows: usize::MAX, bytes: usize::MAX };
         let rows = self.scan(range, Order::Forward, all, u64::MAX);
         rows.into_iter().map(|(key, _)| key).collect()
     }
 
-    /// Forgets what writes after this one did to a key.
+    /// Discards the versions of `key` written after `sequence`.
     pub fn undo(&mut self, key: &[u8], sequence: u64) {
         if let Some(versions) = self.map.get_mut(key) {
             versions.retain(|(written, _)| *written <= sequence);
@@ -74,7 +74,7 @@ impl Rows {
         }
     }
 
-    /// Forgets versions of a key that nobody who sees this write, or a later one, can see.
+    /// Discards the versions of `key` that are not visible at `sequence` or later.
     pub fn forget(&mut self, key: &[u8], sequence: u64) {
         if let Some(versions) = self.map.get_mut(key) {
             let newest = versions.iter().rposition(|(written, _)| *written <= sequence);
@@ -85,7 +85,7 @@ impl Rows {
         }
     }
 
-    /// Bytes of keys and of all versions.
+    /// Returns the total size of the keys and all their versions.
     pub fn bytes(&self) -> u64 {
         let value = |version: &Version| version.1.as_ref().map_or(0, Bytes::len);
         let row = |(key, versions): (&Bytes, &Vec<Version>)| {
