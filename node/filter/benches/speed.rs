@@ -17,7 +17,7 @@ const META: Meta<'static> = Meta {
 };
 
 fn main() {
-    // `cargo test --all-targets` runs this program too, without the flag.
+    // `cargo test --all-targets` also runs this program, but without `--bench`.
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
@@ -70,8 +70,8 @@ fn typical_evaluations() {
         "body.lines.exists(l, l.sku == 'item-0020' && l.price > 3.0)",
     ] {
         let filter = Filter::cel(text).unwrap();
-        measure(&format!("{text}, parsing"), &filter, &body, false);
-        measure(&format!("{text}, parsed before"), &filter, &body, true);
+        measure(&format!("{text}, including body parsing"), &filter, &body, false);
+        measure(&format!("{text}, body already parsed"), &filter, &body, true);
     }
     for text in [
         r#"{"kind": ["order.placed"]}"#,
@@ -82,8 +82,8 @@ fn typical_evaluations() {
     }
     let text = r#"{"customer": {"name": ["Ada"]}, "lines": {"sku": ["item-0020"]}}"#;
     let filter = Filter::policy(text, Scope::Body).unwrap();
-    measure(&format!("{text}, parsing"), &filter, &body, false);
-    measure(&format!("{text}, parsed before"), &filter, &body, true);
+    measure(&format!("{text}, including body parsing"), &filter, &body, false);
+    measure(&format!("{text}, body already parsed"), &filter, &body, true);
 }
 
 fn expensive_evaluations() {
@@ -100,7 +100,7 @@ fn expensive_evaluations() {
         "body.l.all(x, body.s.matches('(.*a){60}[^ab]') || true)",
     ] {
         let Ok(filter) = Filter::cel(text) else {
-            println!("{text} is refused");
+            println!("{text} is rejected");
             continue;
         };
         let message = Message::new(&[("", ""); 0], None, body.as_bytes(), META);
@@ -129,13 +129,13 @@ fn compilations() {
         let start = Instant::now();
         let outcome = Filter::cel(&text).map(|_| ());
         let taken = start.elapsed();
-        let outcome = if outcome.is_ok() { "compiled" } else { "refused" };
+        let outcome = if outcome.is_ok() { "compiled" } else { "rejected" };
         println!("{name}: {outcome} after {taken:?}");
     }
 }
 
 fn regular_expressions() {
-    // No two stretches of it are alike, so that no automaton can remember it.
+    // Pseudo-random input, so that the lazy DFA cannot reuse its cached states.
     let letters = std::iter::successors(Some(1_u32), |n| {
         Some(n.wrapping_mul(1_664_525).wrapping_add(1_013_904_223))
     });
@@ -166,7 +166,7 @@ fn regular_expressions() {
             let start = Instant::now();
             let matches = regex.is_match(&text);
             let taken = start.elapsed().as_nanos() as f64 / text.len() as f64;
-            println!("{pattern}: {bytes} bytes, dfa {dfa}, {taken:.1} ns a byte, {matches}");
+            println!("{pattern}: {bytes} bytes, dfa {dfa}, {taken:.1} ns per byte, {matches}");
         }
     }
 }

@@ -1,42 +1,43 @@
-//! What one evaluation may spend, and what it has spent.
+//! The cost budget of one filter evaluation, measured in steps (units of CPU work).
 
 use crate::error::EvaluationError;
 use crate::limits::COST_MAX;
 
-/// Bytes that are looked at for the price of one step.
+/// Bytes compared, searched or copied per step.
 const BYTES_PER_STEP: usize = 32;
-/// Names that are compared for the price of one step.
+/// Entries scanned per step in a linear search by name.
 const ENTRIES_PER_STEP: usize = 4;
-/// Letters that are read one by one (turned to lower case, or as JSON) for the price of one step.
+/// Bytes processed per step when a string is handled character by character (lowercased, or parsed
+/// as JSON).
 const LETTERS_PER_STEP: usize = 4;
-/// Digits that are read for the price of one step.
+/// Digits parsed per step.
 const DIGITS_PER_STEP: usize = 8;
-/// Numbers with more digits than that may have to be read twice, the second time slowly.
+/// Numbers with more digits than this may need a second, slow parsing pass.
 const DIGITS_EASY: usize = 19;
-/// What the second time costs.
+/// Extra steps charged for the slow parsing pass of a long number.
 const HARD_NUMBER: usize = 64;
 
-/// Steps that are left to an evaluation.
+/// The remaining steps of one evaluation.
 #[derive(Debug)]
 pub(crate) struct Budget {
     left: u64,
 }
 
 impl Budget {
-    /// All of [`COST_MAX`].
+    /// Creates a full budget of [`COST_MAX`] steps.
     pub(crate) fn new() -> Self {
         Self { left: COST_MAX }
     }
 
-    /// Steps that were taken away; all of them where there were not enough.
+    /// Returns the steps used so far, or the whole budget if it was exceeded.
     pub(crate) fn spent(&self) -> u64 {
         COST_MAX.saturating_sub(self.left)
     }
 
-    /// Takes `steps` away.
+    /// Deducts `steps`, or fails if fewer remain.
     pub(crate) fn charge(&mut self, steps: usize) -> Result<(), EvaluationError> {
         let steps = u64::try_from(steps).unwrap_or(u64::MAX);
-        // What is spent stays spent: an error that an operator swallows must not refill it.
+        // An exceeded budget stays at zero, even if an operator ignores the error.
         match self.left.checked_sub(steps) {
             Some(left) => {
                 self.left = left;
@@ -49,7 +50,7 @@ impl Budget {
         }
     }
 
-    /// Takes away what it costs to compare a name of so many bytes with that of each entry.
+    /// Charges for a linear search of `entries` entries for a name of `name_bytes` bytes.
     pub(crate) fn charge_search(
         &mut self,
         entries: usize,
@@ -59,8 +60,8 @@ impl Budget {
         self.charge((entries / ENTRIES_PER_STEP).saturating_add(long))
     }
 
-    /// Takes away what it costs to put so many names, of so many bytes in all, in order, or to
-    /// find one of them in their order.
+    /// Charges for looking up or inserting `names` names, of `bytes` bytes in total, in a sorted
+    /// collection of `entries` entries.
     pub(crate) fn charge_order(
         &mut self,
         names: usize,
@@ -72,24 +73,24 @@ impl Budget {
         self.charge((names.saturating_mul(depth) / 2).saturating_add(long))
     }
 
-    /// Takes away what it costs to look at so many bytes.
+    /// Charges for comparing, searching or copying `bytes` bytes.
     pub(crate) fn charge_bytes(&mut self, bytes: usize) -> Result<(), EvaluationError> {
         self.charge(bytes / BYTES_PER_STEP)
     }
 
-    /// Takes away what it costs to read a text letter by letter.
+    /// Charges for processing a string of `bytes` bytes character by character.
     pub(crate) fn charge_letters(&mut self, bytes: usize) -> Result<(), EvaluationError> {
         self.charge(bytes / LETTERS_PER_STEP)
     }
 
-    /// Takes away what it costs to read a text as a number.
+    /// Charges for parsing a string of `bytes` bytes as a number.
     pub(crate) fn charge_number(&mut self, bytes: usize) -> Result<(), EvaluationError> {
         let hard = if bytes > DIGITS_EASY { HARD_NUMBER } else { 0 };
         self.charge((bytes / DIGITS_PER_STEP).saturating_add(hard))
     }
 }
 
-/// How often so many entries can be halved.
+/// Returns the depth of a binary search over `entries` entries: log2, rounded down.
 fn depth(entries: usize) -> usize {
     let halvings = entries.checked_ilog2().unwrap_or(0);
     usize::try_from(halvings).unwrap_or(usize::MAX)

@@ -1,21 +1,21 @@
-//! Why a text is not a filter, and why a filter has no answer for a message.
+//! Errors from compiling and evaluating filters.
 
 use std::fmt;
 
-/// A place in the text of a filter.
+/// A position in the source text of a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
-    /// The line, from 1.
+    /// Line number, starting at 1.
     pub line: usize,
-    /// The column in characters, from 1.
+    /// Column in characters, starting at 1.
     pub column: usize,
-    /// Bytes in front of it.
+    /// Byte offset from the start of the text.
     pub offset: usize,
 }
 
 impl Position {
-    /// The place `offset` bytes into `text`; an offset within a character or past the end is
-    /// moved back.
+    /// Returns the position of byte `offset` in `text`. An offset inside a character or past the
+    /// end is rounded down to a character boundary.
     pub(crate) fn at_offset(text: &str, offset: usize) -> Self {
         let offset = text.floor_char_boundary(offset);
         let before = text.get(..offset).unwrap_or(text);
@@ -32,52 +32,53 @@ impl fmt::Display for Position {
     }
 }
 
-/// Why a text is not a filter. The person who wrote it reads this.
+/// An error from compiling a filter. The message is shown to the user who wrote the filter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FilterError {
-    /// The text is longer than its limit.
-    #[error("the {what} has {bytes} bytes, at most {max} are allowed")]
+    /// The source text exceeds its size limit.
+    #[error("{what} of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLong {
-        /// `expression` or `policy`.
+        /// The kind of filter: `expression` or `policy`.
         what: &'static str,
-        /// Its length in bytes.
+        /// Length of the source text in bytes.
         bytes: usize,
         /// The limit in bytes.
         max: usize,
     },
-    /// A CEL expression can't be compiled.
-    #[error("expression, {position}, at `{near}`: {problem}")]
+    /// A CEL expression is invalid.
+    #[error("invalid expression at {position}, near `{near}`: {problem}")]
     Expression {
-        /// Where.
+        /// Position of the error in the expression.
         position: Position,
-        /// The text from there to the end of the line, cut to 40 characters; empty at the end.
+        /// Source text from the error to the end of its line, truncated to 40 characters. Empty if
+        /// the error is at the end of the line.
         near: String,
-        /// What is wrong, and what to do.
+        /// Description of the error and how to fix it.
         problem: String,
     },
-    /// A policy is not JSON.
-    #[error("policy, line {line}, column {column}: not JSON: {problem}")]
+    /// A policy is not valid JSON.
+    #[error("invalid policy at line {line}, column {column}: invalid JSON: {problem}")]
     Json {
-        /// The line, from 1.
+        /// Line number, starting at 1.
         line: usize,
-        /// The column in bytes, from 1; 0 in front of the line's first byte.
+        /// Column in bytes, starting at 1; 0 if the error precedes the first byte of the line.
         column: usize,
-        /// What the parser says.
+        /// The JSON parser's error message.
         problem: String,
     },
-    /// A policy is JSON, and not a policy.
-    #[error("policy, {path}: {problem}")]
+    /// The text is valid JSON but not a valid policy.
+    #[error("invalid policy at {path}: {problem}")]
     Policy {
-        /// The way to the value, from `$`: `$.store[0].prefix`.
+        /// JSON path of the invalid value, such as `$.store[0].prefix`.
         path: String,
-        /// What is wrong, and what is expected.
+        /// Description of the error and of the expected input.
         problem: String,
     },
 }
 
 impl FilterError {
-    /// An error of an expression; the text around is taken from `text`.
+    /// Creates an expression error that quotes `text` from `position` onward.
     pub(crate) fn expression(text: &str, position: Position, problem: String) -> Self {
         let rest = text.get(position.offset..).unwrap_or("");
         let near = rest.lines().next().unwrap_or("").chars().take(40).collect();
@@ -85,81 +86,83 @@ impl FilterError {
     }
 }
 
-/// Why a filter has no answer for a message. Take it for "no match", and count it.
+/// An error from evaluating a filter on one message. Callers should treat it as "no match" and
+/// count it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EvaluationError {
-    /// A map has no such key. `has(a.b)` asks first.
-    #[error("there is no `{key}`")]
+    /// A map lookup used a key that does not exist. Expressions can test for a key with `has(a.b)`.
+    #[error("field or map key `{key}` does not exist")]
     NoSuchKey {
-        /// The key.
+        /// The missing key.
         key: String,
     },
-    /// An operator or function doesn't take values of these types.
-    #[error("`{operation}` doesn't take {types}")]
+    /// An operator or function is not defined for the types of its operands.
+    #[error("`{operation}` is not defined for {types}")]
     Types {
         /// The operator or function.
         operation: &'static str,
-        /// The types it was given: `string and int`.
+        /// The operand types, such as `string and int`.
         types: String,
     },
-    /// An operation on numbers has no result.
+    /// An arithmetic operation failed.
     #[error("`{operation}`: {problem}")]
     Arithmetic {
         /// The operator or function.
         operation: &'static str,
-        /// What happened: an overflow, a division by zero.
+        /// The cause: overflow or division by zero.
         problem: &'static str,
     },
-    /// A list is shorter than that.
-    #[error("there is no element {index} in a list of {length}")]
+    /// A list index is out of range.
+    #[error("index {index} is out of range for a list of length {length}")]
     Index {
-        /// The index, from 0.
+        /// The requested zero-based index.
         index: i64,
-        /// Elements of the list.
+        /// Length of the list.
         length: usize,
     },
-    /// A conversion function can't convert this value.
-    #[error("{function}(): this {found} can't be converted")]
+    /// A conversion function cannot convert its argument.
+    #[error("{function}() cannot convert this {found} value")]
     Conversion {
-        /// The function.
+        /// Name of the conversion function.
         function: &'static str,
         /// The type of the value.
         found: &'static str,
     },
-    /// A map literal names a key twice.
-    #[error("a map names a key twice")]
+    /// A map literal contains a duplicate key.
+    #[error("duplicate key in map literal")]
     DuplicateKey,
-    /// The expression has a value, and it is neither true nor false.
-    #[error("the expression is a {found}, not a bool")]
+    /// The expression evaluated to a value that is not a boolean.
+    #[error("expression returned {found}, expected bool")]
     NotBool {
         /// The type of the value.
         found: &'static str,
     },
-    /// The filter looks into the body, which is not JSON.
-    #[error("the body is not JSON: {problem}")]
+    /// The filter reads the message body, which is not valid JSON.
+    #[error("message body is not valid JSON: {problem}")]
     BodyNotJson {
-        /// What the parser says, with line and column.
+        /// The JSON parser's error message, with line and column.
         problem: String,
     },
-    /// The filter looks into the body, which is larger than what is parsed.
-    #[error("the body has {bytes} bytes, at most {max} are parsed for a filter")]
+    /// The filter reads the message body, which exceeds the size limit for parsing.
+    #[error("message body of {bytes} bytes exceeds the limit of {max} bytes for filters")]
     BodyTooLarge {
-        /// Its size in bytes.
+        /// Size of the body in bytes.
         bytes: usize,
         /// The limit in bytes.
         max: usize,
     },
-    /// The evaluation was stopped after this many steps.
-    #[error("stopped after {max} steps")]
+    /// The evaluation exceeded its cost limit and was aborted.
+    #[error("filter evaluation exceeded the cost limit of {max} steps")]
     TooCostly {
-        /// The limit: [`crate::limits::COST_MAX`].
+        /// The limit in steps: [`crate::limits::COST_MAX`].
         max: u64,
     },
 }
 
 impl EvaluationError {
-    /// True if no operator may swallow it: `||` turns other errors of one side into true.
+    /// Whether the error aborts the whole evaluation. Other errors can be ignored by an operator:
+    /// `error || true` is true.
     pub(crate) fn is_final(&self) -> bool {
         matches!(self, Self::TooCostly { .. })
     }

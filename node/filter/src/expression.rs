@@ -1,19 +1,20 @@
-//! CEL expressions.
+//! Compiler and interpreter for CEL (Common Expression Language) expressions.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`scan`] | the bounds that a text must keep before a parser sees it |
-//! | [`tokens`], [`parse`] | the text to a tree, by the grammar of the specification |
-//! | [`compile`] | that tree to ours, or the place of what is wrong |
-//! | [`node`] | our tree: names resolved, patterns compiled |
-//! | [`value`] | values, borrowed from the message or from the tree |
-//! | [`evaluate`] | the tree on one message, counting each step |
-//! | [`operators`], [`functions`], [`pattern`] | what operators and functions do |
+//! | [`scan`] | length, depth and lexical checks that run before parsing |
+//! | [`tokens`], [`parse`] | lexer and parser for the grammar of the CEL specification |
+//! | [`compile`] | translation of the syntax tree into the compiled tree |
+//! | [`node`] | the compiled tree, with names resolved and regular expressions compiled |
+//! | [`value`] | runtime values, borrowed from the message or the compiled tree |
+//! | [`evaluate`] | the interpreter, which charges each step to a budget |
+//! | [`operators`], [`functions`], [`pattern`] | built-in operators and functions |
 //!
-//! All of it is our own: each step, each comparison and each copy is paid for, and the body is read
-//! where it lies. The `cel` crate has no bound on what one evaluation costs (`a.map(x, x + x)` in a
-//! row doubles a string as often as the text has room for), and its generated parser takes as long
-//! to compile as the rest of a gateway. Tests hold both against it.
+//! This implementation charges every step, comparison and copy to a budget, and reads the parsed
+//! body without copying it. The `cel` crate is not used because it does not bound the cost of an
+//! evaluation (each chained `.map(x, x + x)` doubles a string), and its generated parser takes as
+//! long to build as the rest of a gateway. Differential tests compare this parser and interpreter
+//! with that crate.
 
 mod compile;
 mod evaluate;
@@ -39,18 +40,18 @@ use node::Node;
 #[derive(Debug)]
 pub(crate) struct Expression {
     root: Node,
-    /// How many variables of comprehensions are alive at most.
+    /// Maximum number of comprehension variables that are live at the same time.
     slots: usize,
 }
 
 impl Expression {
-    /// Compiles a text.
+    /// Compiles an expression from its source text.
     pub(crate) fn compile(text: &str) -> Result<Self, FilterError> {
         scan::check(text)?;
         compile::compile(text)
     }
 
-    /// Whether a message matches.
+    /// Returns whether `message` matches the expression.
     pub(crate) fn evaluate(
         &self,
         message: &Message<'_>,

@@ -1,4 +1,4 @@
-//! A filter as a subscription holds it.
+//! The compiled filter of a subscription: a CEL expression or a filter policy.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,41 +9,42 @@ use crate::expression::Expression;
 use crate::message::Message;
 use crate::policy::Policy;
 
-/// What a policy looks at.
+/// The part of a message that a filter policy applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scope {
     /// The headers of the message (SNS: `MessageAttributes`).
     ///
-    /// A header has no type here. Its text is a string, and for a rule on numbers, booleans or
-    /// null what the text reads as; text that is a JSON array counts as its elements (SNS:
-    /// `String.Array`). A header that isn't UTF-8 only exists.
+    /// Headers are untyped. String rules see the header value as a string; number, boolean and null
+    /// rules parse it. A value that is a JSON array is matched by its elements (SNS:
+    /// `String.Array`). A value that is not valid UTF-8 matches only `"exists": true`.
     Attributes,
     /// The body, a JSON object (SNS: `MessageBody`).
     Body,
 }
 
-/// What a filter is written in.
+/// The language of a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// A CEL expression.
     Cel,
-    /// A filter policy on this scope.
+    /// An SNS filter policy with the given scope.
     Policy(Scope),
 }
 
-/// One content filter, compiled. Cheap to clone, and shared between threads.
+/// A compiled content filter. It is cheap to clone and can be shared between threads.
 #[derive(Clone)]
 pub struct Filter {
     compiled: Arc<Compiled>,
 }
 
-/// What a filter says of a message.
+/// The result and cost of evaluating a filter on one message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Evaluation {
-    /// See [`Filter::evaluate`].
+    /// Whether the message matches, as returned by [`Filter::evaluate`].
     pub matches: Result<bool, EvaluationError>,
-    /// The steps that it took, at most [`COST_MAX`](crate::limits::COST_MAX), and those of parsing
-    /// the body, if this was the first filter that asked for it: at most 40 ns of a thread each.
+    /// Cost in steps, each at most 40 ns of CPU time: up to [`COST_MAX`](crate::limits::COST_MAX)
+    /// for the evaluation, plus the cost of parsing the body if this filter was the first to read
+    /// it.
     pub steps: u64,
 }
 
@@ -60,27 +61,27 @@ enum Program {
 impl Filter {
     /// Compiles a CEL expression (<https://cel.dev>).
     ///
-    /// Its variables:
+    /// Available variables:
     ///
-    /// | name | what it is |
+    /// | name | value |
     /// |---|---|
-    /// | `headers` | map of string to string, or to bytes where a value isn't UTF-8 |
-    /// | `key` | string, or bytes where it isn't UTF-8, or null |
-    /// | `body` | the body as JSON, parsed only if the expression names it |
+    /// | `headers` | map of string to string, or to bytes if a value is not UTF-8 |
+    /// | `key` | string, bytes if the key is not UTF-8, or null |
+    /// | `body` | the body as JSON, parsed only if the expression uses it |
     /// | `meta` | `topic` (string), `partition`, `offset`, `timestamp_ms`, `priority`, `attempts` (ints) |
     ///
-    /// It offers the operators, `has`, `all`, `exists`, `exists_one`, `map`, `filter`, `size`,
+    /// Supported: the operators, `has`, `all`, `exists`, `exists_one`, `map`, `filter`, `size`,
     /// `contains`, `startsWith`, `endsWith`, `matches`, `type`, `dyn` and the conversions `bool`,
-    /// `bytes`, `double`, `int`, `string`, `uint`. It offers no timestamps and durations (there is
-    /// no clock, and `meta.timestamp_ms` is an int), no messages of protocol buffers, and no
-    /// optional values. The pattern of `matches` must be a literal; it is compiled here.
+    /// `bytes`, `double`, `int`, `string`, `uint`. Not supported: timestamps and durations (filters
+    /// have no clock, and `meta.timestamp_ms` is an int), protobuf messages, and optional values.
+    /// The pattern of `matches` must be a string literal; it is compiled with the expression.
     ///
-    /// Numbers of the body are doubles; whole ones keep all their digits.
+    /// Numbers in the body have the type double, but integers keep their full precision.
     ///
     /// # Errors
     ///
-    /// With the place in the text, if it is no expression, names something that isn't there, or
-    /// exceeds one of the [`limits`](crate::limits).
+    /// Fails if `text` has a syntax error, uses an unknown variable or function, or exceeds one of
+    /// the [`limits`](crate::limits). The error includes the position in `text`.
     pub fn cel(text: &str) -> Result<Self, FilterError> {
         let program = Program::Cel(Expression::compile(text)?);
         Ok(Self { compiled: Arc::new(Compiled { text: text.to_owned(), program }) })
@@ -88,34 +89,35 @@ impl Filter {
 
     /// Compiles a filter policy (<https://docs.aws.amazon.com/sns/latest/dg/sns-subscription-filter-policies.html>).
     ///
-    /// All keys of a policy must match; of the rules of one key, one must. `{}` matches every
-    /// message. Of an array in the message, one element must match, also for `anything-but`.
+    /// A message matches if, for every key of the policy, at least one of that key's rules matches.
+    /// `{}` matches every message. If the message value is an array, one matching element is
+    /// enough, even for `anything-but`.
     ///
-    /// The rules: a string, a number, `true`, `false`, `null`; `prefix`, `suffix`,
-    /// `equals-ignore-case`, `wildcard` (`*`, and `\*` for the character); `numeric`; `cidr`;
-    /// `exists`; `anything-but` with a value, a list of them, or one of `prefix`, `suffix`,
-    /// `equals-ignore-case`, `wildcard`. `$or` holds a list of at least two policies.
+    /// Supported rules: a string, a number, `true`, `false`, `null`; `prefix`, `suffix`,
+    /// `equals-ignore-case`, `wildcard` (`*`, and `\*` for a literal asterisk); `numeric`; `cidr`;
+    /// `exists`; `anything-but` with a value, a list of values, or one of `prefix`, `suffix`,
+    /// `equals-ignore-case`, `wildcard`. `$or` takes a list of at least two policies.
     ///
     /// # Errors
     ///
-    /// With line and column if it is no JSON, with the path into the JSON if it is no policy, or
-    /// if it exceeds one of the [`limits`](crate::limits).
+    /// Fails if `text` is invalid JSON (with line and column), is not a valid policy (with the JSON
+    /// path), or exceeds one of the [`limits`](crate::limits).
     pub fn policy(text: &str, scope: Scope) -> Result<Self, FilterError> {
         let program = Program::Policy(Policy::parse(text, scope)?, scope);
         Ok(Self { compiled: Arc::new(Compiled { text: text.to_owned(), program }) })
     }
 
-    /// Whether the message matches.
+    /// Returns whether `message` matches the filter.
     ///
     /// # Errors
     ///
-    /// If there is no answer: see [`EvaluationError`]. A filter that fails for one message may
-    /// well have an answer for the next.
+    /// See [`EvaluationError`]. An error applies to this message only: the filter remains usable
+    /// for others.
     pub fn evaluate(&self, message: &Message<'_>) -> Result<bool, EvaluationError> {
         self.evaluate_counted(message).matches
     }
 
-    /// Whether the message matches, and what it took to say so.
+    /// Evaluates the filter on `message`, and returns the result with its cost.
     #[must_use]
     pub fn evaluate_counted(&self, message: &Message<'_>) -> Evaluation {
         let mut budget = Budget::new();
@@ -131,13 +133,13 @@ impl Filter {
         Evaluation { matches, steps: budget.spent().saturating_add(parsed) }
     }
 
-    /// The text it was compiled from.
+    /// Returns the source text of the filter.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.compiled.text
     }
 
-    /// What the text is written in.
+    /// Returns the language of the filter.
     #[must_use]
     pub fn kind(&self) -> Kind {
         match &self.compiled.program {

@@ -1,17 +1,17 @@
 //! Content filters of subscriptions: compiled once, evaluated for each message.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`filter`](Filter) | what a subscription holds: its text, and what it was compiled to |
-//! | [`message`](Message) | the borrowed view of a message that filters look at |
-//! | [`expression`](Filter::cel) | CEL: bounds, compilation, evaluation |
-//! | [`policy`](Filter::policy) | filter policies in the JSON of Amazon SNS |
-//! | [`limits`] | every bound, with its unit |
-//! | [`error`](FilterError) | why a text is not a filter, and why a filter has no answer |
+//! | [`filter`](Filter) | a filter's source text and compiled form |
+//! | [`message`](Message) | the borrowed view of a message that filters read |
+//! | [`expression`](Filter::cel) | CEL: limit checks, compilation, evaluation |
+//! | [`policy`](Filter::policy) | filter policies in the JSON format of Amazon SNS |
+//! | [`limits`] | all limits, with their units |
+//! | [`error`](FilterError) | compilation and evaluation errors |
 //!
-//! Pure: there is no socket, no clock, no task and no randomness here, and nothing of a server's
-//! state. No text and no message can make it panic, recurse without a bound, or take more steps
-//! than [`limits::COST_MAX`].
+//! The crate is pure: it uses no sockets, clocks, tasks, randomness or server state. No filter and
+//! no message can make it panic, recurse without bound, or take more than [`limits::COST_MAX`]
+//! steps.
 //!
 //! ```
 //! use kontiki_filter::{Filter, Message, Meta, Scope};
@@ -29,7 +29,8 @@
 //! # Ok::<(), kontiki_filter::FilterError>(())
 //! ```
 //!
-//! Nothing here decides what an error means: whoever evaluates takes it for "no match" and counts.
+//! Evaluation errors are returned to the caller, which should treat them as "no match" and count
+//! them.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing))]

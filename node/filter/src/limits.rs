@@ -1,37 +1,43 @@
-//! Every bound of a filter. They are constants and not options: a filter that one node accepts
-//! must compile on every other one.
+//! Limits of filters. They are constants, not settings, because a filter that one node accepts must
+//! compile on every other node.
 
-/// The longest CEL expression, in bytes.
+/// Maximum length of a CEL expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 8 * 1024;
 
-/// How deep a CEL expression may nest, in operators, calls and brackets on one path.
+/// Maximum nesting depth of a CEL expression: the operators, calls and brackets on one path of its
+/// syntax tree.
 ///
-/// It bounds the stack of the parser, of the compiler and of each evaluation. Chains of `&&` and
-/// `||` are balanced before they are counted, so they may be as long as the text allows.
+/// This bounds the stack use of the parser, the compiler and the interpreter. Chains of `&&` and
+/// `||` are compiled to balanced trees, so only the expression length limits them.
 pub const EXPRESSION_DEPTH_MAX: usize = 48;
 
-/// How many comprehensions (`all`, `exists`, `exists_one`, `map`, `filter`) may be inside of each
-/// other.
+/// Maximum nesting depth of comprehensions (`all`, `exists`, `exists_one`, `map`, `filter`).
 pub const COMPREHENSION_DEPTH_MAX: usize = 2;
 
-/// The largest compiled regular expression of a `matches`, in bytes of memory.
+/// Maximum memory of the compiled regular expression of a `matches` call, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 256 * 1024;
 
-/// The longest filter policy, in bytes.
+/// Maximum length of a filter policy, in bytes.
 pub const POLICY_BYTES_MAX: usize = 64 * 1024;
 
-/// How deep the keys of a filter policy may nest; each `$or` counts as one level.
+/// Maximum nesting depth of the keys of a filter policy. Each `$or` counts as one level.
 pub const POLICY_DEPTH_MAX: usize = 16;
 
-/// The largest body that is parsed as JSON, in bytes. A filter that looks into a larger one fails.
+/// Maximum size of a message body that is parsed as JSON, in bytes. A filter that reads a larger
+/// body fails.
 pub const BODY_BYTES_MAX: usize = 256 * 1024;
 
-/// How many steps one evaluation may take.
+/// Maximum cost of one evaluation, in steps.
 ///
-/// A step is one operator, one call, one rule of a policy, one element that is looked at, 4 names
-/// that are passed on the way to one, 8 digits or 4 letters that are read, or 32 bytes that are
-/// compared, searched or copied: some 10 to 40 ns each, so that the costliest filter takes 10 ms.
-/// A byte that a regular expression looks at is two steps; with one that is larger than 1 KiB
-/// (compiled, without the tables of Unicode) it is 16, and one more for every 512 bytes. Parsing
-/// the body is bounded by [`BODY_BYTES_MAX`] alone, and is done once for many filters.
+/// A step takes about 10 to 40 ns, so the most expensive evaluation takes 10 ms. One step is
+/// charged for each:
+///
+/// * operator, call, policy rule or visited element;
+/// * 4 names scanned in a lookup;
+/// * 8 digits parsed, or 4 characters processed individually;
+/// * 32 bytes compared, searched or copied.
+///
+/// A regular expression costs 2 steps per input byte. If its compiled size (without Unicode tables)
+/// exceeds 1 KiB, it costs 16 steps per input byte, plus 1 for every 512 bytes of that size.
+/// Parsing the body is bounded only by [`BODY_BYTES_MAX`], and happens once for all filters.
 pub const COST_MAX: u64 = 250_000;

@@ -1,4 +1,4 @@
-//! What a filter sees of a message: borrowed, and parsed only when a filter asks for it.
+//! The borrowed view of a message that filters read. The body is parsed lazily.
 
 use std::cell::OnceCell;
 use std::fmt;
@@ -9,16 +9,16 @@ use serde_json::Value;
 use crate::error::EvaluationError;
 use crate::limits::BODY_BYTES_MAX;
 
-/// What a value of a body costs to be parsed and dropped, in steps.
+/// Steps charged for parsing and dropping one JSON value of a body.
 const STEPS_PER_VALUE: usize = 1;
-/// Letters of a body that are parsed for the price of one step.
+/// Bytes of a body parsed per step.
 const LETTERS_PER_STEP: usize = 16;
 
-/// The headers of a message, in their order.
+/// The headers of a message, in order.
 ///
-/// A name may occur more than once; filters see the last one of each.
+/// If a name occurs more than once, filters use its last value.
 pub trait Headers {
-    /// Shows every header to `see`.
+    /// Calls the callback with the name and value of each header.
     fn visit<'a>(&'a self, see: &mut dyn FnMut(&'a str, &'a [u8]));
 }
 
@@ -40,8 +40,8 @@ impl<N: AsRef<str>, V: AsRef<[u8]>, const COUNT: usize> Headers for [(N, V); COU
     }
 }
 
-/// Headers that an iterator yields, such as one that decodes them from a record. The iterator is
-/// cloned for each look.
+/// Adapts an iterator to [`Headers`], for example one that decodes headers from a record. The
+/// iterator is cloned for each traversal.
 #[derive(Debug, Clone)]
 pub struct Each<'h, I> {
     headers: I,
@@ -49,7 +49,7 @@ pub struct Each<'h, I> {
 }
 
 impl<'h, I: Iterator<Item = (&'h str, &'h [u8])> + Clone> Each<'h, I> {
-    /// Takes what yields names and values in their order.
+    /// Wraps an iterator that yields header names and values in order.
     #[must_use]
     pub fn new(headers: I) -> Self {
         Self { headers, lifetime: PhantomData }
@@ -62,27 +62,27 @@ impl<'h, I: Iterator<Item = (&'h str, &'h [u8])> + Clone> Headers for Each<'h, I
     }
 }
 
-/// What is known of a message besides its content. CEL sees it as `meta`, policies don't.
+/// Message metadata. CEL expressions read it as `meta`; policies cannot access it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Meta<'a> {
-    /// Its topic.
+    /// Topic name.
     pub topic: &'a str,
-    /// Its partition.
+    /// Partition number.
     pub partition: u32,
-    /// Its offset in the partition.
+    /// Offset of the message in its partition.
     pub offset: u64,
-    /// Its timestamp: milliseconds since 1970-01-01T00:00Z.
+    /// Message timestamp, in milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
-    /// Its priority; 0 where there are none.
+    /// Message priority; 0 if priorities are not used.
     pub priority: u8,
-    /// How often it was delivered before; 0 at first.
+    /// Number of earlier deliveries; 0 for the first delivery.
     pub attempts: u32,
 }
 
-/// One message, for as many filters as there are.
+/// A borrowed view of one message, on which any number of filters can be evaluated.
 ///
-/// The body is parsed as JSON when the first filter asks for it, and once: evaluate all filters of
-/// a message on the same `Message`.
+/// The body is parsed as JSON once, when a filter first reads it. Evaluate all filters on the same
+/// `Message` to share that work.
 pub struct Message<'a> {
     headers: &'a dyn Headers,
     key: Option<&'a [u8]>,
@@ -93,7 +93,7 @@ pub struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// A view of a message. Nothing is copied or parsed.
+    /// Creates a view of a message without copying or parsing anything.
     #[must_use]
     pub fn new<H: Headers>(
         headers: &'a H,
@@ -104,8 +104,8 @@ impl<'a> Message<'a> {
         Self { headers, key, body, meta, json: OnceCell::new(), header_names: OnceCell::new() }
     }
 
-    /// How many headers there are, and the bytes of their names: each look at one goes through all
-    /// of them.
+    /// Returns the number of headers and the total bytes of their names. These determine the cost
+    /// of a header lookup, which scans all headers.
     pub(crate) fn header_names(&self) -> (usize, usize) {
         *self.header_names.get_or_init(|| {
             let (mut count, mut bytes) = (0_usize, 0_usize);
@@ -117,7 +117,7 @@ impl<'a> Message<'a> {
         })
     }
 
-    /// The last header of that name.
+    /// Returns the value of the last header called `name`.
     pub(crate) fn header(&self, name: &str) -> Option<&[u8]> {
         let mut found = None;
         self.headers.visit(&mut |each, value| {
@@ -140,25 +140,26 @@ impl<'a> Message<'a> {
         &self.meta
     }
 
-    /// Steps that parsing its body has cost so far: none before the first filter has asked for it,
-    /// and no more after that. A step is that of [`COST_MAX`](crate::limits::COST_MAX).
+    /// Returns the cost of parsing the body, in the steps of [`COST_MAX`](crate::limits::COST_MAX).
+    /// It is 0 until a filter first reads the body, and constant afterward.
     #[must_use]
     pub fn parse_steps(&self) -> u64 {
         self.json.get().map_or(0, |parsed| parsed.steps)
     }
 
-    /// The body as JSON.
+    /// Returns the body as JSON, parsing it on first use.
     ///
     /// # Errors
     ///
-    /// If it is none, nests deeper than 128, or is larger than [`BODY_BYTES_MAX`].
+    /// Fails if the body is invalid JSON, nests deeper than 128 levels, or exceeds
+    /// [`BODY_BYTES_MAX`].
     pub(crate) fn json(&self) -> Result<&Value, EvaluationError> {
         let parsed = self.json.get_or_init(|| Parsed::new(self.body));
         parsed.json.as_ref().map_err(Clone::clone)
     }
 }
 
-/// A body as JSON, and what it cost.
+/// The result and cost of parsing a body as JSON.
 struct Parsed {
     json: Result<Value, EvaluationError>,
     steps: u64,
@@ -177,9 +178,9 @@ impl Parsed {
     }
 }
 
-/// What it costs to parse a body: mostly what its values cost, and each but the first follows one
-/// of these marks. Marks within strings are counted too; the count is cheaper than the parsing by
-/// far.
+/// Estimates the cost of parsing `body`. The cost depends mostly on the number of JSON values, and
+/// each value but the first follows one of `,:[{`. Delimiters inside strings are counted too, which
+/// keeps the estimate much cheaper than parsing.
 fn steps_to_parse(body: &[u8]) -> u64 {
     let is_mark = |byte: &&u8| matches!(byte, b',' | b':' | b'[' | b'{');
     let marks = body.iter().filter(is_mark).count().saturating_mul(STEPS_PER_VALUE);
@@ -188,7 +189,7 @@ fn steps_to_parse(body: &[u8]) -> u64 {
 
 impl fmt::Debug for Message<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Not the content: messages are nobody's business in a log.
+        // Omits headers, key and body: message content must not appear in logs.
         f.debug_struct("Message").field("meta", &self.meta).finish_non_exhaustive()
     }
 }

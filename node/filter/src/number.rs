@@ -1,4 +1,4 @@
-//! Numbers of policies: integers of 64 bits exactly, others as doubles.
+//! Numbers in filter policies: 64-bit integers are exact, all others are doubles.
 
 use std::cmp::Ordering;
 
@@ -14,13 +14,15 @@ impl Number {
         number.as_i128().map(Self::Whole).or_else(|| number.as_f64().map(Self::Real))
     }
 
-    /// Reads a number the way JSON writes it; an attribute's value may start with `+`.
+    /// Parses a number in JSON notation. A leading `+` is also accepted, as in SNS attribute
+    /// values.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        // Neither `inf` nor `nan`, which Rust would read.
+        // Excludes `inf` and `nan`, which Rust's float parser accepts.
         if !text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c)) {
             return None;
         }
-        // Larger integers are doubles in JSON, and have to be equal to the same digits here.
+        // The JSON parser reads integers beyond 64 bits as doubles. Do the same here, so that
+        // identical digits compare equal.
         let exact = i128::from(i64::MIN)..=i128::from(u64::MAX);
         if let Some(whole) = text.parse().ok().filter(|whole| exact.contains(whole)) {
             return Some(Self::Whole(whole));

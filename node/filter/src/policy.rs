@@ -1,11 +1,11 @@
-//! Filter policies in the JSON of Amazon SNS.
+//! Filter policies in the JSON format of Amazon SNS.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`parse`] | JSON in, policy out, or the path to what is wrong |
-//! | [`rule`] | one rule on one value |
-//! | [`wildcard`], [`cidr`] | the two rules that need an algorithm |
-//! | [`headers`], [`body`] | policies on the two scopes |
+//! | [`parse`] | parsing and validation, with JSON paths in errors |
+//! | [`rule`] | matching one rule against one value |
+//! | [`wildcard`], [`cidr`] | wildcard and IP network matching |
+//! | [`headers`], [`body`] | evaluation on message headers and on the message body |
 
 mod body;
 mod cidr;
@@ -16,7 +16,7 @@ mod wildcard;
 
 use rule::Rule;
 
-/// Clauses that must all match.
+/// A filter policy: a list of clauses that must all match.
 #[derive(Debug, Default)]
 pub(crate) struct Policy {
     clauses: Vec<Clause>,
@@ -24,10 +24,10 @@ pub(crate) struct Policy {
 
 #[derive(Debug)]
 enum Clause {
-    /// One of the rules must match what is under this key.
+    /// At least one rule must match the value of the key `name`.
     Field { name: Box<str>, rules: Vec<Rule> },
-    /// The policy must match the object under this key. Only in policies on a body.
+    /// `policy` must match the object under the key `name`. Only valid in body policies.
     Nested { name: Box<str>, policy: Policy },
-    /// One of the policies must match.
+    /// At least one of the policies must match (`$or`).
     AnyOf(Vec<Policy>),
 }

@@ -1,4 +1,4 @@
-//! What a subscriber would notice.
+//! Tests of the public filter API, and their shared fixtures.
 
 mod bounds_test;
 mod cel_test;
@@ -35,7 +35,7 @@ const ORDER: &str = r#"{
     ]
 }"#;
 
-/// What an expression says of the order.
+/// Evaluates a CEL expression on the sample order message.
 fn cel(text: &str) -> Result<bool, crate::EvaluationError> {
     let headers = order_headers();
     let message = Message::new(&headers, Some(b"k-1"), ORDER.as_bytes(), META);

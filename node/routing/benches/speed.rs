@@ -14,7 +14,7 @@ use fixtures::{
 use kontiki_routing::{Binding, Kind, QueueId, Routed, Table};
 
 fn main() {
-    // `cargo test --all-targets` runs this program too, without the flag.
+    // `cargo test --all-targets` also runs this program, but without `--bench`.
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
@@ -34,7 +34,7 @@ fn main() {
         topic(|i| format!("#.n{}.#.n{}.k{}", i % 100, i / 100 % 100, i / 10_000))
     });
     let worst = [(letters().join("."), Vec::new())];
-    measure("topic, the worst we know: almost matching", &worst, almost);
+    measure("topic, worst known case: near matches", &worst, almost);
     measure("direct, distinct keys", &usual, direct);
     measure("headers, all of 3 pairs", &usual, || headers("all"));
     measure("headers, any of 2 pairs", &usual, || headers("any"));
@@ -76,14 +76,14 @@ fn measure(name: &str, messages: &[Message], build: impl FnOnce() -> Table) {
     );
 }
 
-/// 86 words of one letter.
+/// Returns 86 distinct one-character words.
 fn letters() -> Vec<String> {
     let letters = ('!'..='~').filter(|letter| !".*#>".contains(*letter));
     letters.take(86).map(String::from).collect()
 }
 
-/// All that have three words in order, each after a `#`, and then one that doesn't come: every node
-/// of the trie is reached, and nothing is found.
+/// Builds the worst case: patterns of three words in order, each after a `#`, followed by a word
+/// that never occurs. Routing visits every trie node and matches nothing.
 fn almost() -> Table {
     let mut table = table(Kind::Topic);
     let words = letters();

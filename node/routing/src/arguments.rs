@@ -1,28 +1,33 @@
-//! The arguments of a binding: part of what it is, and for a headers exchange what it asks for.
+//! Binding arguments. They are part of a binding's identity and, for a headers exchange, define
+//! which headers match.
 
 use crate::Error;
 use crate::limits::{ARGUMENT_NAME_BYTES_MAX, ARGUMENT_VALUE_BYTES_MAX, ARGUMENTS_MAX};
 
-/// A name and what it must be; `None` asks only that a header of this name is there.
+/// A header name and its required value. `None` requires only that the header is present.
 pub(crate) type Argument<'a> = (&'a str, Option<&'a [u8]>);
 
-/// The argument that says how a binding of a headers exchange matches.
+/// Name of the argument that selects the match mode of a headers binding.
 const MATCH: &str = "x-match";
 
-/// Arguments in order of their names, none of them twice.
+/// Binding arguments, sorted by name and without duplicates.
 #[derive(Debug, Clone)]
 pub(crate) struct Arguments<'a>(Vec<Argument<'a>>);
 
 impl<'a> Arguments<'a> {
+    /// Validates and sorts the arguments of a binding.
+    ///
     /// # Errors
-    /// [`Error::TooMany`], [`Error::TooLong`], and [`Error::BadArgument`] for one that is given
-    /// twice.
+    /// [`Error::TooMany`], [`Error::TooLong`], or [`Error::BadArgument`] for a duplicate name.
     pub(crate) fn new(exchange: &str, given: &[Argument<'a>]) -> Result<Self, Error> {
         if given.len() > ARGUMENTS_MAX {
             return Err(Error::TooMany {
-                what: format!("{} arguments of a binding of {exchange:?}", given.len()),
+                what: format!(
+                    "too many arguments ({}) in a binding of exchange {exchange:?}",
+                    given.len()
+                ),
                 limit: ARGUMENTS_MAX,
-                advice: "split them over several bindings",
+                advice: "split them across several bindings",
             });
         }
         for (name, value) in given {
@@ -40,20 +45,20 @@ impl<'a> Arguments<'a> {
         let mut sorted = given.to_vec();
         sorted.sort_unstable();
         if let Some(twice) = sorted.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            return Err(bad(exchange, twice[0].0, "it is given twice; give it once"));
+            return Err(bad(exchange, twice[0].0, "must not be specified more than once"));
         }
         Ok(Self(sorted))
     }
 
-    /// The same bytes for the same arguments, and for no others.
+    /// Returns a canonical encoding: two encodings are equal exactly if the arguments are equal.
     pub(crate) fn encoded(&self) -> Box<[u8]> {
         let mut bytes = Vec::new();
         for (name, value) in &self.0 {
-            bytes.push(u8::try_from(name.len()).expect("the length of names is checked"));
+            bytes.push(u8::try_from(name.len()).expect("the name length was validated"));
             bytes.extend_from_slice(name.as_bytes());
             bytes.push(u8::from(value.is_some()));
             if let Some(value) = value {
-                let length = u32::try_from(value.len()).expect("the length of values is checked");
+                let length = u32::try_from(value.len()).expect("the value length was validated");
                 bytes.extend_from_slice(&length.to_le_bytes());
                 bytes.extend_from_slice(value);
             }
@@ -61,10 +66,10 @@ impl<'a> Arguments<'a> {
         bytes.into()
     }
 
-    /// What the arguments ask of a message's headers.
+    /// Returns the condition that the arguments place on a message's headers.
     ///
     /// # Errors
-    /// [`Error::BadArgument`] for an `x-match` that is none.
+    /// [`Error::BadArgument`] if `x-match` has an unknown value.
     pub(crate) fn demand(&self, exchange: &str) -> Result<Demand<'a>, Error> {
         let mode = self.0.iter().find(|(name, _)| *name == MATCH).and_then(|(_, value)| *value);
         let (how, with_x) = match mode {
@@ -73,7 +78,7 @@ impl<'a> Arguments<'a> {
             Some(b"all-with-x") => (How::All, true),
             Some(b"any-with-x") => (How::Any, true),
             Some(_) => {
-                let problem = "it must be all, any, all-with-x or any-with-x; all is the default";
+                let problem = "must be all (the default), any, all-with-x or any-with-x";
                 return Err(bad(exchange, MATCH, problem));
             }
         };
@@ -90,16 +95,16 @@ fn bad(exchange: &str, argument: &str, problem: &'static str) -> Error {
     Error::BadArgument { exchange, argument, problem }
 }
 
-/// How many of the pairs must be there.
+/// The `x-match` mode: whether all or any of a binding's name-value pairs must match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum How {
-    /// All of them; if there are none, every message will do.
+    /// Every pair must match. Without pairs, every message matches.
     All,
-    /// At least one; if there are none, no message will do.
+    /// At least one pair must match. Without pairs, no message matches.
     Any,
 }
 
-/// What a binding asks of a message's headers.
+/// The condition that a binding of a headers exchange places on a message's headers.
 #[derive(Debug, Clone)]
 pub(crate) struct Demand<'a> {
     pub(crate) how: How,
@@ -116,10 +121,10 @@ mod tests {
 
     #[test]
     fn other_arguments_have_other_bytes() {
-        assert_eq!(encoded(&[]), Box::from([]), "most bindings have none, and pay nothing");
+        assert_eq!(encoded(&[]), Box::from([]), "the common case of no arguments uses no memory");
         let (one, other) = (encoded(&[("a", None)]), encoded(&[("a", Some(b""))]));
         assert_ne!(one, other);
-        // The same bytes, if there were no byte for whether there is a value.
+        // These two encodings would be equal without the byte that flags the presence of a value.
         let one = encoded(&[("\0", Some(&[2, 1, 1]))]);
         let other = encoded(&[("\0", None), ("\0\0\0", None), ("\x01\x01", None)]);
         assert_ne!(one, other);

@@ -1,45 +1,45 @@
-//! What leads from an exchange to a queue or to another exchange.
+//! Bindings, which connect an exchange to a queue or to another exchange.
 
 use crate::pattern::Syntax;
 
-/// The number of a queue. What it stands for is the caller's business: the table doesn't know which
-/// queues there are.
+/// A queue ID, chosen by the caller. The routing table does not track which queues exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueueId(pub u64);
 
-/// The number of a gate: something that looks at a message before it goes on to an exchange. What
-/// it looks for is the caller's business.
+/// The ID of a gate: a caller-defined condition that a message must satisfy to follow a binding to
+/// another exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GateId(pub u64);
 
-/// Where a binding leads.
+/// The destination of a binding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Destination<'a> {
     /// A queue.
     Queue(QueueId),
-    /// The exchange of this name, which must be declared.
+    /// The exchange with this name, which must be declared.
     Exchange(&'a str),
-    /// The same, for messages that this gate lets through.
+    /// The exchange with this name, only for messages that satisfy the gate's condition.
     Gate(GateId, &'a str),
 }
 
-/// What a binding leads to, when a message may go there.
+/// A destination of a matching binding, which the caller may accept or reject for a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Candidate {
     /// A queue.
     Queue(QueueId),
-    /// A gate, and the exchange behind it.
+    /// A gate: the condition on a binding to another exchange.
     Gate(GateId),
 }
 
-/// What is known about a candidate.
+/// The caller's decision on routing a message to a [`Candidate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Verdict {
-    /// The message goes there.
+    /// The message is routed to the candidate.
     Accepted,
-    /// It does not.
+    /// The message is not routed to the candidate.
     Refused,
-    /// Nobody knows yet: it does not go there, but is not taken elsewhere for it either.
+    /// The decision is pending: the message is routed neither to the candidate nor to the alternate
+    /// exchange.
     Undecided,
 }
 
@@ -49,62 +49,62 @@ impl From<bool> for Verdict {
     }
 }
 
-/// A binding. Two that differ in anything are two bindings, even where they lead the same messages
-/// to the same queue.
+/// A binding from an exchange to a destination. Bindings that differ in any field are distinct,
+/// even if they route the same messages to the same queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Binding<'a> {
-    /// The exchange whose messages it leads on.
+    /// Name of the source exchange.
     pub source: &'a str,
-    /// Where it leads them.
+    /// The queue or exchange that receives matching messages.
     pub destination: Destination<'a>,
-    /// At most [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX) bytes. Its meaning is up to the
-    /// source's kind: for a direct exchange the routing key, for a topic exchange the pattern, for
-    /// a consistent-hash exchange the weight; fanout and headers exchanges don't look at it.
+    /// The binding key, at most [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX) bytes: the routing
+    /// key for a direct exchange, the pattern for a topic exchange, the weight for a
+    /// consistent-hash exchange. Fanout and headers exchanges ignore it.
     pub key: &'a str,
-    /// How the pattern of a topic exchange is written; others don't look at it.
+    /// Pattern syntax of `key`. Only topic exchanges use it.
     pub syntax: Syntax,
-    /// A name and a value each; a headers exchange looks at them.
+    /// Name-value pairs, which a headers exchange matches against message headers.
     ///
-    /// There, `x-match` says how many of the others a message's headers must have: `all` of them
-    /// (also without `x-match`), or `any` one. Names that start with `x-` count only with
-    /// `all-with-x` and `any-with-x`. A value of `None` asks only that the header is there. The
-    /// value of `x-match` is its bare text.
+    /// `x-match` sets how many of the other pairs must match: `all` (the default) or `any`. Names
+    /// that start with `x-` are matched only with `all-with-x` and `any-with-x`. A value of `None`
+    /// requires only that the header is present. The value of `x-match` is plain text without a
+    /// type tag.
     pub arguments: &'a [(&'a str, Option<&'a [u8]>)],
 }
 
 impl<'a> Binding<'a> {
-    /// A binding without arguments, in [`Syntax::Amqp`].
+    /// Creates a binding with [`Syntax::Amqp`] and no arguments.
     #[must_use]
     pub fn new(source: &'a str, destination: Destination<'a>, key: &'a str) -> Self {
         Self { source, destination, key, syntax: Syntax::Amqp, arguments: &[] }
     }
 
-    /// The same to a queue.
+    /// Creates a binding to a queue.
     #[must_use]
     pub fn to_queue(source: &'a str, queue: QueueId, key: &'a str) -> Self {
         Self::new(source, Destination::Queue(queue), key)
     }
 
-    /// The same to an exchange.
+    /// Creates a binding to another exchange.
     #[must_use]
     pub fn to_exchange(source: &'a str, destination: &'a str, key: &'a str) -> Self {
         Self::new(source, Destination::Exchange(destination), key)
     }
 
-    /// The same to an exchange, through a gate.
+    /// Creates a binding to another exchange that applies only to messages that `gate` accepts.
     #[must_use]
     pub fn to_gate(source: &'a str, gate: GateId, destination: &'a str, key: &'a str) -> Self {
         Self::new(source, Destination::Gate(gate, destination), key)
     }
 
-    /// The same binding with these arguments.
+    /// Sets the binding's arguments.
     #[must_use]
     pub fn with(mut self, arguments: &'a [(&'a str, Option<&'a [u8]>)]) -> Self {
         self.arguments = arguments;
         self
     }
 
-    /// The same binding with its pattern in this syntax.
+    /// Sets the syntax of the binding's pattern.
     #[must_use]
     pub fn in_syntax(mut self, syntax: Syntax) -> Self {
         self.syntax = syntax;
@@ -112,27 +112,27 @@ impl<'a> Binding<'a> {
     }
 }
 
-/// A binding, as a table keeps it. All numbers are those of the table.
+/// A binding as stored in the routing table. All IDs are internal to that table.
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
     pub(crate) source: u32,
     pub(crate) target: u32,
     pub(crate) syntax: Syntax,
     pub(crate) key: Box<str>,
-    /// [Encoded](crate::arguments::Arguments::encoded).
+    /// The arguments in their [canonical encoding](crate::arguments::Arguments::encoded).
     pub(crate) arguments: Box<[u8]>,
-    /// Its position among the bindings of its source.
+    /// Position in the source exchange's list of outgoing bindings.
     pub(crate) at_source: u32,
-    /// Its position among the bindings that lead to its target.
+    /// Position in the target's list of incoming bindings.
     pub(crate) at_target: u32,
     pub(crate) place: Place,
 }
 
-/// Where a binding is in the index of its source.
+/// The location of a binding in the index of its source exchange.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// The number of a part of the index, if it numbers its parts.
+    /// ID of the trie node or header matcher that holds the binding; 0 in other indexes.
     pub(crate) part: u32,
-    /// The position there.
+    /// Position in the list of sinks that holds the binding.
     pub(crate) position: u32,
 }

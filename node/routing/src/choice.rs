@@ -1,7 +1,7 @@
-//! The destinations of an exchange that chooses one of them by a number.
+//! Destination selection for random and modulus-hash exchanges.
 
-/// Identity and number of the destination of each binding. Sorted, so that every node chooses the
-/// same, in whatever order it has heard of the bindings.
+/// The stable identity and target ID of each binding's destination. The list is sorted so that
+/// every node selects the same destination, whatever the order in which bindings were added.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Choice(Vec<(u64, u32)>);
 
@@ -13,7 +13,7 @@ impl Choice {
 
     pub(crate) fn remove(&mut self, target: u32) {
         let at = self.0.iter().position(|(_, other)| *other == target);
-        self.0.remove(at.expect("it was inserted"));
+        self.0.remove(at.expect("the target was inserted before"));
     }
 
     pub(crate) fn route(&self, number: u64) -> Option<u32> {

@@ -1,110 +1,111 @@
-//! What can be refused. Every message names the thing, the limit and what to do.
+//! Routing errors. Each message names the object, the limit and the remedy.
 
 use crate::limits::WEIGHT_MAX;
 
-/// Why a table did not change, or why a message could not be routed. Whatever is refused has
-/// changed nothing.
+/// An error from changing the routing table or routing a message. A failed operation leaves the
+/// table unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No exchange has this name (AMQP: 404).
-    #[error("no exchange {name:?}: declare it first")]
+    /// The exchange does not exist (AMQP: 404).
+    #[error("exchange {name:?} does not exist: declare it first")]
     UnknownExchange {
-        /// The name that was asked for.
+        /// Name of the missing exchange.
         name: String,
     },
-    /// The default exchange is not in a table (AMQP: 403).
+    /// The operation names the default exchange, which is not part of the routing table (AMQP:
+    /// 403).
     #[error(
-        "the default exchange \"\" leads to every queue by the queue's name and can't be declared, \
-         deleted, bound, routed through or an alternate here: use an exchange with a name"
+        "the default exchange \"\" routes by queue name and cannot be declared, deleted, bound, \
+         used in routing or set as an alternate exchange: use a named exchange"
     )]
     DefaultExchange,
-    /// The exchange is there, and is another one (AMQP: 406).
+    /// The exchange already exists with different properties (AMQP: 406).
     #[error(
-        "exchange {name:?} has {field} {current}, not {wanted}: declare it as it is, or delete it \
-         first"
+        "exchange {name:?} already exists with {field} {current}, not {wanted}: declare it with \
+         the same properties, or delete it first"
     )]
     Inequivalent {
-        /// Its name.
+        /// Name of the exchange.
         name: String,
-        /// What differs.
+        /// The property that differs.
         field: &'static str,
-        /// What the exchange has.
+        /// The property's current value.
         current: String,
-        /// What was declared.
+        /// The property's value in the new declaration.
         wanted: String,
     },
-    /// A name, a key or a value with too many bytes.
-    #[error("{what} {start:?}... has {bytes} bytes, at most {limit} are allowed: shorten it")]
+    /// A name, key or value exceeds its length limit.
+    #[error("{what} {start:?}... of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLong {
-        /// What it is.
+        /// Description of the value, such as `routing key`.
         what: &'static str,
-        /// How it begins.
+        /// The first characters of the value, or the name of the argument that has it.
         start: String,
-        /// Its length in bytes.
+        /// Length of the value in bytes.
         bytes: usize,
         /// The limit in bytes.
         limit: usize,
     },
     /// A pattern with too many words.
     #[error(
-        "pattern {pattern:?} has {words} words, at most {limit} are allowed: let one # stand for \
-         many"
+        "pattern {pattern:?} of {words} words exceeds the limit of {limit} words: use # to match \
+         several words"
     )]
     TooManyWords {
         /// The pattern.
         pattern: String,
-        /// How many words it has.
+        /// Number of words in the pattern.
         words: usize,
-        /// The limit.
+        /// Maximum number of words.
         limit: usize,
     },
-    /// A pattern that its syntax doesn't know.
-    #[error("pattern {pattern:?}: {problem}")]
+    /// A pattern is invalid in its syntax.
+    #[error("invalid pattern {pattern:?}: {problem}")]
     BadPattern {
         /// The pattern.
         pattern: String,
-        /// What is wrong, and what would be right.
+        /// Description of the error and how to fix it.
         problem: &'static str,
     },
-    /// An argument of a binding that can't be.
-    #[error("binding of exchange {exchange:?}, argument {argument:?}: {problem}")]
+    /// A binding argument is invalid.
+    #[error("invalid argument {argument:?} in a binding of exchange {exchange:?}: {problem}")]
     BadArgument {
-        /// The source of the binding.
+        /// Name of the binding's source exchange.
         exchange: String,
-        /// The argument.
+        /// Name of the argument.
         argument: String,
-        /// What is wrong, and what would be right.
+        /// Description of the error and how to fix it.
         problem: &'static str,
     },
-    /// The key of a binding of a consistent-hash exchange is no weight.
+    /// The binding key for a consistent-hash exchange is not a valid weight.
     #[error(
-        "binding of consistent-hash exchange {exchange:?}: its routing key is the weight, a whole \
-         number from 1 to {WEIGHT_MAX}, and not {key:?}"
+        "invalid binding key {key:?} for consistent-hash exchange {exchange:?}: the key is the \
+         weight and must be an integer from 1 to {WEIGHT_MAX}"
     )]
     BadWeight {
-        /// The source of the binding.
+        /// Name of the binding's source exchange.
         exchange: String,
-        /// The routing key.
+        /// The invalid binding key.
         key: String,
     },
-    /// The table, or a binding, is full.
-    #[error("{what}: at most {limit} are allowed: {advice}")]
+    /// The limit on exchanges, bindings or arguments of one binding is exceeded.
+    #[error("{what}: the limit is {limit}; {advice}")]
     TooMany {
-        /// Of what, and where.
+        /// Description of the operation or object that exceeds the limit.
         what: String,
-        /// The limit.
+        /// The maximum count.
         limit: usize,
-        /// What to do.
+        /// The suggested remedy.
         advice: &'static str,
     },
 }
 
-/// How a text begins, for an error about its length.
+/// Number of leading characters that a length error quotes.
 const START_LETTERS: usize = 24;
 
 impl Error {
-    /// Refuses what is longer than its limit.
+    /// Fails with [`Error::TooLong`] if `text` is longer than `limit` bytes.
     pub(crate) fn check_length(what: &'static str, text: &str, limit: usize) -> Result<(), Self> {
         if text.len() <= limit {
             return Ok(());

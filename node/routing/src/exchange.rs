@@ -1,4 +1,4 @@
-//! An exchange: what was declared, and the index of its bindings.
+//! Exchanges: their declared properties and the index of their bindings.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,33 +19,33 @@ use crate::routed::Scratch;
 use crate::sinks::{Sink, Sinks};
 use crate::trie::Trie;
 
-/// How an exchange chooses among its bindings.
+/// The exchange type, which determines the bindings that a message follows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Kind {
-    /// Those whose key is the message's routing key.
+    /// Routes to bindings whose key equals the message's routing key.
     Direct,
-    /// Those whose pattern matches the message's routing key.
+    /// Routes to bindings whose pattern matches the message's routing key.
     Topic,
-    /// All of them.
+    /// Routes to all bindings.
     Fanout,
-    /// Those whose arguments match the message's headers.
+    /// Routes to bindings whose arguments match the message's headers.
     Headers,
-    /// One destination, always the same for the same value as long as the destinations are the
-    /// same; each has a share in proportion to its weight. The share is the more exact the larger
-    /// the weights are: with weights of 1 it may be off by a quarter, with weights of 10 by a
-    /// twelfth. A destination that is bound more than once has the largest of its weights.
+    /// Routes to one destination by consistent hashing: equal values go to the same destination
+    /// while the set of destinations is unchanged. Each destination receives a share proportional
+    /// to its weight. Larger weights are more accurate: a share may deviate by a quarter with
+    /// weights of 1, and by a twelfth with weights of 10. A destination that is bound more than
+    /// once uses its largest weight.
     ///
-    /// A destination has 16 points on the ring for each unit of its weight, of 27 bytes each.
-    /// Adding or removing one takes time in proportion: for a weight of 1000 about two
-    /// milliseconds.
+    /// Each unit of weight adds 16 points of 27 bytes to the hash ring. The time to add or remove a
+    /// destination is proportional to its weight: about 2 ms for a weight of 1000.
     ConsistentHash {
-        /// The header whose value counts; a message without it has an empty one. `None` is the
-        /// routing key.
+        /// The header to hash, or `None` to hash the routing key. A missing header is treated as
+        /// empty.
         header: Option<Box<str>>,
     },
-    /// One of them, by the number of [`Routed::draw`](crate::Routed::draw).
+    /// Routes to one binding, selected by the seed set with [`Routed::draw`](crate::Routed::draw).
     Random,
-    /// One of them: the hash of the routing key, modulo their number.
+    /// Routes to one binding: the hash of the routing key modulo the number of bindings.
     ModulusHash,
 }
 
@@ -66,27 +66,27 @@ impl fmt::Display for Kind {
     }
 }
 
-/// What an exchange is declared to be.
+/// The declared properties of an exchange.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Declaration {
-    /// How it chooses.
+    /// The exchange type.
     pub kind: Kind,
-    /// Whether clients may not publish to it. The table only keeps this: whoever takes a message
-    /// from a client looks at it.
+    /// Whether clients are forbidden to publish to the exchange. The routing table only stores this
+    /// flag; the caller enforces it.
     pub internal: bool,
-    /// The exchange that gets a message for which no binding was chosen. It need not be there: a
-    /// message for it is then not routed. The default exchange can't be one.
+    /// The alternate exchange, which receives messages that match no binding. If it does not exist,
+    /// those messages are unroutable. It cannot be the default exchange.
     pub alternate: Option<Box<str>>,
 }
 
 impl Declaration {
-    /// An exchange that isn't internal and has no alternate.
+    /// Creates a declaration that is not internal and has no alternate exchange.
     #[must_use]
     pub fn new(kind: Kind) -> Self {
         Self { kind, internal: false, alternate: None }
     }
 
-    /// The same with this alternate exchange.
+    /// Sets the alternate exchange.
     #[must_use]
     pub fn with_alternate(mut self, name: &str) -> Self {
         self.alternate = Some(name.into());
@@ -96,12 +96,12 @@ impl Declaration {
     pub(crate) fn check(&self) -> Result<(), Error> {
         check_alternate(self.alternate.as_deref())?;
         if let Kind::ConsistentHash { header: Some(header) } = &self.kind {
-            Error::check_length("name of the header to hash", header, ARGUMENT_NAME_BYTES_MAX)?;
+            Error::check_length("hash header name", header, ARGUMENT_NAME_BYTES_MAX)?;
         }
         Ok(())
     }
 
-    /// Refuses another declaration of the same exchange.
+    /// Fails if a redeclaration of the exchange has different properties.
     pub(crate) fn check_same(&self, name: &str, wanted: &Self) -> Result<(), Error> {
         let differs = |field, current, wanted| {
             Err(Error::Inequivalent { name: name.to_owned(), field, current, wanted })
@@ -126,23 +126,23 @@ pub(crate) fn check_alternate(name: Option<&str>) -> Result<(), Error> {
         return Err(Error::DefaultExchange);
     }
     let name = name.unwrap_or_default();
-    Error::check_length("name of alternate exchange", name, NAME_BYTES_MAX)
+    Error::check_length("alternate exchange name", name, NAME_BYTES_MAX)
 }
 
-/// An exchange, as a table keeps it.
+/// An exchange as stored in the routing table.
 #[derive(Debug, Clone)]
 pub(crate) struct Exchange {
     pub(crate) declaration: Declaration,
-    /// Its number as a destination.
+    /// The exchange's target ID, used by bindings that point to it.
     pub(crate) target: u32,
-    /// The bindings whose source it is.
+    /// IDs of the bindings that have this exchange as their source.
     pub(crate) outgoing: Vec<u32>,
-    /// The gates in front of it, by their numbers as destinations.
+    /// Target IDs of the gates (conditional bindings) that point to this exchange.
     pub(crate) gates: BTreeSet<u32>,
     pub(crate) index: Index,
 }
 
-/// The bindings of an exchange, ready to be chosen from.
+/// The lookup structure for the bindings of one exchange, specific to the exchange type.
 #[derive(Debug, Clone)]
 pub(crate) enum Index {
     Direct(HashMap<Box<str>, Sinks, FixedState>),
@@ -154,7 +154,7 @@ pub(crate) enum Index {
     ModulusHash(Choice),
 }
 
-/// A binding that has been checked against the kind of its source.
+/// A binding's match rule, validated against the type of its source exchange.
 #[derive(Debug)]
 pub(crate) enum Plan<'a> {
     Key(&'a str),
@@ -164,7 +164,7 @@ pub(crate) enum Plan<'a> {
     Weight(u16),
 }
 
-/// The weight that a key of a binding is.
+/// Parses a binding key as a consistent-hash weight.
 fn weight(key: &str) -> Option<u16> {
     let is_number = key.bytes().all(|byte| byte.is_ascii_digit());
     let weight = key.parse().ok().filter(|_| is_number)?;
@@ -186,7 +186,7 @@ impl Index {
         }
     }
 
-    /// Checks a binding whose source this is the index of.
+    /// Validates `binding` for this exchange type and returns its match rule.
     pub(crate) fn plan<'a>(
         &self,
         binding: &Binding<'a>,
@@ -205,7 +205,8 @@ impl Index {
         }
     }
 
-    /// Adds a binding; `identity` is that of its destination on rings.
+    /// Adds a binding and returns its location. `identity` is the stable hash of its destination,
+    /// which is the same on every node.
     pub(crate) fn insert(&mut self, plan: &Plan<'_>, sink: Sink, identity: u64) -> Place {
         match (self, plan) {
             (Self::Direct(keys), Plan::Key(key)) => {
@@ -229,16 +230,18 @@ impl Index {
                 choice.insert(sink.target, identity);
                 Place::default()
             }
-            (index, plan) => unreachable!("{plan:?} was made by another index than {index:?}"),
+            (index, plan) => unreachable!("{plan:?} does not match the type of index {index:?}"),
         }
     }
 
-    /// Removes a binding, and answers the number of the one that took its position, if any did.
+    /// Removes a binding. Returns the ID of the binding that was moved into its position, if any.
     pub(crate) fn remove(&mut self, id: u32, record: &Record) -> Option<u32> {
         let Place { part, position } = record.place;
         match self {
             Self::Direct(keys) => {
-                let sinks = keys.get_mut(&*record.key).expect("a bound key has its place");
+                let sinks = keys
+                    .get_mut(&*record.key)
+                    .expect("the key of an existing binding is in the index");
                 let moved = sinks.remove(position, id);
                 if sinks.is_empty() {
                     keys.remove(&*record.key);
@@ -254,13 +257,13 @@ impl Index {
             Self::Headers(index) => index.remove(part, position, id),
             Self::ConsistentHash(ring, _) => {
                 let weight = weight(&record.key);
-                ring.remove(record.target, weight.expect("it was checked when it was bound"));
+                ring.remove(record.target, weight.expect("the weight was validated on bind"));
                 None
             }
         }
     }
 
-    /// Calls `found` with the numbers of the destinations of all bindings that are chosen.
+    /// Calls `found` with the target ID of every matching binding.
     pub(crate) fn route<H: Headers + ?Sized>(
         &self,
         keys: &[&str],
@@ -279,7 +282,8 @@ impl Index {
             Self::Fanout(sinks) => all(sinks.as_slice()),
             Self::Headers(index) => index.route(headers, &mut scratch.present, all),
             Self::Random(choice) => {
-                // Mixed anew, or a second random exchange would repeat the choice of the first.
+                // Rehashes the seed, so that a second random exchange does not repeat the selection
+                // of the first.
                 scratch.draw = xxh64(&scratch.draw.to_le_bytes(), 0);
                 choice.route(scratch.draw).into_iter().for_each(found);
             }

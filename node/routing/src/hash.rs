@@ -1,5 +1,5 @@
-//! The hash function of consistent-hash exchanges: XXH64, which is the same on every machine and in
-//! every release. Tests freeze it: another function would move keys between queues.
+//! XXH64, the hash function of consistent-hash exchanges. Its output must be identical on every
+//! machine and in every release, or keys would move between queues. Tests pin the output.
 //!
 //! Specification: <https://github.com/Cyan4973/xxHash/blob/dev/doc/xxhash_spec.md>.
 
@@ -9,7 +9,7 @@ const PRIME_3: u64 = 0x1656_67B1_9E37_79F9;
 const PRIME_4: u64 = 0x85EB_CA77_C2B2_AE63;
 const PRIME_5: u64 = 0x27D4_EB2F_1656_67C5;
 
-/// The XXH64 of some bytes with a seed.
+/// Returns the XXH64 hash of `bytes` with `seed`.
 pub(crate) fn xxh64(bytes: &[u8], seed: u64) -> u64 {
     let (stripes, rest) = bytes.as_chunks::<32>();
     let mut hash = if stripes.is_empty() {
@@ -41,7 +41,7 @@ fn round(lane: u64, word: u64) -> u64 {
     lane.wrapping_add(word.wrapping_mul(PRIME_2)).rotate_left(31).wrapping_mul(PRIME_1)
 }
 
-/// Up to 31 bytes that fill no stripe.
+/// Mixes in the last 0 to 31 bytes, which do not fill a 32-byte stripe.
 fn tail(mut hash: u64, rest: &[u8]) -> u64 {
     let (words, rest) = rest.as_chunks::<8>();
     for word in words {
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn it_is_xxh64() {
-        // From the reference implementation.
+        // Test vectors from the reference implementation.
         assert_eq!(xxh64(b"", 0), 0xEF46_DB37_51D8_E999);
         assert_eq!(xxh64(b"a", 0), 0xD24E_C4F1_A98C_6E5B);
         assert_eq!(xxh64(b"abc", 0), 0x44BC_2CF5_AD77_0999);

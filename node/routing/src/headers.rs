@@ -1,10 +1,10 @@
-//! All bindings of one headers exchange, indexed by what they ask for.
+//! The index of a headers exchange: its bindings, keyed by the headers they require.
 //!
-//! Each pair of a name and a value (or a name alone) that a binding asks for has a number. One that
-//! asks for any of its pairs is found through each of them. One that asks for all is found through
-//! one of them, that which fewest others asked for at the time, and is then compared with the
-//! numbers of all pairs that the message has. So the work is in proportion to the headers of a
-//! message and the bindings that share a pair with it, not to all bindings.
+//! Each name-value pair (or bare name) that a binding requires is interned and gets an ID. An `any`
+//! binding is listed under each of its pairs. An `all` binding is listed under one pair, the least
+//! used at insertion, and is then checked against the IDs of all pairs in the message. The cost of
+//! routing therefore depends on the message's headers and on the bindings that share a pair with
+//! it, not on the total number of bindings.
 
 use std::hash::BuildHasher;
 
@@ -15,11 +15,10 @@ use crate::arguments::{Argument, Demand, How};
 use crate::sinks::{Sink, Sinks};
 use crate::slab::Slab;
 
-/// The headers of a message, as a headers exchange looks at them.
+/// The headers of a message, as read by a headers exchange.
 ///
-/// Values are compared byte for byte with those of a binding's arguments; a protocol whose values
-/// have types puts a tag in front of both. A name may come more than once, and then has each of its
-/// values.
+/// Values are compared byte for byte with binding arguments; a protocol with typed values must
+/// prefix both with a type tag. If a name occurs more than once, each of its values can match.
 pub trait Headers {
     /// Calls `visit` with the name and the value of every header.
     fn each(&self, visit: &mut dyn FnMut(&str, &[u8]));
@@ -39,7 +38,7 @@ impl<N: AsRef<str>, V: AsRef<[u8]>, const COUNT: usize> Headers for [(N, V); COU
     }
 }
 
-/// Headers of a message that has none.
+/// An empty set of headers.
 impl Headers for () {
     fn each(&self, _visit: &mut dyn FnMut(&str, &[u8])) {}
 }
@@ -48,11 +47,11 @@ impl Headers for () {
 struct Pair {
     name: Box<str>,
     value: Option<Box<[u8]>>,
-    /// How many bindings ask for it.
+    /// Number of bindings that require this pair.
     uses: u32,
-    /// Those of them that ask for all of their pairs and are found through this one.
+    /// The `x-match: all` bindings that are listed under this pair.
     all: Sinks,
-    /// Those that ask for any.
+    /// The `x-match: any` bindings that include this pair.
     any: Sinks,
 }
 
@@ -65,13 +64,15 @@ impl Pair {
 #[derive(Debug, Clone)]
 struct Asker {
     how: How,
-    /// In order, with the position there: in `any` of each; in `all` of one, `through`.
+    /// The required pair IDs, sorted, each with this binding's position in that pair's sink list.
+    /// In mode `all`, only the position for the anchor pair is set.
     pairs: Box<[(u32, u32)]>,
-    /// Which of the pairs leads to one that asks for all; none if it asks for nothing.
+    /// The pair under which an `all` binding is listed. `None` for `any` bindings and for bindings
+    /// without pairs.
     through: Option<u32>,
 }
 
-/// What matching needs besides the index, kept from message to message.
+/// Scratch buffer for the pair IDs found in a message, reused between messages.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Present {
     pairs: Vec<u32>,
@@ -82,7 +83,7 @@ pub(crate) struct HeaderIndex {
     pairs: Slab<Pair>,
     numbers: HashTable<u32>,
     askers: Slab<Asker>,
-    /// Bindings that ask for nothing, all of it: every message will do.
+    /// The `all` bindings without pairs, which match every message.
     always: Sinks,
     hasher: FixedState,
 }
@@ -93,9 +94,8 @@ impl HeaderIndex {
         Self { pairs, numbers: HashTable::new(), askers, always: Sinks::Empty, hasher }
     }
 
-    /// Adds a binding that leads to `target`, and answers its number and, where it asks for
-    /// nothing, its position. Sinks belong to the numbers given here, not to bindings, but for
-    /// those in `always`, which belong to `owner`.
+    /// Adds a binding. Returns its matcher ID and, if it is stored in `always`, its position there.
+    /// Sinks in `always` are owned by the binding ID; all other sinks by the matcher ID.
     pub(crate) fn insert(&mut self, demand: &Demand<'_>, sink: Sink) -> (u32, u32) {
         let mut pairs: Vec<u32> = demand.pairs.iter().map(|pair| self.take(*pair)).collect();
         pairs.sort_unstable();
@@ -128,8 +128,8 @@ impl HeaderIndex {
         (owner, position)
     }
 
-    /// Removes the binding with a number, and answers the owner of the sink that took its place in
-    /// `always`, if any did.
+    /// Removes the binding with the given matcher ID. Returns the owner of the sink that was moved
+    /// into its position in `always`, if any.
     pub(crate) fn remove(&mut self, number: u32, position: u32, owner: u32) -> Option<u32> {
         let asker = self.askers.remove(number);
         let mut moved = None;
@@ -145,14 +145,14 @@ impl HeaderIndex {
             if let Some(other) = sinks.and_then(|sinks| sinks.remove(*at, number)) {
                 let pairs = &mut self.askers.get_mut(other).pairs;
                 let index = pairs.binary_search_by_key(pair, |(pair, _)| *pair);
-                pairs[index.expect("it was found through this pair")].1 = *at;
+                pairs[index.expect("a binding listed under a pair requires that pair")].1 = *at;
             }
             self.give_back(*pair);
         }
         moved
     }
 
-    /// Calls `found` with the sinks of each binding that has what it asks for.
+    /// Calls `found` with the sinks of every binding that matches `headers`.
     pub(crate) fn route<H: Headers + ?Sized>(
         &self,
         headers: &H,
@@ -192,7 +192,7 @@ impl HeaderIndex {
         self.numbers.find(hash, |id| self.pairs.get(*id).is(pair)).copied()
     }
 
-    /// The number of a pair, which one more binding asks for from now on.
+    /// Interns a pair, increments its reference count and returns its ID.
     fn take(&mut self, pair: Argument<'_>) -> u32 {
         if let Some(id) = self.find(pair) {
             self.pairs.get_mut(id).uses += 1;
@@ -215,14 +215,14 @@ impl HeaderIndex {
         if pair.uses > 0 {
             return;
         }
-        assert!(pair.all.is_empty() && pair.any.is_empty(), "nobody asks for this pair");
+        assert!(pair.all.is_empty() && pair.any.is_empty(), "an unused pair must have no bindings");
         let hash = self.hasher.hash_one((&*pair.name, pair.value.as_deref()));
         let entry = self.numbers.find_entry(hash, |other| *other == id);
-        entry.expect("every pair is in the table of numbers").remove();
+        entry.expect("every pair is in the ID table").remove();
         self.pairs.remove(id);
     }
 
-    /// Pairs, their numbers, and bindings.
+    /// Returns the numbers of pairs, ID table entries and bindings.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize, usize) {
         (self.pairs.len(), self.numbers.len(), self.askers.len())

@@ -1,23 +1,23 @@
-//! Routing: which queues a message goes to, by the exchange that it was published to, its routing
-//! key and its headers.
+//! Message routing: finds the destination queues of a message from its exchange, routing key and
+//! headers.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`table`](Table) | exchanges and bindings by name, and the way of a message through them |
-//! | [`exchange`](Declaration) | what an exchange is, and its index: a hash table, a trie, a ring |
-//! | [`binding`](Binding) | what leads from an exchange to a queue or to another exchange |
-//! | [`pattern`](Pattern) | one topic pattern, in the syntax of AMQP or of NATS |
-//! | `trie`, `words` | all patterns of an exchange, matched at once |
-//! | [`headers`](Headers), `arguments` | what bindings ask of headers, and who asks for what |
-//! | `ring`, `hash` | consistent hashing; the hash function is frozen |
-//! | `choice` | one destination of many, by a number |
-//! | [`routed`](Routed) | the queues of one message, and memory that is used again |
-//! | [`limits`] | how large things may be |
-//! | `slab`, `sinks`, `marks` | small numbers instead of names |
+//! | [`table`](Table) | the routing table: exchanges, bindings and their traversal |
+//! | [`exchange`](Declaration) | exchange properties and indexes (hash table, trie, ring) |
+//! | [`binding`](Binding) | bindings from an exchange to a queue or another exchange |
+//! | [`pattern`](Pattern) | a single topic pattern, in AMQP or NATS syntax |
+//! | `trie`, `words` | matching all patterns of a topic exchange at once |
+//! | [`headers`](Headers), `arguments` | binding arguments and the index of headers exchanges |
+//! | `ring`, `hash` | consistent hashing; the hash function must never change |
+//! | `selector` | destination selection for random and modulus-hash exchanges |
+//! | [`output`](Routed) | the destination queues of a message, and reusable buffers |
+//! | [`limits`] | size and count limits |
+//! | `slab`, `sinks`, `visited` | containers for small integer IDs |
 //!
-//! A table is compiled on every node from what is committed elsewhere, and is changed as that
-//! changes. Sans-io: there is no clock, no task and no randomness here, nothing is stored, and
-//! whether a queue exists is not known. The default exchange `""` is not in a table; see [`Table`].
+//! Every node builds its own routing table from committed state and updates it incrementally. The
+//! crate is sans-io: it uses no clock, tasks, randomness or storage, and does not track which
+//! queues exist. The default exchange `""` is not part of the table; see [`Table`].
 //!
 //! Semantics: AMQP 0-9-1 with RabbitMQ's extensions (exchange-to-exchange bindings, alternate
 //! exchanges, `x-match` with `-with-x`, consistent-hash exchanges). Bindings may form loops:

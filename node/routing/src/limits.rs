@@ -1,29 +1,29 @@
-//! How large things may be. All of them are checked before anything changes.
+//! Size and count limits of the routing table. All are checked before the table is modified.
 
-/// The longest name of an exchange, in bytes: it has room for that of a virtual host.
+/// Maximum length of an exchange name in bytes, including its virtual host prefix.
 pub const NAME_BYTES_MAX: usize = 1_024;
 
-/// The longest routing key and the longest pattern, in bytes (AMQP 0-9-1: a short string).
+/// Maximum length of a routing key or pattern, in bytes (an AMQP 0-9-1 short string).
 pub const KEY_BYTES_MAX: usize = 255;
 
-/// The most words of a pattern. A routing key has no such limit: its bytes bound its words.
+/// Maximum number of words in a pattern. Routing keys are limited only by their length.
 pub const PATTERN_WORDS_MAX: usize = 128;
 
-/// The most arguments of one binding.
+/// Maximum number of arguments of one binding.
 pub const ARGUMENTS_MAX: usize = 64;
 
-/// The longest name of an argument, in bytes (AMQP 0-9-1: a short string).
+/// Maximum length of an argument name, in bytes (an AMQP 0-9-1 short string).
 pub const ARGUMENT_NAME_BYTES_MAX: usize = 255;
 
-/// The longest value of an argument, in bytes.
+/// Maximum length of an argument value, in bytes.
 pub const ARGUMENT_VALUE_BYTES_MAX: usize = 4096;
 
-/// The largest weight of a binding of a consistent-hash exchange; the smallest is 1.
+/// Maximum weight of a binding of a consistent-hash exchange. The minimum is 1.
 pub const WEIGHT_MAX: u16 = 1000;
 
-/// The most exchanges of one table.
+/// Maximum number of exchanges in one routing table.
 pub const EXCHANGES_MAX: usize = 1 << 20;
 
-/// The most bindings of one table. With [`PATTERN_WORDS_MAX`] and [`ARGUMENTS_MAX`] it keeps every
-/// internal number within 32 bits.
+/// Maximum number of bindings in one routing table. Together with [`PATTERN_WORDS_MAX`] and
+/// [`ARGUMENTS_MAX`], it keeps all internal IDs within 32 bits.
 pub const BINDINGS_MAX: usize = 1 << 24;

@@ -1,19 +1,20 @@
-//! A set of small numbers that is emptied at once: what was seen while one message is routed.
+//! A set of small integer IDs that is cleared in constant time. It tracks the targets or trie nodes
+//! visited while one message is routed.
 
-/// Marks on the numbers from at least 0.
+/// A set of IDs, stored as an array indexed by ID.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Marks {
-    /// The round in which a number was last marked.
+    /// For each ID, the round in which it was last marked. Clearing the set starts a new round.
     rounds: Vec<u32>,
     round: u32,
 }
 
 impl Marks {
-    /// Takes all marks away and makes room for numbers below `bound`.
+    /// Clears the set and grows it to hold IDs below `bound`.
     pub(crate) fn clear(&mut self, bound: usize) {
         self.round = self.round.wrapping_add(1);
         if self.round == 0 {
-            // After 2^32 rounds old marks would look new.
+            // The round counter wrapped around, so stale entries could match it again.
             self.rounds.fill(0);
             self.round = 1;
         }
@@ -22,12 +23,12 @@ impl Marks {
         }
     }
 
-    /// Whether a number is marked.
+    /// Whether the ID is in the set.
     pub(crate) fn is_marked(&self, number: u32) -> bool {
         self.rounds[number as usize] == self.round
     }
 
-    /// Marks a number; false if it was marked already.
+    /// Adds an ID to the set. Returns false if it was already present.
     pub(crate) fn mark(&mut self, number: u32) -> bool {
         let round = &mut self.rounds[number as usize];
         let is_new = *round != self.round;
@@ -51,7 +52,7 @@ mod tests {
         marks.round = u32::MAX;
         marks.rounds[0] = 1;
         marks.clear(3);
-        assert!(marks.mark(0), "a mark of 2^32 rounds ago");
+        assert!(marks.mark(0), "an entry from 2^32 rounds ago must be cleared");
         assert!(marks.mark(2));
     }
 }

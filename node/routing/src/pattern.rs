@@ -1,19 +1,19 @@
-//! One topic pattern: compiled, and matched alone. Many at once are the [trie](crate::trie)'s
-//! business.
+//! Compiles and matches a single topic pattern. The [trie](crate::trie) matches many patterns at
+//! once.
 
 use crate::Error;
 use crate::limits::{KEY_BYTES_MAX, PATTERN_WORDS_MAX};
 
-/// How a pattern is written. In both syntaxes a pattern and a routing key are words with dots
-/// between them, and `*` stands for exactly one word.
+/// The syntax of a topic pattern. In both syntaxes, patterns and routing keys are dot-separated
+/// words, and `*` matches exactly one word.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum Syntax {
-    /// AMQP: `#` stands for zero or more words, anywhere, as often as one likes; `>` is a word like
-    /// any other. Words may be empty; the empty pattern matches the empty key.
+    /// AMQP: `#` matches zero or more words and may appear anywhere, any number of times; `>` is a
+    /// literal word. Words may be empty, and the empty pattern matches the empty key.
     #[default]
     Amqp,
-    /// NATS: `>` stands for one or more words, and only as the last one; `#` is a word like any
-    /// other. No word may be empty.
+    /// NATS: `>` matches one or more words and must be the last word; `#` is a literal word. Words
+    /// must not be empty.
     Nats,
 }
 
@@ -28,7 +28,7 @@ pub(crate) enum Token {
     Any,
 }
 
-/// A compiled topic pattern, for a subscription that filters by itself.
+/// A compiled topic pattern, for matching keys without a routing table, as subscriptions do.
 ///
 /// ```
 /// use kontiki_routing::{Pattern, Syntax};
@@ -49,8 +49,8 @@ impl Pattern {
     ///
     /// # Errors
     /// [`Error::TooLong`] above [`KEY_BYTES_MAX`] bytes, [`Error::TooManyWords`] above
-    /// [`PATTERN_WORDS_MAX`] words, and [`Error::BadPattern`] where [`Syntax::Nats`] has a `>` that
-    /// is not the last word, or an empty word.
+    /// [`PATTERN_WORDS_MAX`] words, and [`Error::BadPattern`] if a [`Syntax::Nats`] pattern has an
+    /// empty word or a `>` that is not the last word.
     pub fn compile(pattern: &str, syntax: Syntax) -> Result<Self, Error> {
         Error::check_length("pattern", pattern, KEY_BYTES_MAX)?;
         let count = words(pattern).count();
@@ -71,7 +71,9 @@ impl Pattern {
                     tokens.extend([Token::One, Token::Any]);
                 }
                 (">", Syntax::Nats) => {
-                    return Err(bad("`>` may only be the last word; `*` stands for one elsewhere"));
+                    return Err(bad(
+                        "`>` must be the last word; use `*` to match one word elsewhere",
+                    ));
                 }
                 ("", Syntax::Nats) => return Err(bad(EMPTY_WORD)),
                 (word, _) => tokens.push(Token::Word(word.into())),
@@ -80,14 +82,15 @@ impl Pattern {
         Ok(Self { tokens: tokens.into() })
     }
 
-    /// Whether a routing key matches. It takes time in proportion to the words of the key times
-    /// those of the pattern, and no memory, whatever the pattern. Keys of any length are matched.
+    /// Returns whether the routing key matches. Takes O(key words × pattern words) time for any
+    /// pattern, does not allocate, and accepts keys of any length.
     #[must_use]
     pub fn matches(&self, key: &str) -> bool {
         let mut tokens = &self.tokens[..];
         let mut rest = words(key);
-        // The last `#`, and the key from where it has to take one more word. Going back to an
-        // earlier one can't help: the last one may take all that an earlier one could.
+        // Backtracking point: the tokens after the last `#`, and the key position where that `#`
+        // consumes its next word. Backtracking to an earlier `#` is never needed, because the last
+        // one can consume any words that an earlier one could.
         let mut resume = None;
         loop {
             let mut ahead = rest.clone();
@@ -121,10 +124,10 @@ impl Pattern {
     }
 }
 
-const EMPTY_WORD: &str = "a word is empty; remove the dot beside it, or let `*` stand for a word";
+const EMPTY_WORD: &str = "empty word; remove the extra dot, or use `*` to match any word";
 
-/// The words of a pattern or key. The empty one has none; `a.` has two, of which the second is
-/// empty (as RabbitMQ has it).
+/// Splits a pattern or key into words. As in RabbitMQ, the empty string has no words, and `a.` has
+/// two, the second of them empty.
 pub(crate) fn words(key: &str) -> impl Iterator<Item = &str> + Clone {
     let most = if key.is_empty() { 0 } else { usize::MAX };
     key.split('.').take(most)

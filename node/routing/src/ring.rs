@@ -1,6 +1,6 @@
-//! The ring of one consistent-hash exchange: every destination has points on it, and a key belongs
-//! to the first point at or after its hash. Another destination takes its points' shares, and
-//! nothing else moves.
+//! The hash ring of a consistent-hash exchange. Each destination has points on the ring, and a key
+//! belongs to the first point at or after its hash. Adding a destination moves only the keys that
+//! its own points take over.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,16 @@ use hashbrown::HashMap;
 
 use crate::hash::xxh64;
 
-/// Points for each unit of weight. More would be more even, and larger: with `n` points a share is
-/// off by about one part in the root of `n`.
+/// Ring points per unit of weight. More points distribute keys more evenly but use more memory:
+/// with `n` points, a destination's share deviates by about `1 / sqrt(n)`.
 pub(crate) const POINTS_PER_WEIGHT: u64 = 16;
 
 #[derive(Debug, Clone)]
 struct Member {
-    /// What its points are computed from: the same on every node and in every release.
+    /// Stable hash of the destination, from which its points are computed. It is the same on every
+    /// node and in every release.
     identity: u64,
-    /// Of all its bindings; the largest counts.
+    /// The weights of all bindings to this destination. The largest one applies.
     weights: Vec<u16>,
 }
 
@@ -33,8 +34,8 @@ impl Member {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Ring {
-    /// Points with the number of their destination. Where two destinations have the same point, in
-    /// 2^64 chances, the number decides.
+    /// Each point's hash and target ID. If two destinations have the same point (a chance of 1 in
+    /// 2^64), the lower ID wins.
     points: BTreeSet<(u64, u32)>,
     members: HashMap<u32, Member, FixedState>,
 }
@@ -44,11 +45,11 @@ impl Ring {
         Self { points: BTreeSet::new(), members: HashMap::with_hasher(hasher) }
     }
 
-    /// Adds a binding of a destination.
+    /// Adds a binding to `target` with the given weight.
     pub(crate) fn insert(&mut self, target: u32, identity: u64, weight: u16) {
         let member = self.members.entry(target);
         let member = member.or_insert_with(|| Member { identity, weights: Vec::new() });
-        assert_eq!(member.identity, identity, "a destination keeps its identity");
+        assert_eq!(member.identity, identity, "the identity of a destination must not change");
         let before = member.points();
         member.weights.push(weight);
         for index in before..member.points() {
@@ -56,12 +57,12 @@ impl Ring {
         }
     }
 
-    /// Removes a binding of a destination.
+    /// Removes a binding to `target` with the given weight.
     pub(crate) fn remove(&mut self, target: u32, weight: u16) {
-        let member = self.members.get_mut(&target).expect("it was inserted");
+        let member = self.members.get_mut(&target).expect("the target was inserted before");
         let before = member.points();
         let at = member.weights.iter().position(|other| *other == weight);
-        member.weights.swap_remove(at.expect("it was inserted with this weight"));
+        member.weights.swap_remove(at.expect("the target was inserted with this weight"));
         for index in member.points()..before {
             self.points.remove(&(member.point(index), target));
         }
@@ -70,28 +71,29 @@ impl Ring {
         }
     }
 
-    /// The destination that a key or a header's value belongs to.
+    /// Returns the target ID that owns `value`, which is a routing key or a header value.
     pub(crate) fn route(&self, value: &[u8]) -> Option<u32> {
         let hash = xxh64(value, 0);
         let next = self.points.range((hash, 0)..).next();
         next.or_else(|| self.points.first()).map(|(_, target)| *target)
     }
 
-    /// Points and members.
+    /// Returns the numbers of points and members.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize) {
         (self.points.len(), self.members.len())
     }
 }
 
-/// The identity of a queue on every ring.
+/// Returns the stable hash that determines a queue's points on any ring.
 pub(crate) fn queue_identity(queue: u64) -> u64 {
     let mut bytes = [b'q'; 9];
     bytes[1..].copy_from_slice(&queue.to_le_bytes());
     xxh64(&bytes, 0)
 }
 
-/// The identity of a gate in front of an exchange on every ring.
+/// Returns the stable hash that determines the ring points of a gate (a conditional binding) to
+/// `exchange`.
 pub(crate) fn gate_identity(gate: u64, exchange: &str) -> u64 {
     let mut bytes = vec![b'g'];
     bytes.extend_from_slice(&gate.to_le_bytes());
@@ -99,7 +101,7 @@ pub(crate) fn gate_identity(gate: u64, exchange: &str) -> u64 {
     xxh64(&bytes, 0)
 }
 
-/// The identity of an exchange on every ring.
+/// Returns the stable hash that determines an exchange's points on any ring.
 pub(crate) fn exchange_identity(name: &str) -> u64 {
     let mut bytes = vec![b'e'];
     bytes.extend_from_slice(name.as_bytes());

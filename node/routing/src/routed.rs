@@ -1,16 +1,15 @@
-//! Where a message goes, and the memory that finding out needs.
+//! The result of routing a message, and the buffers that routing reuses.
 
 use crate::binding::QueueId;
 use crate::headers::Present;
 use crate::marks::Marks;
 use crate::trie::Walk;
 
-/// The queues of one message. It is kept and used for the next message: after the first few,
-/// routing allocates nothing. It grows with the table (4 bytes for each queue and exchange, and 4
-/// for each word of the patterns of the largest topic exchange), so keep one for each thread rather
-/// than for each client.
+/// The destination queues of one message. Reuse it for the next message: after warm-up, routing
+/// does not allocate. It grows with the table (4 bytes per queue and exchange, and 4 per pattern
+/// word of the largest topic exchange), so keep one per thread rather than one per client.
 ///
-/// It may be used with any table.
+/// One instance can be used with different routing tables.
 #[derive(Debug, Clone, Default)]
 pub struct Routed {
     pub(crate) reached: Reached,
@@ -18,48 +17,49 @@ pub struct Routed {
 }
 
 impl Routed {
-    /// Without queues.
+    /// Creates an empty result.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Sets the number by which random exchanges choose for the next message. A counter will do.
+    /// Sets the seed with which random exchanges select a destination for the next message. A
+    /// counter is sufficient.
     pub fn draw(&mut self, number: u64) {
         self.scratch.draw = number;
     }
 
-    /// The queues that the last message goes to, each once, in no particular order. After an error
-    /// there are none.
+    /// Returns the destination queues of the last routed message, without duplicates and in no
+    /// particular order. Empty after an error.
     #[must_use]
     pub fn queues(&self) -> &[QueueId] {
         &self.reached.queues
     }
 
-    /// Whether the last message goes anywhere. One that went through an alternate exchange was
-    /// routed like any other.
+    /// Whether the last message was routed to at least one queue, including through an alternate
+    /// exchange.
     #[must_use]
     pub fn is_routed(&self) -> bool {
         !self.reached.queues.is_empty()
     }
 }
 
-/// What was reached so far.
+/// The state of the traversal of exchanges for one message.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reached {
-    /// Destinations, by number.
+    /// Target IDs visited so far.
     pub(crate) seen: Marks,
     pub(crate) queues: Vec<QueueId>,
-    /// Exchanges that were reached and not yet looked into, by number.
+    /// IDs of exchanges that were reached but whose bindings are not yet evaluated.
     pub(crate) waiting: Vec<u32>,
 }
 
-/// What the indexes need while they choose.
+/// Scratch buffers that the exchange indexes use while matching.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Scratch {
     pub(crate) walk: Walk,
     pub(crate) present: Present,
-    /// The value of the header that is hashed.
+    /// The value of the header that a consistent-hash exchange hashes.
     pub(crate) value: Vec<u8>,
     pub(crate) draw: u64,
 }

@@ -1,16 +1,16 @@
-//! Where the bindings of one place lead: mostly one, seldom very many.
+//! The destinations of the bindings under one index entry: usually one, rarely many.
 
-/// The end of a binding, as it is found when a message is routed.
+/// The destination of a binding, as stored in an exchange's index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sink {
-    /// The number of the queue or exchange.
+    /// Target ID of the destination queue, exchange or gate.
     pub(crate) target: u32,
-    /// Whose end it is; the index says what it numbers.
+    /// ID of the entry that owns this sink: a binding or, in a headers index, a matcher.
     pub(crate) owner: u32,
 }
 
-/// Sinks by position. Adding and removing one takes constant time, for which each owner remembers
-/// its position. One binding alone, the common case, has no allocation of its own.
+/// A list of sinks. Insertion and removal take constant time because each owner stores its
+/// position. A single sink, the common case, needs no heap allocation.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Sinks {
     #[default]
@@ -32,7 +32,7 @@ impl Sinks {
         matches!(self, Self::Empty)
     }
 
-    /// Adds a sink, and answers its position.
+    /// Appends a sink and returns its position.
     pub(crate) fn push(&mut self, sink: Sink) -> u32 {
         match self {
             Self::Empty => {
@@ -45,17 +45,17 @@ impl Sinks {
             }
             Self::Many(sinks) => {
                 sinks.push(sink);
-                u32::try_from(sinks.len() - 1).expect("BINDINGS_MAX is below 32 bits")
+                u32::try_from(sinks.len() - 1).expect("BINDINGS_MAX fits in 32 bits")
             }
         }
     }
 
-    /// Removes the sink at a position that belongs to `owner`, and answers the owner of the one
-    /// that took this position, if any did.
+    /// Removes the sink of `owner` at `position`. Returns the owner of the sink that was moved into
+    /// that position, if any.
     pub(crate) fn remove(&mut self, position: u32, owner: u32) -> Option<u32> {
         let at = position as usize;
         let there = self.as_slice().get(at).map(|sink| sink.owner);
-        assert_eq!(there, Some(owner), "an owner remembers its position");
+        assert_eq!(there, Some(owner), "the owner's stored position must be current");
         match self {
             Self::Empty | Self::One(_) => {
                 *self = Self::Empty;

@@ -1,5 +1,5 @@
-//! Values with small, stable numbers; a freed number is used again. Not a map: nobody else chooses
-//! the numbers.
+//! Storage that assigns small, stable integer IDs to values and reuses freed IDs. Unlike in a map,
+//! callers do not choose the keys.
 
 /// A [`slab::Slab`] with 32-bit keys that frees its memory when it becomes empty.
 #[derive(Debug, Clone)]
@@ -13,12 +13,12 @@ impl<T> Slab<T> {
         Self { entries: slab::Slab::new(), bound: 0 }
     }
 
-    /// Live values.
+    /// Returns the number of stored values.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// All numbers are below this one.
+    /// Returns an exclusive upper bound of all IDs in use.
     pub(crate) fn bound(&self) -> usize {
         self.bound
     }
@@ -26,13 +26,13 @@ impl<T> Slab<T> {
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         let id = self.entries.insert(value);
         self.bound = self.bound.max(id + 1);
-        u32::try_from(id).expect("the limits keep numbers in 32 bits")
+        u32::try_from(id).expect("the routing limits keep IDs within 32 bits")
     }
 
     pub(crate) fn remove(&mut self, id: u32) -> T {
         let value = self.entries.remove(id as usize);
         if self.entries.is_empty() {
-            // Nothing is left: what was once large need not stay so.
+            // Frees the memory of a slab that has become empty.
             *self = Self::new();
         }
         value

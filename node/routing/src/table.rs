@@ -1,8 +1,8 @@
-//! The table: exchanges by name, bindings by number, and where each of them is kept.
+//! The routing table: exchanges by name, bindings by ID, and the indexes over them.
 //!
-//! A binding is in four places: in the index of its source, in the lists of its source and of its
-//! destination, and in the table of identities. It remembers its positions, so that it comes out of
-//! all of them in constant time.
+//! Each binding is referenced from four structures: its source's index, its source's outgoing list,
+//! its destination's incoming list, and the identity table. A binding stores its positions in them,
+//! so it can be removed in constant time.
 
 mod bind;
 mod route;
@@ -18,20 +18,20 @@ use crate::exchange::{Declaration, Exchange, Index, check_alternate};
 use crate::limits::{EXCHANGES_MAX, NAME_BYTES_MAX};
 use crate::slab::Slab;
 
-/// A queue, exchange or gate that bindings lead to.
+/// A queue, exchange or gate that is the destination of bindings.
 #[derive(Debug, Clone)]
 struct Target {
     node: Node,
-    /// The bindings that lead to it.
+    /// IDs of the bindings that point to this target.
     incoming: Vec<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Node {
     Queue(QueueId),
-    /// By number.
+    /// An exchange, by ID.
     Exchange(u32),
-    /// In front of an exchange.
+    /// A caller-defined condition that guards an exchange.
     Gate {
         gate: GateId,
         exchange: u32,
@@ -40,13 +40,13 @@ enum Node {
 
 /// The exchanges of one virtual host with their bindings, compiled for routing.
 ///
-/// Every change takes time in proportion to what changes (a binding to its words or arguments; see
-/// [`Kind::ConsistentHash`](crate::Kind) for weights), however large the table is; a change that is
-/// refused changes nothing. What a table answers depends on what is declared and bound, and not on
-/// the order in which it came about.
+/// The cost of a change is proportional to its size, not to the size of the table: for a binding,
+/// to its words or arguments (see [`Kind::ConsistentHash`](crate::Kind) for weights). A rejected
+/// change has no effect. Routing results depend only on the current exchanges and bindings, not on
+/// the order in which they were added.
 ///
-/// The default exchange `""`, which leads to every queue by the queue's name, is not in a table:
-/// the caller looks the queue up by the routing key itself.
+/// The default exchange `""`, which routes to each queue by its name, is not part of the table: the
+/// caller looks up the queue by the routing key.
 ///
 /// ```
 /// use kontiki_routing::{Binding, Declaration, Kind, QueueId, Routed, Table};
@@ -66,19 +66,19 @@ pub struct Table {
     exchanges: Slab<Exchange>,
     names: HashMap<Box<str>, u32, FixedState>,
     bindings: Slab<Record>,
-    /// Bindings by everything that makes them what they are.
+    /// Binding IDs, hashed by source, target, syntax, key and arguments.
     identities: HashTable<u32>,
     targets: Slab<Target>,
-    /// The targets that are queues.
+    /// Target ID of each bound queue.
     queues: HashMap<QueueId, u32, FixedState>,
-    /// The targets that are gates, with the exchanges behind them.
+    /// Target ID of each gate, keyed by the gate and the ID of the exchange it guards.
     gates: HashMap<(GateId, u32), u32, FixedState>,
     hasher: FixedState,
 }
 
 impl Table {
-    /// An empty table. `seed` is that of its hash tables: what nobody outside can guess keeps
-    /// clients from choosing names and keys that collide. It has no influence on where messages go.
+    /// Creates an empty table. `seed` seeds its hash tables and should be unpredictable, so that
+    /// clients cannot choose colliding names and keys. It does not affect routing results.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let hasher = FixedState::with_seed(seed);
@@ -94,10 +94,10 @@ impl Table {
         }
     }
 
-    /// Declares an exchange; false if it is there already, just as declared.
+    /// Declares an exchange. Returns false if it already exists with the same properties.
     ///
     /// # Errors
-    /// [`Error::Inequivalent`] if it is there and is another one, [`Error::DefaultExchange`],
+    /// [`Error::Inequivalent`] if it exists with different properties, [`Error::DefaultExchange`],
     /// [`Error::TooLong`] for a name above [`NAME_BYTES_MAX`], and [`Error::TooMany`] above
     /// [`EXCHANGES_MAX`].
     pub fn declare_exchange(
@@ -108,7 +108,7 @@ impl Table {
         if name.is_empty() {
             return Err(Error::DefaultExchange);
         }
-        Error::check_length("name of exchange", name, NAME_BYTES_MAX)?;
+        Error::check_length("exchange name", name, NAME_BYTES_MAX)?;
         declaration.check()?;
         if let Some(id) = self.names.get(name) {
             self.exchanges.get(*id).declaration.check_same(name, &declaration)?;
@@ -116,9 +116,9 @@ impl Table {
         }
         if self.exchanges.len() >= EXCHANGES_MAX {
             return Err(Error::TooMany {
-                what: format!("exchange {name:?} is one too many"),
+                what: format!("too many exchanges to declare {name:?}"),
                 limit: EXCHANGES_MAX,
-                advice: "delete some that are not used",
+                advice: "delete unused exchanges",
             });
         }
         let id = self.exchanges.insert(Exchange {
@@ -134,7 +134,8 @@ impl Table {
         Ok(true)
     }
 
-    /// Changes the alternate exchange of a declared one, as a policy may; false if it was the same.
+    /// Sets the alternate exchange of an existing exchange, for example from a policy. Returns
+    /// false if it is unchanged.
     ///
     /// # Errors
     /// [`Error::UnknownExchange`], [`Error::DefaultExchange`], and [`Error::TooLong`].
@@ -147,7 +148,7 @@ impl Table {
         Ok(changes)
     }
 
-    /// Deletes an exchange with all bindings that lead from it and to it; false if it isn't there.
+    /// Deletes an exchange and all bindings from and to it. Returns false if it does not exist.
     ///
     /// # Errors
     /// [`Error::DefaultExchange`].
@@ -156,7 +157,7 @@ impl Table {
             return Err(Error::DefaultExchange);
         }
         let Some(id) = self.names.get(name).copied() else { return Ok(false) };
-        // The last one first: nothing need be moved within the lists.
+        // Removes from the end, so that no list entries have to move.
         while let Some(binding) = self.exchanges.get(id).outgoing.last() {
             self.remove_binding(*binding);
         }
@@ -166,7 +167,7 @@ impl Table {
         }
         while let Some(gate) = self.exchanges.get(id).gates.first() {
             let last = self.targets.get(*gate).incoming.last();
-            self.remove_binding(*last.expect("a gate goes with the last binding that leads there"));
+            self.remove_binding(*last.expect("a gate is removed with its last incoming binding"));
         }
         self.targets.remove(target);
         self.names.remove(name);
@@ -174,27 +175,27 @@ impl Table {
         Ok(true)
     }
 
-    /// What an exchange was declared to be.
+    /// Returns the declaration of an exchange, or `None` if it does not exist.
     #[must_use]
     pub fn exchange(&self, name: &str) -> Option<&Declaration> {
         let id = self.names.get(name)?;
         Some(&self.exchanges.get(*id).declaration)
     }
 
-    /// How many bindings lead from an exchange: with none it is unused (AMQP's `if-unused`, and
-    /// auto-delete). 0 if it isn't there.
+    /// Returns the number of bindings that have the exchange as their source, or 0 if it does not
+    /// exist. An exchange without any is unused for AMQP's `if-unused` and auto-delete.
     #[must_use]
     pub fn bindings_from(&self, name: &str) -> usize {
         self.names.get(name).map_or(0, |id| self.exchanges.get(*id).outgoing.len())
     }
 
-    /// How many exchanges are declared.
+    /// Returns the number of exchanges.
     #[must_use]
     pub fn exchanges_len(&self) -> usize {
         self.exchanges.len()
     }
 
-    /// How many bindings there are.
+    /// Returns the number of bindings.
     #[must_use]
     pub fn bindings_len(&self) -> usize {
         self.bindings.len()
@@ -207,7 +208,7 @@ impl Table {
         if name.is_empty() {
             return Err(Error::DefaultExchange);
         }
-        Error::check_length("name of exchange", name, NAME_BYTES_MAX)?;
+        Error::check_length("exchange name", name, NAME_BYTES_MAX)?;
         Err(Error::UnknownExchange { name: name.to_owned() })
     }
 
@@ -216,7 +217,7 @@ impl Table {
         self.names.values().map(|id| &self.exchanges.get(*id).index)
     }
 
-    /// Identities, queues and gates, and targets.
+    /// Returns the numbers of binding identities, of queues plus gates, and of targets.
     #[cfg(test)]
     pub(crate) fn parts(&self) -> (usize, usize, usize) {
         let ends = self.queues.len() + self.gates.len();

@@ -1,4 +1,4 @@
-//! What the whole crate promises.
+//! Tests of the public routing API, and their shared fixtures.
 
 mod errors;
 mod exchanges;
@@ -12,7 +12,7 @@ mod topics;
 
 use crate::{Binding, Declaration, Headers, Kind, QueueId, Routed, Table};
 
-/// A table with one exchange of a kind.
+/// Creates a table with one exchange of the given type.
 fn table(name: &str, kind: Kind) -> Table {
     let mut table = Table::new(1);
     assert!(table.declare_exchange(name, Declaration::new(kind)).unwrap());
@@ -23,7 +23,7 @@ fn bind(table: &mut Table, source: &str, queue: u64, key: &str) {
     assert!(table.bind(&Binding::to_queue(source, QueueId(queue), key)).unwrap());
 }
 
-/// The queues of a message, in order.
+/// Routes a message and returns its sorted queue IDs.
 fn route<H: Headers + ?Sized>(table: &Table, exchange: &str, key: &str, headers: &H) -> Vec<u64> {
     let mut routed = Routed::new();
     let is_routed = table.route(exchange, key, headers, &mut routed).unwrap();

@@ -1,8 +1,8 @@
-//! All patterns of one topic exchange, a node for each word of a pattern.
+//! A trie of all patterns of one topic exchange, with one node per pattern word.
 //!
-//! A key is matched by following all patterns at once, word by word: an automaton whose states are
-//! the nodes of the trie. A node is looked at once for each word at most, so no pattern can make it
-//! exponential: at worst it takes the words of the key times the nodes that they reach.
+//! A key is matched against all patterns at once, word by word, like an NFA whose states are the
+//! trie nodes. Each node is visited at most once per word, so matching is never exponential: the
+//! worst case is the number of key words times the number of nodes reached.
 
 use std::num::NonZeroU32;
 
@@ -17,7 +17,7 @@ use crate::words::Words;
 
 const ROOT: u32 = 0;
 
-/// How a node is reached from its parent.
+/// The label of the edge from a node's parent.
 #[derive(Debug, Clone, Copy)]
 enum Edge {
     Root,
@@ -30,14 +30,14 @@ enum Edge {
 struct Node {
     parent: u32,
     edge: Edge,
-    /// How many words lead on from here.
+    /// Number of outgoing edges labeled with a literal word.
     branches: u32,
-    /// The bits of all words that lead on, and that of `*`. Those that are gone may still be in it
-    /// until the last one is.
+    /// Bloom-style bitmask of the outgoing word edges and the `*` edge. Bits of removed words may
+    /// stay set until the last word edge is removed.
     leads: u64,
-    /// The node behind `*`. The root, number 0, is nobody's child.
+    /// The child for `*`. It is nonzero because ID 0 is the root, which is never a child.
     one: Option<NonZeroU32>,
-    /// The node behind `#`.
+    /// The child for `#`.
     any: Option<NonZeroU32>,
     /// The bindings whose pattern ends here.
     sinks: Sinks,
@@ -53,29 +53,29 @@ impl Node {
     }
 }
 
-/// The bit that says that a `*` leads on from a node.
+/// The bit of a node's edge mask that indicates an outgoing `*` edge.
 const ONE: u64 = 1 << 63;
 
-/// The bits of which a node must have one if this word of a key is to lead on from it. It tells
-/// nearly all words apart that don't, without a look at anything else.
+/// Returns the edge mask bits for a key word: a node can match the word only if it has one of them.
+/// This rules out most nodes without a hash lookup.
 fn bits(word: Option<u32>) -> u64 {
     ONE | word.map_or(0, |word| 1 << (word % 63))
 }
 
-/// What matching needs besides the trie, kept from message to message.
+/// Scratch buffers for matching a key, reused between messages.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Walk {
     words: Vec<Option<u32>>,
-    /// The nodes that are reached at the present word, but for those behind a `#`.
+    /// The nodes reached at the current word, except `#` nodes.
     active: Vec<u32>,
     next: Vec<u32>,
-    /// The nodes behind a `#`, each with what leads on from it: once reached, they stay reached,
-    /// for `#` takes any word.
+    /// The `#` nodes reached so far, each with its edge mask. They stay active for the rest of the
+    /// key, because `#` matches any word.
     lasting: Vec<(u32, u64)>,
     is_lasting: Marks,
 }
 
-/// Patterns with what is bound by them.
+/// The patterns of a topic exchange with their bindings.
 #[derive(Debug, Clone)]
 pub(crate) struct Trie {
     nodes: Slab<Node>,
@@ -87,12 +87,13 @@ impl Trie {
     pub(crate) fn new(hasher: FixedState) -> Self {
         let mut nodes = Slab::new();
         let root = nodes.insert(Node::new(ROOT, Edge::Root));
-        assert_eq!(root, ROOT, "the first node is the root");
+        assert_eq!(root, ROOT, "the first node must be the root");
         let branches = HashMap::with_hasher(hasher);
         Self { nodes, words: Words::new(hasher), branches }
     }
 
-    /// Adds a sink behind a pattern, and answers its node and its position there.
+    /// Adds a sink for `pattern`. Returns the pattern's node ID and the sink's position in that
+    /// node.
     pub(crate) fn insert(&mut self, pattern: &Pattern, sink: Sink) -> (u32, u32) {
         let mut at = ROOT;
         for token in pattern.tokens() {
@@ -124,7 +125,7 @@ impl Trie {
     fn grow(&mut self, parent: u32, edge: Edge) -> u32 {
         let child = self.nodes.insert(Node::new(parent, edge));
         let link = NonZeroU32::new(child);
-        assert!(link.is_some(), "the root is not grown");
+        assert!(link.is_some(), "a child must not have the root's ID");
         let node = self.nodes.get_mut(parent);
         match edge {
             Edge::Root => {}
@@ -142,15 +143,15 @@ impl Trie {
         child
     }
 
-    /// Removes the sink of `owner` at a position of a node, and answers the owner of the one that
-    /// took this position, if any did.
+    /// Removes the sink of `owner` at `position` of node `at`. Returns the owner of the sink that
+    /// was moved into that position, if any.
     pub(crate) fn remove(&mut self, at: u32, position: u32, owner: u32) -> Option<u32> {
         let moved = self.nodes.get_mut(at).sinks.remove(position, owner);
         self.prune(at);
         moved
     }
 
-    /// Removes a node that leads nowhere, and its parents while the same is true of them.
+    /// Removes node `at` if it has no children and no sinks, then does the same for its ancestors.
     fn prune(&mut self, mut at: u32) {
         while at != ROOT && self.nodes.get(at).is_bare() {
             let Node { parent, edge, .. } = self.nodes.remove(at);
@@ -163,7 +164,7 @@ impl Trie {
                         node.leads &= ONE;
                     }
                     let gone = self.branches.remove(&(parent, word));
-                    assert_eq!(gone, Some(at), "the parent led to its child");
+                    assert_eq!(gone, Some(at), "the parent's edge must point to this child");
                     self.words.give_back(word);
                 }
                 Edge::One => {
@@ -176,7 +177,7 @@ impl Trie {
         }
     }
 
-    /// Calls `found` with the sinks of each pattern that matches.
+    /// Calls `found` with the sinks of each pattern that matches `key`.
     pub(crate) fn route(&self, key: &str, walk: &mut Walk, mut found: impl FnMut(&[Sink])) {
         let Walk { words: numbers, active, next, lasting, is_lasting } = walk;
         numbers.clear();
@@ -211,8 +212,8 @@ impl Trie {
         }
     }
 
-    /// From a node by one word. A node that no `#` leads to directly has one way in and comes up
-    /// once for each word, so nothing need be marked.
+    /// Adds the children of node `at` that match `word` to `next`. They need no deduplication: a
+    /// node other than `#` has one incoming edge and is reached at most once per word.
     fn step(&self, at: u32, word: Option<u32>, next: &mut Vec<u32>) {
         let node = self.nodes.get(at);
         if let Some(word) = word
@@ -224,7 +225,8 @@ impl Trie {
         next.extend(node.one.map(NonZeroU32::get));
     }
 
-    /// From a node by no word: whatever is behind its `#`.
+    /// Activates the chain of `#` nodes below node `at`, which are reachable without consuming a
+    /// word.
     fn open(&self, mut at: u32, lasting: &mut Vec<(u32, u64)>, is_lasting: &mut Marks) {
         while let Some(any) = self.nodes.get(at).any {
             at = any.get();
@@ -235,7 +237,7 @@ impl Trie {
         }
     }
 
-    /// Nodes but for the root, words, and the branches between them.
+    /// Returns the numbers of nodes (excluding the root), interned words and word edges.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize, usize) {
         (self.nodes.len() - 1, self.words.len(), self.branches.len())

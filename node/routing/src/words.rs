@@ -1,5 +1,5 @@
-//! The words of a trie's patterns, by number: a routing key is looked up word by word once, and
-//! from then on only numbers are compared.
+//! Interns the words of a trie's patterns. Each word of a routing key is looked up once; after
+//! that, matching compares only IDs.
 
 use std::hash::BuildHasher;
 
@@ -11,7 +11,7 @@ use crate::slab::Slab;
 #[derive(Debug, Clone)]
 struct Word {
     text: Box<str>,
-    /// How many edges carry it.
+    /// Number of trie edges labeled with this word.
     uses: u32,
 }
 
@@ -32,7 +32,7 @@ impl Words {
         self.numbers.find(hash, |id| *self.words.get(*id).text == *text).copied()
     }
 
-    /// The number of a word, which has one more use from now on.
+    /// Interns a word, increments its reference count and returns its ID.
     pub(crate) fn take(&mut self, text: &str) -> u32 {
         if let Some(id) = self.find(text) {
             self.words.get_mut(id).uses += 1;
@@ -44,7 +44,7 @@ impl Words {
         id
     }
 
-    /// Gives back one use of a word.
+    /// Decrements the reference count of a word, and removes the word at zero.
     pub(crate) fn give_back(&mut self, id: u32) {
         let word = self.words.get_mut(id);
         word.uses -= 1;
@@ -53,13 +53,13 @@ impl Words {
         }
         let hash = self.hasher.hash_one(&*word.text);
         let entry = self.numbers.find_entry(hash, |other| *other == id);
-        entry.expect("every word is in the table of numbers").remove();
+        entry.expect("every word is in the ID table").remove();
         self.words.remove(id);
     }
 
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        assert_eq!(self.words.len(), self.numbers.len(), "each word has its number");
+        assert_eq!(self.words.len(), self.numbers.len(), "every word must have one ID table entry");
         self.words.len()
     }
 }

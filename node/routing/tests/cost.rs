@@ -1,4 +1,5 @@
-//! Routing allocates nothing in the long run. `benches/speed.rs` measures its time and memory.
+//! Tests that routing does not allocate after warm-up. `benches/speed.rs` measures its time and
+//! memory.
 
 #![allow(clippy::unwrap_used)]
 
@@ -32,7 +33,7 @@ fn nothing_is_allocated_in_the_long_run() {
     assert_eq!(CALLS.get() - before, 0, "allocations while routing");
 }
 
-/// Headers of both shapes are taken: what this file compiles with is what a caller has.
+/// Checks from outside the crate that `()`, arrays and slices all implement `Headers`.
 #[test]
 fn headers_are_taken_in_every_shape() {
     fn count<H: Headers + ?Sized>(headers: &H) -> usize {

@@ -1,6 +1,6 @@
-//! Text as people have it: with the byte-order mark of Notepad, in the UTF-16 of PowerShell or the
-//! code page of an old program, with line ends of Windows. It comes out as the same text in UTF-8,
-//! or with a message that says what to do. Nothing is guessed where two readings are possible.
+//! Decodes text input to UTF-8. It handles byte-order marks (Notepad), UTF-16 (PowerShell), legacy
+//! code pages and Windows line endings. Ambiguous input is never guessed at: it fails with an error
+//! that suggests a fix.
 //!
 //! For output, [`escape`] makes untrusted text safe to display in a terminal.
 
@@ -15,12 +15,12 @@ use encoding_rs::{Encoding, UTF_8};
 pub use self::escape::{escape, escape_json, escape_multiline};
 pub use self::lines::{Line, LineReader, Problem};
 
-/// What the bytes of an input are.
+/// The encoding of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Written {
-    /// Text in this encoding, or in the one that its byte-order mark names.
+    /// Text in this encoding, unless a byte-order mark indicates another.
     Text(&'static Encoding),
-    /// Bytes that nobody looks at, with a line feed behind each line.
+    /// Raw bytes, neither decoded nor validated. Lines end with a line feed.
     Bytes,
 }
 
@@ -39,17 +39,18 @@ impl FromStr for Written {
         }
         let known = Encoding::for_label_no_replacement(name.as_bytes());
         known.map(Self::Text).ok_or_else(|| {
-            "expected bytes or the name of an encoding, such as utf-8, utf-16le, windows-1252 or \
-             shift_jis; iconv converts from others"
+            "expected \"bytes\" or an encoding name such as utf-8, utf-16le, windows-1252 or \
+             shift_jis; convert other encodings with iconv"
                 .to_owned()
         })
     }
 }
 
-/// A whole document in UTF-8, or in UTF-16 with a byte-order mark; the mark is left out.
+/// Decodes a whole document from UTF-8, or from UTF-16 with a byte-order mark. The mark is removed.
 ///
 /// # Errors
-/// It is neither: in which line, and what to do.
+/// Fails if the input is in neither encoding. The message suggests a fix and, for UTF-8, names the
+/// first invalid line.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
     let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
@@ -59,12 +60,16 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
         if encoding == UTF_8 {
             format!("line {line} is not UTF-8: save it as UTF-8")
         } else {
-            format!("it is not {}, as its first bytes say: save it as UTF-8", encoding.name())
+            format!(
+                "input has a {} byte-order mark but is not valid in that encoding: save it as \
+                     UTF-8",
+                encoding.name()
+            )
         }
     })
 }
 
-/// The encoding whose byte-order mark is in front.
+/// Returns the name of the encoding indicated by a leading byte-order mark, if any.
 #[must_use]
 pub fn marked(bytes: &[u8]) -> Option<&'static str> {
     Encoding::for_bom(bytes).map(|(encoding, _)| encoding.name())
@@ -83,12 +88,13 @@ mod tests {
             .flat_map(u16::to_le_bytes)
             .collect();
         for bytes in [text.as_bytes(), format!("\u{feff}{text}").as_bytes(), &utf16] {
-            assert_eq!(decode(bytes).expect("it is text"), text);
+            assert_eq!(decode(bytes).expect("the input is valid text"), text);
         }
-        let latin = decode(b"a = 1\nb = \"Gr\xfc\xdfe\"\n").expect_err("it is in a code page");
+        let latin =
+            decode(b"a = 1\nb = \"Gr\xfc\xdfe\"\n").expect_err("Latin-1 input is not valid UTF-8");
         assert_eq!(latin, "line 2 is not UTF-8: save it as UTF-8");
-        let cut = decode(&utf16[..utf16.len() - 1]).expect_err("half a letter is missing");
-        assert!(cut.starts_with("it is not UTF-16LE"), "{cut}");
+        let cut = decode(&utf16[..utf16.len() - 1]).expect_err("the last character is truncated");
+        assert!(cut.starts_with("input has a UTF-16LE byte-order mark but is not valid"), "{cut}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Lines of an input that may never end: each is given out as soon as it is there.
+//! Reads lines from a possibly unbounded input, and yields each line as soon as it is complete.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -7,101 +7,102 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
 use super::Written;
 
-/// Bytes that are read at a time.
+/// Size of one read from the input, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The longest line: no record may be larger.
+/// Maximum line length in bytes. No record can be larger than this.
 const LINE_BYTES_MAX: usize = 64 << 20;
-/// Blank lines that wait for text behind them; before further ones the first of them are given out.
+/// Maximum number of blank lines buffered until a non-blank line follows. Beyond this, the buffered
+/// lines are yielded.
 const BLANK_MAX: usize = 1_024;
 
-/// A line without what ends it.
+/// A line of input, without its line ending.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// Its number in the input, from 1.
+    /// Line number, starting at 1.
     pub number: u64,
-    /// What is in it: UTF-8, but for [`Written::Bytes`].
+    /// Content of the line: UTF-8, except with [`Written::Bytes`].
     pub bytes: Vec<u8>,
 }
 
 impl Line {
-    /// Whether it has nothing in it but spaces.
+    /// Whether the line is empty or contains only ASCII whitespace.
     #[must_use]
     pub fn is_blank(&self) -> bool {
         self.bytes.iter().all(u8::is_ascii_whitespace)
     }
 }
 
-/// Why there are no more lines.
+/// An error from reading or decoding a line.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
-    /// The input can't be read.
-    #[error("the standard input can't be read: {0}")]
+    /// Reading the input failed.
+    #[error("failed to read standard input: {0}")]
     Io(#[from] io::Error),
-    /// Most likely it is in a code page. Which one, nobody can tell.
+    /// A line is not valid UTF-8. It is probably in a legacy code page, which cannot be detected.
     #[error(
-        "line {0} is not UTF-8: say what it is, such as --encoding windows-1252 for text of older \
-         Windows programs, or --encoding bytes to take lines as they are"
+        "line {0} is not UTF-8: specify the encoding, such as --encoding windows-1252 for text \
+         from older Windows programs, or use --encoding bytes to read raw lines"
     )]
     NotUtf8(u64),
-    /// It isn't in the encoding that was named, by an option or by its mark.
-    #[error("line {0} is not {1}: correct it, or say --encoding with what it is")]
+    /// A line is invalid in the encoding selected by `--encoding` or by the byte-order mark.
+    #[error("line {0} is not {1}: fix the input, or specify its encoding with --encoding")]
     Malformed(u64, &'static str),
-    /// No text has such a character, but text in UTF-16 looks as if it had.
+    /// A line contains a NUL byte, which indicates binary data or UTF-16 without a byte-order mark.
     #[error(
-        "line {0} has a NUL in it: say --encoding utf-16le if the text is in UTF-16 (without a \
-         byte-order mark), or --encoding bytes to take lines as they are"
+        "line {0} contains a NUL byte: use --encoding utf-16le for UTF-16 without a byte-order \
+         mark, or --encoding bytes to read raw lines"
     )]
     Nul(u64),
-    /// It would take all memory.
+    /// A line exceeds the length limit, which bounds memory use.
     #[error(
-        "line {0} is longer than 64 MiB, and no record can be: `kontiki produce --file` cuts a \
+        "line {0} exceeds the limit of 64 MiB: use `kontiki produce --file` to split a \
          file into records"
     )]
     TooLong(u64),
 }
 
-/// The lines of an input. In text, line ends may be those of Unix, Windows or, where there are no
-/// others, of old Macs; blank lines at the end are left out, unless there is nothing else.
+/// An iterator over the lines of an input. Text may use LF or CRLF line endings, or CR if it
+/// contains no LF. Trailing blank lines are dropped, unless all lines are blank.
 pub struct LineReader<R> {
     source: R,
     reading: Reading,
-    /// Told of the first line that is no text; then it and others like it are given out as they
-    /// are.
+    /// Callback for the first line that is not valid text. If set, such lines are yielded unchanged
+    /// instead of failing.
     passes: Option<fn(&Problem)>,
     chunk: Box<[u8]>,
-    /// What was read and decoded.
+    /// Buffer of decoded input.
     text: Vec<u8>,
-    /// Where in it the next line begins.
+    /// Offset in `text` at which the next line starts.
     begin: usize,
-    /// Up to where its end was looked for.
+    /// Offset up to which `text` has been searched for a line ending.
     searched: usize,
-    /// `\n`, or `\r` once the input has ended without any.
+    /// The line terminator: `\n`, or `\r` if the input ended without any `\n`.
     line_end: u8,
-    /// The last line that was found.
+    /// Number of the last line read.
     number: u64,
     source_ended: bool,
     malformed: bool,
     told: bool,
-    /// To be given out.
+    /// Lines ready to be yielded.
     ready: VecDeque<Line>,
     blank: Vec<Line>,
     any_text: bool,
 }
 
-/// How bytes become lines.
+/// The decoding state of the reader.
 enum Reading {
-    /// Text in this encoding, unless the first bytes are the mark of another one.
+    /// Initial state: text in this encoding, unless the input starts with a byte-order mark.
     Begins(&'static Encoding),
-    /// UTF-8: looked at line by line.
+    /// UTF-8, validated line by line.
     Utf8,
-    /// Text that is converted.
+    /// Another encoding, converted to UTF-8.
     Decodes(Decoder),
-    /// As they are.
+    /// Raw bytes without decoding.
     Bytes,
 }
 
 impl<R: Read> LineReader<R> {
-    /// Reads nothing yet.
+    /// Creates a reader. No input is read until the first line is requested.
     pub fn new(source: R, written: Written) -> Self {
         Self {
             source,
@@ -125,8 +126,9 @@ impl<R: Read> LineReader<R> {
         }
     }
 
-    /// Gives out lines that are no text as they are, once there has been one that is, and tells of
-    /// the first: an input that goes on for ever isn't to end for one wrong letter.
+    /// Makes the reader yield invalid text lines unchanged once a valid line has been read, so that
+    /// one bad character does not end a long-running stream. The callback is called for the first
+    /// invalid line.
     #[must_use]
     pub fn passing(self, tell: fn(&Problem)) -> Self {
         Self { passes: Some(tell), ..self }
@@ -136,7 +138,7 @@ impl<R: Read> LineReader<R> {
         !matches!(self.reading, Reading::Bytes)
     }
 
-    /// The next line as it is found, blank or not.
+    /// Returns the next line, even if it is blank.
     fn find(&mut self) -> Result<Option<Line>, Problem> {
         loop {
             let rest = &self.text[self.searched..];
@@ -174,11 +176,11 @@ impl<R: Read> LineReader<R> {
         }
     }
 
-    /// The line up to `end`; the next one begins at `next`.
+    /// Consumes and validates the line that ends at `end`. The following line starts at `next`.
     fn take(&mut self, mut end: usize, next: usize) -> Result<Line, Problem> {
         self.number += 1;
         if self.is_text() {
-            // Some programs write even two of them.
+            // Strips all trailing carriage returns, because some programs write two.
             while end > self.begin && self.text[end - 1] == b'\r' {
                 end -= 1;
             }
@@ -203,7 +205,7 @@ impl<R: Read> LineReader<R> {
         }
     }
 
-    /// Reads what is there, and waits only where nothing is.
+    /// Reads one chunk of input, blocking only if none is available.
     fn read(&mut self) -> Result<(), Problem> {
         let count = loop {
             match self.source.read(&mut self.chunk) {
@@ -223,7 +225,7 @@ impl<R: Read> LineReader<R> {
         Ok(())
     }
 
-    /// Finds out what the text is in, if its first bytes are there.
+    /// Selects the encoding once enough bytes have arrived to detect a byte-order mark.
     fn begin_text(&mut self, encoding: &'static Encoding) {
         let marked = Encoding::for_bom(&self.text);
         let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
@@ -251,7 +253,7 @@ impl<R: Read> LineReader<R> {
         };
         loop {
             let begin = self.text.len();
-            // It is at least as much as the decoder wants to have for one letter.
+            // The extra 16 bytes cover the decoder's minimum output space for one character.
             self.text.resize(begin + 3 * input.len() + 16, 0);
             let room = &mut self.text[begin..];
             let (result, read, written) =
@@ -262,7 +264,7 @@ impl<R: Read> LineReader<R> {
                 DecoderResult::InputEmpty => return,
                 DecoderResult::OutputFull => {}
                 DecoderResult::Malformed(..) => {
-                    // Lines before it are still given out.
+                    // The lines before the malformed sequence are still yielded.
                     (self.source_ended, self.malformed) = (true, true);
                     return;
                 }

@@ -1,4 +1,5 @@
-//! From the parser's tree to ours: names are resolved, macros expanded, patterns compiled.
+//! Translates the syntax tree into the compiled tree: resolves names, expands macros and compiles
+//! regular expressions.
 
 use crate::error::{FilterError, Position};
 use crate::limits::COMPREHENSION_DEPTH_MAX;
@@ -8,7 +9,7 @@ use super::node::{Constant, Fold, Function, Node, Operator, Step, Variable};
 use super::parse::{self, Kind, Tree};
 use super::pattern::Pattern;
 
-/// Compiles a text that has been scanned.
+/// Compiles source text that has passed the checks of [`scan`](super::scan).
 pub(crate) fn compile(text: &str) -> Result<Expression, FilterError> {
     let tree = parse::parse(text)?;
     let mut compiler = Compiler { text, scope: Vec::new(), slots: 0, folds: 0 };
@@ -18,11 +19,10 @@ pub(crate) fn compile(text: &str) -> Result<Expression, FilterError> {
 
 struct Compiler<'t> {
     text: &'t str,
-    /// The variables of the comprehensions around, by their slots; what they accumulate has no
-    /// name.
+    /// Variable names of the enclosing comprehensions, indexed by slot. Accumulators are `None`.
     scope: Vec<Option<&'t str>>,
     slots: usize,
-    /// Comprehensions around.
+    /// Number of enclosing comprehensions.
     folds: usize,
 }
 
@@ -88,7 +88,7 @@ impl<'t> Compiler<'t> {
             "uint" => Node::Constant(Constant::Type("uint")),
             unknown => {
                 let problem =
-                    format!("there is no `{unknown}`: a message has headers, key, body and meta");
+                    format!("unknown variable `{unknown}`: expected headers, key, body or meta");
                 return Err(self.wrong(at, problem));
             }
         })
@@ -103,7 +103,7 @@ impl<'t> Compiler<'t> {
     ) -> Result<Node, FilterError> {
         let is_method = target.is_some();
         let given = arguments.len();
-        // Implementations of CEL know it by both names.
+        // CEL implementations accept both spellings.
         let name = if name == "existsOne" { "exists_one" } else { name };
         if let Some(target) = target {
             if let Some(element) = element(name, &arguments) {
@@ -140,16 +140,16 @@ impl<'t> Compiler<'t> {
     ) -> FilterError {
         let problem = match name {
             "timestamp" | "duration" | "getFullYear" | "getHours" => {
-                "there are no timestamps and durations: compare meta.timestamp_ms, an int"
+                "timestamps and durations are not supported: use meta.timestamp_ms (an int)"
                     .to_owned()
             }
             "contains" | "startsWith" | "endsWith" if !is_method => {
-                format!("write `text.{name}(...)`, with one argument")
+                format!("this function is a method: use `text.{name}(...)` with one argument")
             }
             "has" | "all" | "exists" | "exists_one" | "map" | "filter" => {
-                format!("`{name}` has other arguments than these")
+                format!("invalid arguments for `{name}`")
             }
-            _ => format!("there is no function `{name}` with {arguments} arguments here"),
+            _ => format!("unknown function `{name}` with {arguments} arguments"),
         };
         self.wrong(at, problem)
     }
@@ -158,13 +158,14 @@ impl<'t> Compiler<'t> {
         if let Node::Select(operand, field) = self.nodes(arguments).map(sole)? {
             return Ok(Node::Has(operand, field));
         }
-        Err(self.wrong(at, "has() asks for a field, as in has(body.name)".to_owned()))
+        Err(self.wrong(at, "has() requires a field, as in has(body.name)".to_owned()))
     }
 
     fn matches(&mut self, arguments: Vec<Tree<'t>>) -> Result<Node, FilterError> {
-        let [text, pattern] = <[Tree<'t>; 2]>::try_from(arguments).expect("they were counted");
+        let [text, pattern] =
+            <[Tree<'t>; 2]>::try_from(arguments).expect("the argument count was checked");
         let Kind::Constant(Constant::Text(literal)) = &pattern.kind else {
-            let problem = "the pattern of matches must be a string literal".to_owned();
+            let problem = "the pattern of matches() must be a string literal".to_owned();
             return Err(self.wrong(pattern.at, problem));
         };
         let compiled =
@@ -172,7 +173,8 @@ impl<'t> Compiler<'t> {
         Ok(Node::Matches(Box::new(self.node(text)?), compiled))
     }
 
-    /// `all`, `exists`, `exists_one`, `map` and `filter`, as the specification expands them.
+    /// Expands the macros `all`, `exists`, `exists_one`, `map` and `filter` as the CEL
+    /// specification defines them.
     fn fold(
         &mut self,
         at: usize,
@@ -184,7 +186,8 @@ impl<'t> Compiler<'t> {
         let range = self.node(range)?;
         if self.folds >= COMPREHENSION_DEPTH_MAX {
             let problem = format!(
-                "comprehensions (all, exists, map, ...) nest deeper than {COMPREHENSION_DEPTH_MAX}"
+                "comprehensions (all, exists, map, ...) exceed the nesting limit of \
+                 {COMPREHENSION_DEPTH_MAX}"
             );
             return Err(self.wrong(at, problem));
         }
@@ -195,7 +198,7 @@ impl<'t> Compiler<'t> {
         self.scope.push(Some(element));
         self.slots = self.slots.max(self.scope.len());
         let mut bodies = self.nodes(arguments.into_iter().skip(1).collect())?;
-        let body = bodies.pop().expect("it has been counted");
+        let body = bodies.pop().expect("the argument count was checked");
         self.scope.truncate(result);
         self.folds = self.folds.saturating_sub(1);
 
@@ -237,7 +240,7 @@ impl<'t> Compiler<'t> {
     }
 }
 
-/// The variable of a comprehension, if these are the arguments of one.
+/// Returns the name of the loop variable if `name` and `arguments` form a comprehension.
 fn element<'t>(name: &str, arguments: &[Tree<'t>]) -> Option<&'t str> {
     let is_one = match name {
         "all" | "exists" | "exists_one" | "filter" => arguments.len() == 2,
@@ -251,7 +254,7 @@ fn element<'t>(name: &str, arguments: &[Tree<'t>]) -> Option<&'t str> {
 }
 
 fn sole(mut nodes: Vec<Node>) -> Node {
-    nodes.pop().expect("it was counted")
+    nodes.pop().expect("the argument count was checked")
 }
 
 fn in_list(pair: [Node; 2]) -> Node {

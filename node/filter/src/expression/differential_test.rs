@@ -1,6 +1,6 @@
-//! Random expressions, here and in the interpreter of the `cel` crate: the same value, or both an
-//! error. Numbers of the body and doubles are compared only, as they take part in more arithmetic
-//! here.
+//! Differential test against the `cel` crate: a random expression must produce the same value in
+//! both interpreters, or fail in both. Body numbers and doubles appear only in comparisons, because
+//! this crate allows more mixed-type arithmetic on them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -138,7 +138,7 @@ proptest! {
 
     #[test]
     fn both_say_the_same(text in expression()) {
-        // A name that isn't there is an error of the compiler here.
+        // Defines `x`, because this crate rejects undefined variables at compile time.
         let text = format!("[0].map(x, {text})");
         let Ok(expression) = Expression::compile(&text) else { return Ok(()) };
         let message = Message::new(&[("", ""); 0], None, BODY.as_bytes(), Meta::default());
@@ -152,10 +152,11 @@ proptest! {
                 prop_assert_eq!(show_ours(ours), show_theirs(theirs), "{}", text);
             }
             (Err(_), Err(_)) => {}
-            // The specification has no such operator.
+            // The CEL specification does not define `list + map`.
             (Err(EvaluationError::Types { operation: "+", types }), _)
                 if types == "list and map" => {}
-            _ => prop_assert!(false, "{}: {:?}, but {:?}", text, ours, theirs),
+            _ => prop_assert!(false, "{}: got {:?}, but the cel crate returned \
+                                      {:?}", text, ours, theirs),
         }
     }
 }

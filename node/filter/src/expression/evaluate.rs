@@ -1,4 +1,4 @@
-//! The tree on one message.
+//! The interpreter: evaluates a compiled expression on one message.
 
 use crate::cost::Budget;
 use crate::error::EvaluationError;
@@ -11,7 +11,7 @@ use super::operators::{self, Outcome, types};
 use super::pattern::Pattern;
 use super::value::{Dictionary, List, Value};
 
-/// The value of the expression, which must be a bool.
+/// Evaluates the expression, and fails unless the result is a boolean.
 pub(crate) fn run(
     expression: &Expression,
     message: &Message<'_>,
@@ -24,7 +24,7 @@ pub(crate) fn run(
     Ok(matches)
 }
 
-/// The value of the expression.
+/// Evaluates the expression to a value of any type.
 pub(crate) fn value<'a>(
     expression: &'a Expression,
     message: &'a Message<'a>,
@@ -37,8 +37,8 @@ pub(crate) fn value<'a>(
 
 struct Run<'a, 'b> {
     message: &'a Message<'a>,
-    /// The variables of comprehensions. What is accumulated may be an error, which `||` and `&&`
-    /// may yet turn into an answer.
+    /// Comprehension variables, indexed by slot. An accumulator may hold an error, because a later
+    /// `||` or `&&` can still replace it with a boolean.
     locals: Vec<Outcome<'a>>,
     budget: &'b mut Budget,
 }
@@ -111,7 +111,7 @@ impl<'a> Run<'a, '_> {
             Variable::Headers => Value::Map(Dictionary::Headers(message)),
             Variable::Meta => Value::Map(Dictionary::Meta(message)),
             Variable::Key => {
-                // It is checked to be UTF-8.
+                // Charges for the UTF-8 validation of the key.
                 self.budget.charge_bytes(message.key().map_or(0, <[u8]>::len))?;
                 message.key().map_or(Value::Null, Value::from_bytes)
             }
@@ -147,7 +147,8 @@ impl<'a> Run<'a, '_> {
         if let Value::Bool(value) = value { Ok(value) } else { Err(types(operation, &[&value])) }
     }
 
-    /// One side that decides is enough, whatever is wrong with the other.
+    /// Evaluates `&&` or `||`. If either operand equals `deciding`, that is the result, even if the
+    /// other operand fails.
     fn logical(
         &mut self,
         operation: &'static str,
@@ -204,7 +205,7 @@ impl<'a> Run<'a, '_> {
             self.step(fold)?;
         }
         let last = self.evaluate(&fold.last);
-        // Nobody sees them again; what they hold may be large.
+        // Frees the loop variables, which are not read again and may be large.
         self.set(fold.result, Ok(Value::Null));
         self.set(fold.element, Ok(Value::Null));
         last

@@ -1,4 +1,4 @@
-//! What the functions do. Each pays for what it looks at.
+//! Built-in CEL functions. Each charges the budget for the data it reads.
 
 use crate::cost::Budget;
 use crate::error::EvaluationError;
@@ -7,7 +7,7 @@ use super::node::Function;
 use super::operators::{Outcome, types};
 use super::value::{Shared, Value};
 
-/// Calls a function; the receiver is the first argument.
+/// Calls a built-in function. For a method, the receiver is the first argument.
 pub(crate) fn call<'a>(
     function: Function,
     arguments: &[Value<'a>],
@@ -28,7 +28,7 @@ pub(crate) fn call<'a>(
             }))
         }
         (function, [value]) => call_on_one(function, value, budget),
-        // The compiler counts arguments.
+        // Not reached in practice: the compiler checks the argument count.
         (function, arguments) => Err(types(function.name(), &arguments.iter().collect::<Vec<_>>())),
     }
 }
@@ -100,7 +100,7 @@ fn to_bool<'a>(value: &Value<'a>) -> Outcome<'a> {
     }
 }
 
-/// Pays for reading a number.
+/// Charges for parsing `value` as a number if it is a string.
 fn charge_number(value: &Value<'_>, budget: &mut Budget) -> Result<(), EvaluationError> {
     if let Value::Text(text) = value { budget.charge_number(text.len()) } else { Ok(()) }
 }
@@ -111,7 +111,7 @@ fn to_int<'a>(value: &Value<'a>) -> Outcome<'a> {
         Value::Int(int) => Some(*int),
         Value::Whole(whole) => i64::try_from(*whole).ok(),
         Value::Uint(uint) => i64::try_from(*uint).ok(),
-        // 2^63 is a double; the largest int isn't.
+        // The bound is 2^63 because a double cannot represent `i64::MAX` exactly.
         Value::Double(double) if double.abs() < 9_223_372_036_854_775_808.0 => Some(*double as i64),
         Value::Double(_) => None,
         Value::Text(text) => text.parse().ok(),
@@ -146,7 +146,7 @@ fn to_uint<'a>(value: &Value<'a>) -> Outcome<'a> {
     uint.map(Value::Uint).ok_or_else(|| cannot(Function::Uint, value))
 }
 
-#[expect(clippy::cast_precision_loss, reason = "that is what the conversion is")]
+#[expect(clippy::cast_precision_loss, reason = "double() rounds by definition")]
 fn to_double<'a>(value: &Value<'a>) -> Outcome<'a> {
     let double = match value {
         Value::Double(double) => Some(*double),
@@ -172,7 +172,7 @@ fn to_text<'a>(value: &Value<'a>, budget: &mut Budget) -> Outcome<'a> {
         Value::Whole(whole) => Value::text(&whole.to_string()),
         Value::Uint(uint) => Value::text(&uint.to_string()),
         Value::Double(double) => {
-            // It may have 300 digits and more.
+            // A formatted double can have more than 300 digits.
             let text = double.to_string();
             budget.charge_letters(text.len())?;
             Value::text(&text)

@@ -1,14 +1,14 @@
-//! The compiled tree: names are resolved, patterns are compiled, what can be wrong without a
-//! message has been found.
+//! The compiled expression tree. Names are resolved, regular expressions are compiled, and all
+//! checks that do not need a message have passed.
 
 use super::pattern::Pattern;
 
-/// One expression.
+/// A node of the compiled expression tree.
 #[derive(Debug)]
 pub(crate) enum Node {
     Constant(Constant),
     Variable(Variable),
-    /// A variable of a comprehension.
+    /// A comprehension variable, identified by its slot.
     Local(usize),
     List(Vec<Node>),
     Map(Vec<(Node, Node)>),
@@ -20,41 +20,42 @@ pub(crate) enum Node {
     Or(Box<[Node; 2]>),
     Not(Box<Node>),
     Negate(Box<Node>),
-    /// False if the expression is; true also if it fails.
+    /// False only if the operand evaluates to false; true if it is true or fails.
     NotStrictlyFalse(Box<Node>),
     Binary(Operator, Box<[Node; 2]>),
-    /// `in` a list of constants, which is not built.
+    /// `in` with a list of constants, evaluated without allocating the list.
     InConstants(Box<Node>, Vec<Constant>),
     Call(Function, Vec<Node>),
     Matches(Box<Node>, Pattern),
     Fold(Box<Fold>),
 }
 
-/// A comprehension.
+/// A comprehension (`all`, `exists`, `exists_one`, `map` or `filter`), expanded into a loop.
 #[derive(Debug)]
 pub(crate) struct Fold {
     pub(crate) range: Node,
-    /// The slot of the element.
+    /// Slot of the loop variable.
     pub(crate) element: usize,
-    /// The slot of what is accumulated.
+    /// Slot of the accumulator.
     pub(crate) result: usize,
     pub(crate) initial: Node,
-    /// Whether to go on.
+    /// Loop condition: iteration stops when it is false.
     pub(crate) condition: Node,
     pub(crate) step: Step,
     pub(crate) last: Node,
 }
 
-/// What a comprehension does with each element.
+/// The update of a comprehension's accumulator for each element.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// The accumulated value becomes this one.
+    /// Replaces the accumulator with the value of this node.
     Replace(Node),
-    /// If there is no condition or it holds, the list grows by this value.
+    /// Appends the value of the second node to the accumulator, unless the optional condition is
+    /// false.
     Append(Option<Node>, Node),
 }
 
-/// A value that the text writes down.
+/// A literal value or a type name.
 #[derive(Debug, Clone)]
 pub(crate) enum Constant {
     Null,
@@ -67,7 +68,7 @@ pub(crate) enum Constant {
     Type(&'static str),
 }
 
-/// What there is of a message.
+/// A built-in variable that exposes a part of the message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Variable {
     Headers,

@@ -1,4 +1,4 @@
-//! What the operators do. Each pays for what it looks at.
+//! Built-in CEL operators. Each charges the budget for the data it reads.
 
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use super::value::{Dictionary, List, Shared, Value};
 
 pub(crate) type Outcome<'a> = Result<Value<'a>, EvaluationError>;
 
-/// An operator or function got types that it doesn't take.
+/// Creates the error for an operator or function that is not defined for these operand types.
 pub(crate) fn types(operation: &'static str, values: &[&Value<'_>]) -> EvaluationError {
     let names: Vec<&str> = values.iter().map(|value| value.type_name()).collect();
     EvaluationError::Types { operation, types: names.join(" and ") }
@@ -65,9 +65,9 @@ fn add<'a>(left: &Value<'a>, right: &Value<'a>, budget: &mut Budget) -> Outcome<
     }
 }
 
-/// A number of JSON takes any other beside it, and gives a number of JSON: `body.price * 1.2` and
-/// `body.count % 2` have an answer whether the number happens to be whole or not. In the
-/// specification it is a double, which takes doubles only.
+/// Arithmetic on mixed numeric types, so that `body.price * 1.2` and `body.count % 2` work for
+/// integers in the JSON body too. This extends the CEL specification, where a JSON number is a
+/// double and combines only with doubles.
 fn mixed(operator: Operator, left: &Value<'_>, right: &Value<'_>) -> Option<Value<'static>> {
     if let (Some(a), Some(b)) = (whole(left), whole(right)) {
         let exact = match (operator, a.checked_rem(b)) {
@@ -75,7 +75,7 @@ fn mixed(operator: Operator, left: &Value<'_>, right: &Value<'_>) -> Option<Valu
             (Operator::Subtract, _) => a.checked_sub(b),
             (Operator::Multiply, _) => a.checked_mul(b),
             (Operator::Remainder, rest) => rest,
-            // Halves are kept.
+            // An inexact division falls through to floating point, which keeps the fraction.
             (Operator::Divide, Some(0)) => a.checked_div(b),
             _ => None,
         };
@@ -139,12 +139,11 @@ fn arithmetic<'a>(operator: Operator, left: &Value<'a>, right: &Value<'a>) -> Ou
         (Operator::Divide, Value::Double(a), Value::Double(b)) => Some(Value::Double(a / b)),
         _ => return Err(types(operation, &[left, right])),
     };
-    result.ok_or(EvaluationError::Arithmetic { operation, problem: "the result is out of range" })
+    result.ok_or(EvaluationError::Arithmetic { operation, problem: "integer overflow" })
 }
 
 pub(crate) fn negate<'a>(value: &Value<'a>) -> Outcome<'a> {
-    let out_of_range =
-        EvaluationError::Arithmetic { operation: "-", problem: "the result is out of range" };
+    let out_of_range = EvaluationError::Arithmetic { operation: "-", problem: "integer overflow" };
     if let Value::Int(int) = value {
         return int.checked_neg().map(Value::Int).ok_or(out_of_range);
     }
@@ -179,7 +178,7 @@ impl Number {
         }
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "what arithmetic with doubles does")]
+    #[expect(clippy::cast_precision_loss, reason = "floating-point arithmetic rounds")]
     fn real(self) -> f64 {
         match self {
             Self::Whole(whole) => whole as f64,
@@ -197,8 +196,8 @@ impl Number {
     }
 }
 
-/// Exactly: a large int is not rounded to a double.
-#[expect(clippy::cast_possible_truncation, reason = "the cast saturates, beyond 64 bits")]
+/// Compares an integer with a double exactly, without rounding the integer.
+#[expect(clippy::cast_possible_truncation, reason = "the cast saturates only far beyond 64 bits")]
 fn whole_to_real(whole: i128, real: f64) -> Option<Ordering> {
     if real.is_nan() {
         return None;
@@ -209,7 +208,7 @@ fn whole_to_real(whole: i128, real: f64) -> Option<Ordering> {
     }
 }
 
-/// `None` where nothing is less or greater: one of them is not a number.
+/// Orders two values. Returns `None` if either is NaN.
 fn compare(
     operator: Operator,
     left: &Value<'_>,
@@ -233,7 +232,7 @@ fn compare(
     }
 }
 
-/// Values of different types are not equal, except for numbers.
+/// Returns whether two values are equal. Values of different types are unequal, except for numbers.
 pub(crate) fn equal(
     left: &Value<'_>,
     right: &Value<'_>,
@@ -289,7 +288,7 @@ pub(crate) fn equal(
     })
 }
 
-/// Whether a map may have it for a key.
+/// Whether `value` has a type that is allowed as a map key.
 pub(crate) fn is_key(value: &Value<'_>) -> bool {
     matches!(
         value,
@@ -297,12 +296,12 @@ pub(crate) fn is_key(value: &Value<'_>) -> bool {
     )
 }
 
-/// Whether it may be looked for in a map: a double is equal to the key that is the same number.
+/// Whether `value` can be used in a map lookup. A double matches the integer key of the same value.
 fn may_be_looked_up(value: &Value<'_>) -> bool {
     is_key(value) || matches!(value, Value::Double(_))
 }
 
-/// What is under a key.
+/// Returns the value that `map` has for `key`.
 pub(crate) fn lookup<'a>(
     map: &Dictionary<'a>,
     key: &Value<'_>,
@@ -319,7 +318,7 @@ pub(crate) fn lookup<'a>(
     if let Value::Text(name) = key { field(map, name, budget) } else { Ok(None) }
 }
 
-/// What is under a name.
+/// Returns the value that `map` has for the string key `name`.
 pub(crate) fn field<'a>(
     map: &Dictionary<'a>,
     name: &str,
@@ -328,7 +327,7 @@ pub(crate) fn field<'a>(
     map.charge_search(name, budget)?;
     let found = map.get(name);
     if let Dictionary::Headers(_) = map {
-        // It was checked to be UTF-8.
+        // Charges for the UTF-8 validation of the header value.
         if let Some(Value::Text(text)) = &found {
             budget.charge_bytes(text.len())?;
         } else if let Some(Value::Bytes(bytes)) = &found {
@@ -338,7 +337,7 @@ pub(crate) fn field<'a>(
     Ok(found)
 }
 
-/// `value in container`.
+/// Evaluates `value in container`.
 fn contains(
     container: &Value<'_>,
     value: &Value<'_>,
@@ -362,7 +361,7 @@ fn contains(
     Err(types("in", &[value, container]))
 }
 
-/// `value[index]`.
+/// Evaluates `value[index]`.
 pub(crate) fn index<'a>(value: &Value<'a>, index: &Value<'a>, budget: &mut Budget) -> Outcome<'a> {
     match (value, index) {
         (Value::List(list), Value::Int(at)) => {
@@ -408,7 +407,7 @@ fn show(key: &Value<'_>) -> String {
     }
 }
 
-/// Adds one value to a list that nobody else holds, or to a copy of it.
+/// Appends `item` to `list`: in place if the list is not shared, otherwise to a copy.
 pub(crate) fn append<'a>(list: Value<'a>, item: Value<'a>, budget: &mut Budget) -> Outcome<'a> {
     let Value::List(List::Built(mut items)) = list else {
         return add(&list, &Value::list(vec![item]), budget);

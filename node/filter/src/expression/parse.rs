@@ -1,16 +1,17 @@
-//! From tokens to a tree, by the grammar of CEL.
+//! Recursive-descent parser for the CEL grammar.
 //!
-//! It recurses no deeper than the text nests, which has been [bounded](super::scan).
+//! Recursion is bounded by the nesting depth, which the [pre-scan](super::scan) has already
+//! limited.
 
 use crate::error::{FilterError, Position};
 
 use super::node::{Constant, Operator};
 use super::tokens::{Token, tokens};
 
-/// One expression, as it is written.
+/// A node of the syntax tree.
 #[derive(Debug)]
 pub(crate) struct Tree<'t> {
-    /// Its place in the text: of its operator, dot or bracket where it has one.
+    /// Byte offset in the source text: of the node's operator, dot or bracket if it has one.
     pub(crate) at: usize,
     pub(crate) kind: Kind<'t>,
 }
@@ -18,7 +19,8 @@ pub(crate) struct Tree<'t> {
 #[derive(Debug)]
 pub(crate) enum Kind<'t> {
     Constant(Constant),
-    /// `is_global` with a dot in front: not a variable of a comprehension.
+    /// An identifier. With a leading dot (`is_global`), it never refers to a comprehension
+    /// variable.
     Name {
         name: &'t str,
         is_global: bool,
@@ -40,7 +42,7 @@ pub(crate) enum Kind<'t> {
     },
 }
 
-/// Binary operators that bind alike, from the loosest.
+/// Binary operators grouped by precedence, lowest first.
 const LEVELS: [&[(&str, Operator)]; 3] = [
     &[
         ("==", Operator::Equal),
@@ -55,7 +57,7 @@ const LEVELS: [&[(&str, Operator)]; 3] = [
     &[("*", Operator::Multiply), ("/", Operator::Divide), ("%", Operator::Remainder)],
 ];
 
-/// Names that the specification keeps for itself.
+/// Reserved words of the CEL specification.
 const RESERVED: [&str; 18] = [
     "as",
     "break",
@@ -77,7 +79,7 @@ const RESERVED: [&str; 18] = [
     "while",
 ];
 
-/// Parses a text that has been scanned.
+/// Parses source text that has passed the checks of [`scan`](super::scan).
 pub(crate) fn parse(text: &str) -> Result<Tree<'_>, FilterError> {
     let mut parser = Parser { text, tokens: tokens(text)?, next: 0 };
     let tree = parser.expression()?;
@@ -136,7 +138,7 @@ impl<'t> Parser<'t> {
     fn unary(&mut self) -> Result<Tree<'t>, FilterError> {
         let mut signs = Vec::new();
         let sign = if self.is("!") { "!" } else { "-" };
-        // The sign of a number is a part of it.
+        // A minus sign directly before a number belongs to the literal.
         while self.is(sign) && !self.is_negative_number() {
             signs.push(self.at());
             self.advance();
@@ -160,7 +162,7 @@ impl<'t> Parser<'t> {
                 if self.is("?") {
                     return Err(self.no_optionals(at));
                 }
-                let name = self.name("the name of a field")?;
+                let name = self.name("a field name")?;
                 tree = if self.is("(") {
                     let at = self.at();
                     let arguments = self.arguments()?;
@@ -176,7 +178,9 @@ impl<'t> Parser<'t> {
                 self.expect("]")?;
                 tree = Tree { at, kind: Kind::Index(Box::new([tree, index])) };
             } else if self.is("{") && matches!(tree.kind, Kind::Name { .. } | Kind::Select(..)) {
-                return Err(self.wrong(at, "messages can't be built in a filter".to_owned()));
+                return Err(
+                    self.wrong(at, "protobuf message literals are not supported".to_owned())
+                );
             } else {
                 return Ok(tree);
             }
@@ -223,7 +227,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    /// A variable or a function.
+    /// Parses a variable or a function call.
     fn named(&mut self, at: usize) -> Result<Tree<'t>, FilterError> {
         let is_global = self.take(".");
         let name = self.name("a value")?;
@@ -264,7 +268,7 @@ impl<'t> Parser<'t> {
         } else {
             i64::from_str_radix(&format!("{sign}{whole}"), base).ok().map(Constant::Int)
         };
-        constant.ok_or_else(|| self.wrong(at, "this number is out of range".to_owned()))
+        constant.ok_or_else(|| self.wrong(at, "number is out of range".to_owned()))
     }
 
     fn arguments(&mut self) -> Result<Vec<Tree<'t>>, FilterError> {
@@ -272,7 +276,7 @@ impl<'t> Parser<'t> {
         self.list(")")
     }
 
-    /// Expressions with commas between them. A list may have one after the last as well.
+    /// Parses comma-separated expressions up to `close`. Only list literals allow a trailing comma.
     fn list(&mut self, close: &str) -> Result<Vec<Tree<'t>>, FilterError> {
         let mut items = Vec::new();
         if self.take(close) {
@@ -343,7 +347,7 @@ impl<'t> Parser<'t> {
     }
 
     fn no_optionals(&self, at: usize) -> FilterError {
-        self.wrong(at, "optional values aren't offered: ask with has(a.b)".to_owned())
+        self.wrong(at, "optional values are not supported: use has(a.b)".to_owned())
     }
 
     fn wrong(&self, at: usize, problem: String) -> FilterError {
@@ -351,7 +355,7 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// A tree of a chain that is as deep as the logarithm of its length.
+/// Combines a chain of `&&` or `||` operands into a balanced tree of logarithmic depth.
 fn balanced<'t>(mut terms: Vec<Tree<'t>>, kind: fn(Box<[Tree<'t>; 2]>) -> Kind<'t>) -> Tree<'t> {
     while terms.len() > 1 {
         let mut pairs = Vec::with_capacity(terms.len().div_ceil(2));
@@ -364,5 +368,5 @@ fn balanced<'t>(mut terms: Vec<Tree<'t>>, kind: fn(Box<[Tree<'t>; 2]>) -> Kind<'
         }
         terms = pairs;
     }
-    terms.pop().expect("a chain has a first term")
+    terms.pop().expect("a chain has at least one operand")
 }

@@ -1,4 +1,4 @@
-//! The regular expression of a `matches`, with its price.
+//! The regular expression of a `matches` call, and its evaluation cost.
 
 use regex::{RegexBuilder, bytes};
 
@@ -6,20 +6,20 @@ use crate::cost::Budget;
 use crate::error::EvaluationError;
 use crate::limits::PATTERN_BYTES_MAX;
 
-/// The largest size with which a byte of text costs [`SMALL_STEPS`].
+/// Maximum compiled size, in bytes, of a pattern that costs [`SMALL_STEPS`] per input byte.
 const SMALL: usize = 1024;
 const SMALL_STEPS: usize = 2;
-/// What a byte costs with any larger one, and the size that makes it a step more: the worst
-/// patterns of 2 KiB take some 700 ns a byte, those of 64 KiB some 6 µs.
+/// Base cost per input byte of larger patterns; each [`SIZE_PER_STEP`] bytes of compiled size add
+/// one step. The slowest patterns take about 700 ns per byte at 2 KiB and about 6 µs at 64 KiB.
 const LARGE_STEPS: usize = 16;
 const SIZE_PER_STEP: usize = 512;
 
-/// Compiled.
+/// A compiled regular expression.
 #[derive(Debug)]
 pub(crate) struct Pattern {
     regex: bytes::Regex,
-    /// The time is linear in the text, with a factor that grows with the places in the pattern
-    /// where a match may be at the same time.
+    /// Cost per input byte. Matching is linear in the input, with a factor that grows with the
+    /// number of automaton states that can be active at once.
     steps_per_byte: usize,
 }
 
@@ -41,8 +41,9 @@ impl Pattern {
     }
 }
 
-/// The pattern with the classes of RE2, which CEL asks for: `\d`, `\w`, `\s` and `\b` speak of
-/// ASCII there, and of Unicode in the library. All else means the same in both.
+/// Rewrites `\d`, `\w`, `\s` and `\b` to their ASCII meaning. CEL requires RE2 syntax, where they
+/// are ASCII-only; in the `regex` crate they are Unicode-aware. All other syntax is the same in
+/// both.
 fn ascii_classes(pattern: &str) -> String {
     let mut ascii = String::with_capacity(pattern.len());
     let mut is_in_class = false;
@@ -73,9 +74,9 @@ fn ascii_classes(pattern: &str) -> String {
     ascii
 }
 
-/// How large a pattern is: the smallest power of two that it fits into, in bytes, with letters
-/// taken for single bytes. What Unicode adds to classes of letters makes a pattern larger, and
-/// hardly slower. One that needs Unicode to be understood is as large as it is.
+/// Returns the compiled size of a pattern in bytes, rounded up to a power of two. It is measured
+/// without Unicode support where possible, because Unicode classes make a pattern larger but hardly
+/// slower. A pattern that requires Unicode is measured with it.
 fn size(text: &str) -> usize {
     let powers = || (10_u32..).map_while(|bits| 1_usize.checked_shl(bits));
     let sizes = || powers().take_while(|bytes| *bytes < PATTERN_BYTES_MAX);

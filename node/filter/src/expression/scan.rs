@@ -1,8 +1,8 @@
-//! What a text must keep to before the parser sees it.
+//! Length, depth and lexical checks that run before an expression is parsed.
 //!
-//! The parser recurses, and so does everything after it: the depth is bounded here, where nothing
-//! recurses yet. This lexer is stricter than the parser's: what the two could read differently is
-//! refused, so that nothing deep hides in a string.
+//! The parser, compiler and interpreter are recursive, so this non-recursive scan bounds the
+//! nesting depth first. It is stricter than the parser's lexer and rejects any input that the two
+//! could read differently, so deep nesting cannot hide inside what looks like a string.
 
 use std::iter::Peekable;
 use std::str::CharIndices;
@@ -10,14 +10,14 @@ use std::str::CharIndices;
 use crate::error::{FilterError, Position};
 use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSION_DEPTH_MAX};
 
-/// One bracket that is open, or the text itself.
+/// One nesting level: an open bracket, or the top level of the expression.
 struct Level {
-    /// What closes it.
+    /// The closing bracket; `None` at the top level.
     close: Option<char>,
     opened_at: usize,
-    /// Operators in a row, which nest to the left.
+    /// Number of consecutive operators, which nest to the left.
     chain: usize,
-    /// Conditions, which nest to the right.
+    /// Number of conditional operators (`? :`), which nest to the right.
     conditions: usize,
 }
 
@@ -27,7 +27,7 @@ struct Scan<'t> {
     levels: Vec<Level>,
 }
 
-/// Checks length, depth, brackets, strings and the letters outside of strings.
+/// Checks length, nesting depth, bracket pairing, string literals and the characters outside them.
 pub(crate) fn check(text: &str) -> Result<(), FilterError> {
     let bytes = text.len();
     if bytes > EXPRESSION_BYTES_MAX {
@@ -40,7 +40,7 @@ pub(crate) fn check(text: &str) -> Result<(), FilterError> {
     }
     match scan.levels.last() {
         Some(Level { close: Some(close), opened_at, .. }) => {
-            Err(scan.wrong(*opened_at, &format!("never closed: `{close}` is missing")))
+            Err(scan.wrong(*opened_at, &format!("unclosed bracket: missing `{close}`")))
         }
         Some(Level { close: None, .. }) | None => Ok(()),
     }
@@ -75,8 +75,11 @@ impl Scan<'_> {
                 self.deepen(at)?;
             }
             '+' | '-' | '*' | '/' | '%' | '.' => self.deepen(at)?,
-            '`' => return Err(self.wrong(at, "write `[\"a-b\"]` for a key with odd letters")),
-            _ => return Err(self.wrong(at, "this letter means nothing here")),
+            '`' => return Err(self.wrong(
+                at,
+                "backticks are not supported: use `[\"a-b\"]` for a key with special characters",
+            )),
+            _ => return Err(self.wrong(at, "unexpected character")),
         }
         Ok(())
     }
@@ -85,7 +88,7 @@ impl Scan<'_> {
         self.letters.next_if(|(_, letter)| *letter == expected).is_some()
     }
 
-    /// A name, `in`, or what stands in front of a string: `r`, `b` and both.
+    /// Scans an identifier, `in`, or a string literal with the prefix `r`, `b` or both.
     fn word(&mut self, at: usize) -> Result<(), FilterError> {
         let is_inner = |c: char| c.is_ascii_alphanumeric() || c == '_';
         while self.letters.next_if(|(_, c)| is_inner(*c)).is_some() {}
@@ -127,7 +130,7 @@ impl Scan<'_> {
             }
             quotes = 0;
         }
-        Err(self.wrong(at, "a string that doesn't end"))
+        Err(self.wrong(at, "unterminated string literal"))
     }
 
     fn escape(&mut self, at: usize) -> Result<(), FilterError> {
@@ -139,11 +142,13 @@ impl Scan<'_> {
             Some((_, 'u')) => (4, 16),
             Some((_, 'U')) => (8, 16),
             Some((_, '0'..='3')) => (2, 8),
-            Some(_) | None => return Err(self.wrong(at, "not an escape: write `\\\\` for `\\`")),
+            Some(_) | None => {
+                return Err(self.wrong(at, "invalid escape sequence: use `\\\\` for a backslash"));
+            }
         };
         for _ in 0..digits {
             if self.letters.next_if(|(_, c)| c.is_digit(base)).is_none() {
-                return Err(self.wrong(at, "an escape with too few digits"));
+                return Err(self.wrong(at, "escape sequence has too few digits"));
             }
         }
         Ok(())
@@ -165,7 +170,9 @@ impl Scan<'_> {
             Some(Level { close: Some(close), .. }) => {
                 Err(self.wrong(at, &format!("expected `{close}`")))
             }
-            Some(Level { close: None, .. }) | None => Err(self.wrong(at, "nothing to close")),
+            Some(Level { close: None, .. }) | None => {
+                Err(self.wrong(at, "unmatched closing bracket"))
+            }
         }
     }
 
@@ -188,7 +195,7 @@ impl Scan<'_> {
     fn check_depth(&self, at: usize) -> Result<(), FilterError> {
         let depths = self.levels.iter().map(|l| l.chain.saturating_add(l.conditions));
         if depths.fold(0, usize::saturating_add) > EXPRESSION_DEPTH_MAX {
-            let problem = format!("nested deeper than {EXPRESSION_DEPTH_MAX}");
+            let problem = format!("nesting depth exceeds the limit of {EXPRESSION_DEPTH_MAX}");
             return Err(self.wrong(at, &problem));
         }
         Ok(())

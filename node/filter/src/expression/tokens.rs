@@ -1,28 +1,28 @@
-//! From text to tokens.
+//! The lexer: splits an expression into tokens.
 //!
-//! The text has been [scanned](super::scan): strings end, escapes have all of their digits, and no
-//! letter is left that means nothing.
+//! The input has passed the [pre-scan](super::scan): strings are terminated, escape sequences are
+//! complete, and there are no invalid characters.
 
 use std::iter::Peekable;
 use std::str::CharIndices;
 
 use crate::error::{FilterError, Position};
 
-/// One token.
+/// A lexical token.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Token<'t> {
-    /// A name or a keyword.
+    /// An identifier or a keyword.
     Name(&'t str),
-    /// As it is written, without a sign.
+    /// The source text of a numeric literal, without its sign.
     Number(&'t str),
     Text(Box<str>),
     Bytes(Box<[u8]>),
-    /// An operator or a bracket.
+    /// An operator, a bracket or other punctuation.
     Sign(&'t str),
     End,
 }
 
-/// The tokens with their places, [`Token::End`] last.
+/// Returns the tokens of `text` with their byte offsets, ending with [`Token::End`].
 pub(crate) fn tokens(text: &str) -> Result<Vec<(usize, Token<'_>)>, FilterError> {
     let mut reader = Reader { text, letters: text.char_indices().peekable() };
     let mut tokens = Vec::new();
@@ -75,7 +75,7 @@ impl<'t> Reader<'t> {
         Ok(Some(Token::Sign(self.since(at))))
     }
 
-    /// Whole, hexadecimal, unsigned or with a fraction.
+    /// Reads a decimal, hexadecimal, unsigned or floating-point literal.
     fn number(&mut self, at: usize) -> Token<'t> {
         self.skip_while(|c| c.is_ascii_digit());
         if self.since(at) == "0" && (self.take('x') || self.take('X')) {
@@ -147,7 +147,8 @@ impl<'t> Reader<'t> {
             return Ok(Token::Bytes(content.into()));
         }
         let text = String::from_utf8(content);
-        text.map(|text| Token::Text(text.into())).map_err(|_| self.wrong(at, "not UTF-8"))
+        text.map(|text| Token::Text(text.into()))
+            .map_err(|_| self.wrong(at, "string literal is not valid UTF-8"))
     }
 
     fn escape(
@@ -161,7 +162,7 @@ impl<'t> Reader<'t> {
             Some((_, 'u')) => (4, 16),
             Some((_, 'U')) => (8, 16),
             Some((_, letter @ '0'..='3')) => {
-                // The first digit has been read.
+                // The first octal digit is already consumed.
                 return self.code(at, letter.to_digit(8).unwrap_or(0), 2, 8, is_bytes, content);
             }
             Some((_, letter)) => {
@@ -180,12 +181,16 @@ impl<'t> Reader<'t> {
             None => return Ok(()),
         };
         if is_bytes && digits > 2 {
-            return Err(self.wrong(at, "bytes are written as `\\x` and two digits"));
+            return Err(self.wrong(
+                at,
+                "Unicode escapes are not allowed in a bytes literal: use `\\x` and two hex digits",
+            ));
         }
         self.code(at, 0, digits, base, is_bytes, content)
     }
 
-    /// A letter by its number, or a byte.
+    /// Reads the digits of a numeric escape sequence, and appends the code point or byte to
+    /// `content`.
     fn code(
         &mut self,
         at: usize,
@@ -205,7 +210,7 @@ impl<'t> Reader<'t> {
             return Ok(());
         }
         let letter =
-            char::from_u32(code).ok_or_else(|| self.wrong(at, "there is no such letter"))?;
+            char::from_u32(code).ok_or_else(|| self.wrong(at, "invalid Unicode code point"))?;
         push(letter, content);
         Ok(())
     }
@@ -218,7 +223,7 @@ impl<'t> Reader<'t> {
         while self.letters.next_if(|(_, letter)| accepted(*letter)).is_some() {}
     }
 
-    /// What has been read since then.
+    /// Returns the source text from offset `at` to the current position.
     fn since(&mut self, at: usize) -> &'t str {
         let end = self.letters.peek().map_or(self.text.len(), |(end, _)| *end);
         self.text.get(at..end).unwrap_or_default()

@@ -1,5 +1,5 @@
-//! Values of expressions: borrowed from the message or from the compiled tree where that is
-//! possible, shared where they were built. A clone never copies content.
+//! Runtime values of expressions. They borrow from the message or the compiled tree where possible
+//! and are reference-counted otherwise, so cloning never copies content.
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -13,7 +13,7 @@ use crate::message::Message;
 
 use super::node::Constant;
 
-/// One value.
+/// A CEL runtime value.
 #[derive(Debug, Clone)]
 pub(crate) enum Value<'a> {
     Null,
@@ -21,8 +21,8 @@ pub(crate) enum Value<'a> {
     Int(i64),
     Uint(u64),
     Double(f64),
-    /// A whole number of a JSON document: a double by its type, as the specification has it, whose
-    /// digits are all kept, since ids have more of them than a double.
+    /// An integer from a JSON document. Its CEL type is double, as the specification requires, but
+    /// it is stored exactly because IDs often exceed the precision of a double.
     Whole(i128),
     Text(Shared<'a, str>),
     Bytes(Shared<'a, [u8]>),
@@ -31,7 +31,7 @@ pub(crate) enum Value<'a> {
     Type(&'static str),
 }
 
-/// Content that is borrowed, or was built on the way.
+/// Content that is either borrowed, or computed during evaluation and reference-counted.
 #[derive(Debug)]
 pub(crate) enum Shared<'a, T: ?Sized> {
     Borrowed(&'a T),
@@ -66,7 +66,7 @@ pub(crate) enum List<'a> {
 #[derive(Debug, Clone)]
 pub(crate) enum Dictionary<'a> {
     Json(&'a Map<String, Json>),
-    /// Each key once.
+    /// The entries of a map literal, with unique keys.
     Built(Rc<Vec<(Value<'a>, Value<'a>)>>),
     Headers(&'a Message<'a>),
     Meta(&'a Message<'a>),
@@ -90,8 +90,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// A double of a JSON document. `7.0` is the number that `7` is.
-    #[expect(clippy::cast_possible_truncation, reason = "checked to be whole and small")]
+    /// Converts a JSON floating-point number. `7.0` becomes the same value as `7`.
+    #[expect(clippy::cast_possible_truncation, reason = "checked to be an integer below 2^53")]
     fn real(double: f64) -> Self {
         const EXACT: f64 = 9_007_199_254_740_992.0;
         if double.fract() == 0.0 && double.abs() < EXACT {
@@ -101,7 +101,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// A string, or bytes where it isn't UTF-8.
+    /// Returns a string value, or a bytes value if `bytes` is not valid UTF-8.
     pub(crate) fn from_bytes(bytes: &'a [u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Text(Shared::Borrowed(text)),
@@ -130,7 +130,7 @@ impl<'a> Value<'a> {
         Self::List(List::Built(Rc::new(items)))
     }
 
-    /// What CEL calls its type.
+    /// Returns the CEL name of the value's type.
     pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null_type",
@@ -173,7 +173,7 @@ impl<'a> Dictionary<'a> {
         }
     }
 
-    /// Pays for a look at one name.
+    /// Charges for looking up one name.
     pub(crate) fn charge_search(
         &self,
         name: &str,
@@ -187,11 +187,11 @@ impl<'a> Dictionary<'a> {
         }
     }
 
-    /// Pays for a look at all keys, or for counting them.
+    /// Charges for listing or counting all keys.
     pub(crate) fn charge_keys(&self, budget: &mut Budget) -> Result<(), EvaluationError> {
         match self {
             Self::Json(_) | Self::Built(_) | Self::Meta(_) => budget.charge(self.len()),
-            // They may repeat.
+            // Header names may repeat, so they must also be deduplicated.
             Self::Headers(message) => {
                 let (count, bytes) = message.header_names();
                 budget.charge(count)?;
@@ -200,7 +200,8 @@ impl<'a> Dictionary<'a> {
         }
     }
 
-    /// Looks a name up. For [`Dictionary::Built`], see `operators::lookup`.
+    /// Returns the value for a string key. For other key types of [`Dictionary::Built`], see
+    /// `operators::lookup`.
     pub(crate) fn get(&self, name: &str) -> Option<Value<'a>> {
         match self {
             Self::Json(object) => object.get(name).map(Value::from_json),
@@ -224,7 +225,7 @@ impl<'a> Dictionary<'a> {
         }
     }
 
-    /// Its keys, each once.
+    /// Returns the distinct keys of the map.
     pub(crate) fn keys(&self) -> Vec<Value<'a>> {
         let text = |name: &'a str| Value::Text(Shared::Borrowed(name));
         match self {

@@ -1,4 +1,4 @@
-//! Policies on the body of a message.
+//! Evaluates filter policies on the message body.
 
 use serde_json::{Map, Value};
 
@@ -11,14 +11,14 @@ use super::rule::{self, Rule, Seen};
 use super::{Clause, Policy};
 
 impl Policy {
-    /// Whether the body matches. One that is JSON and not an object doesn't.
+    /// Returns whether the body matches. A JSON body that is not an object never matches.
     pub(crate) fn matches_body(
         &self,
         message: &Message<'_>,
         budget: &mut Budget,
     ) -> Result<bool, EvaluationError> {
         match message.json()? {
-            // Nothing is absent from an object without a key: as with headers.
+            // An empty object does not match `"exists": false`, like a message without headers.
             Value::Object(object) if object.is_empty() => Ok(self.clauses.is_empty()),
             Value::Object(object) => self.matches_object(Some(object), budget),
             Value::Null
@@ -29,7 +29,7 @@ impl Policy {
         }
     }
 
-    /// `None` is an object that isn't there: all of its keys are absent.
+    /// Returns whether `object` matches. `None` is a missing object, in which every key is absent.
     fn matches_object(
         &self,
         object: Option<&Map<String, Value>>,
@@ -64,7 +64,8 @@ impl Policy {
         Ok(true)
     }
 
-    /// An object, or an array with one that matches; `None` if there is no object at all.
+    /// Returns whether `value` is a matching object or an array that contains one, or `None` if it
+    /// contains no object.
     fn matches_nested(
         &self,
         value: Option<&Value>,
@@ -91,7 +92,7 @@ impl Policy {
     }
 }
 
-/// What is under a key.
+/// Returns the value of the key `name`, and charges for the lookup.
 fn find<'o>(
     object: Option<&'o Map<String, Value>>,
     name: &str,
@@ -102,7 +103,7 @@ fn find<'o>(
     Ok(object.get(name))
 }
 
-/// Whether a rule accepts the value, or one element of it at any depth.
+/// Returns whether a rule matches `value` or, for an array, an element at any depth.
 fn any_element(
     rules: &[Rule],
     value: &Value,

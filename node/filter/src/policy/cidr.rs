@@ -1,15 +1,15 @@
-//! Networks, of IPv4 and of IPv6.
+//! IPv4 and IPv6 network matching for `cidr` rules.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// A network.
+/// An IP network in CIDR notation.
 #[derive(Debug)]
 pub(crate) struct Cidr(IpNet);
 
 impl Cidr {
-    /// Reads `10.0.0.0/8` or `2001:db8::/32`. Bits behind the prefix don't count.
+    /// Parses a network such as `10.0.0.0/8` or `2001:db8::/32`. Host bits are ignored.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         // `IpNet::from_str` differs: it accepts `010.0.0.0/8` and rejects `10.0.0.0/008`.
         let (address, length) = text.split_once('/')?;

@@ -1,5 +1,5 @@
-//! Policies on the headers of a message. Nothing is allocated, unless an array in a header holds
-//! strings with escapes, or isn't one after all.
+//! Evaluates filter policies on message headers. It allocates only if an array in a header contains
+//! strings with escapes or turns out to be invalid JSON.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use super::rule::{self, Rule, Seen};
 use super::{Clause, Policy};
 
 impl Policy {
-    /// Whether the headers match.
+    /// Returns whether the message's headers match the policy.
     pub(crate) fn matches_headers(
         &self,
         message: &Message<'_>,
@@ -28,7 +28,7 @@ impl Policy {
                     budget.charge_search(headers, name.len())?;
                     matches_header(rules, message.header(name), headers > 0, budget)?
                 }
-                // The parser refuses them in this scope.
+                // The parser rejects nested keys in header policies.
                 Clause::Nested { .. } => false,
                 Clause::AnyOf(policies) => {
                     let mut matches = false;
@@ -46,7 +46,8 @@ impl Policy {
     }
 }
 
-/// A policy that wants a header to be absent doesn't match a message that has none at all.
+/// Returns whether a rule matches the header value. `"exists": false` does not match a message
+/// without any headers.
 fn matches_header(
     rules: &[Rule],
     value: Option<&[u8]>,
@@ -68,7 +69,7 @@ fn matches_header(
     rule::any(rules, Seen::Untyped(text), budget)
 }
 
-/// Whether a rule accepts an element; `None` if the text is no JSON array of plain values.
+/// Returns whether a rule matches an element, or `None` if `text` is not a JSON array of scalars.
 fn matches_array(
     rules: &[Rule],
     text: &str,
@@ -98,7 +99,7 @@ impl Check<'_> {
     }
 }
 
-/// The array.
+/// Serde visitor that matches the rules against the elements of a JSON array.
 struct Elements<'e, 'c>(&'e mut Check<'c>);
 
 impl<'de> DeserializeSeed<'de> for Elements<'_, '_> {
@@ -121,13 +122,13 @@ impl<'de> Visitor<'de> for Elements<'_, '_> {
                 return Ok(());
             }
         }
-        // The answer is known, and still only counts if the rest is JSON.
+        // The result is known, but it applies only if the rest of the array is valid JSON.
         while elements.next_element::<IgnoredAny>()?.is_some() {}
         Ok(())
     }
 }
 
-/// One of its elements.
+/// Serde visitor that matches the rules against one array element.
 struct Element<'e, 'c>(&'e mut Check<'c>);
 
 impl<'de> DeserializeSeed<'de> for Element<'_, '_> {

@@ -1,4 +1,4 @@
-//! From JSON to a policy, or to the path of what is wrong.
+//! Parses and validates filter policies. Errors include the JSON path of the invalid value.
 
 use serde_json::{Map, Value};
 
@@ -13,7 +13,7 @@ use super::wildcard::Wildcard;
 use super::{Clause, Policy};
 
 impl Policy {
-    /// Reads a policy.
+    /// Parses a policy from its JSON text.
     pub(crate) fn parse(text: &str, scope: Scope) -> Result<Self, FilterError> {
         let bytes = text.len();
         if bytes > POLICY_BYTES_MAX {
@@ -22,7 +22,7 @@ impl Policy {
         let json: Value = serde_json::from_str(text).map_err(|error| FilterError::Json {
             line: error.line(),
             column: error.column(),
-            // Its own text ends with the place.
+            // Strips the position from serde's message, because it is reported separately.
             problem: error.to_string().split(" at line ").next().unwrap_or_default().to_owned(),
         })?;
         policy(object(&json, "$")?, scope, 1, "$")
@@ -36,7 +36,7 @@ fn policy(
     path: &str,
 ) -> Result<Policy, FilterError> {
     if depth > POLICY_DEPTH_MAX {
-        return Err(wrong(path, format!("nested deeper than {POLICY_DEPTH_MAX}")));
+        return Err(wrong(path, format!("nesting depth exceeds the limit of {POLICY_DEPTH_MAX}")));
     }
     let deeper = depth.saturating_add(1);
     let mut clauses = Vec::with_capacity(object.len());
@@ -45,7 +45,7 @@ fn policy(
         clauses.push(match value {
             Value::Array(items) if name == "$or" => any_of(items, scope, deeper, &path)?,
             Value::Object(_) if name == "$or" => {
-                let problem = "`$or` is a list of policies, not an object";
+                let problem = "`$or` must be a list of policies, not an object";
                 return Err(wrong(&path, problem.to_owned()));
             }
             Value::Array(items) => {
@@ -54,11 +54,12 @@ fn policy(
             Value::Object(_) if scope == Scope::Attributes => {
                 return Err(wrong(
                     &path,
-                    "headers don't nest: expected a list of rules".to_owned(),
+                    "nested keys are not supported for headers: expected a list of rules"
+                        .to_owned(),
                 ));
             }
             Value::Object(nested) if nested.is_empty() => {
-                return Err(wrong(&path, "an empty object: expected at least one key".to_owned()));
+                return Err(wrong(&path, "empty object: expected at least one key".to_owned()));
             }
             Value::Object(nested) => Clause::Nested {
                 name: name.as_str().into(),
@@ -75,7 +76,7 @@ fn policy(
 
 fn any_of(items: &[Value], scope: Scope, depth: usize, path: &str) -> Result<Clause, FilterError> {
     if items.len() < 2 {
-        let problem = format!("`$or` needs at least two policies, it has {}", items.len());
+        let problem = format!("`$or` requires at least two policies, found {}", items.len());
         return Err(wrong(path, problem));
     }
     let mut policies = Vec::with_capacity(items.len());
@@ -83,7 +84,7 @@ fn any_of(items: &[Value], scope: Scope, depth: usize, path: &str) -> Result<Cla
         let path = format!("{path}[{index}]");
         let object = object(item, &path)?;
         if object.is_empty() {
-            let problem = "an empty policy matches everything, and so would this `$or`";
+            let problem = "an empty policy is not allowed in `$or`: it would match every message";
             return Err(wrong(&path, problem.to_owned()));
         }
         policies.push(policy(object, scope, depth, &path)?);
@@ -93,7 +94,7 @@ fn any_of(items: &[Value], scope: Scope, depth: usize, path: &str) -> Result<Cla
 
 fn rules(items: &[Value], path: &str) -> Result<Vec<Rule>, FilterError> {
     if items.is_empty() {
-        return Err(wrong(path, "an empty list: expected at least one rule".to_owned()));
+        return Err(wrong(path, "empty list: expected at least one rule".to_owned()));
     }
     let indexed = items.iter().enumerate();
     indexed.map(|(index, item)| rule(item, &format!("{path}[{index}]"))).collect()
@@ -103,7 +104,7 @@ fn rule(item: &Value, path: &str) -> Result<Rule, FilterError> {
     let Value::Object(object) = item else { return literal(item, path) };
     let mut entries = object.iter();
     let (Some((operator, operand)), None) = (entries.next(), entries.next()) else {
-        let problem = format!("a rule has one operator, this one has {}", object.len());
+        let problem = format!("a rule must have exactly one operator, found {}", object.len());
         return Err(wrong(path, problem));
     };
     let path = step(path, operator);
@@ -117,7 +118,9 @@ fn rule(item: &Value, path: &str) -> Result<Rule, FilterError> {
         "cidr" => {
             let network = string(operand, &path)?;
             Rule::Cidr(Cidr::parse(network).ok_or_else(|| {
-                let problem = format!("`{network}` is not a network such as 10.0.0.0/8");
+                let problem = format!(
+                    "invalid network `{network}`: expected CIDR notation such as 10.0.0.0/8"
+                );
                 wrong(&path, problem)
             })?)
         }
@@ -126,7 +129,7 @@ fn rule(item: &Value, path: &str) -> Result<Rule, FilterError> {
             Some(rule) => rule,
             None => {
                 let problem = format!(
-                    "`{name}` is not an operator: expected prefix, suffix, equals-ignore-case, \
+                    "unknown operator `{name}`: expected prefix, suffix, equals-ignore-case, \
                      wildcard, anything-but, numeric, cidr or exists"
                 );
                 return Err(wrong(&path, problem));
@@ -135,7 +138,8 @@ fn rule(item: &Value, path: &str) -> Result<Rule, FilterError> {
     })
 }
 
-/// The rules that `anything-but` may turn around.
+/// Parses one of the string rules, which `anything-but` can negate. Returns `None` for any other
+/// operator.
 fn on_text(operator: &str, operand: &Value, path: &str) -> Result<Option<Rule>, FilterError> {
     Ok(Some(match operator {
         "prefix" => Rule::Prefix(string(operand, path)?.into()),
@@ -156,7 +160,7 @@ fn on_text(operator: &str, operand: &Value, path: &str) -> Result<Option<Rule>, 
 fn anything_but(operand: &Value, path: &str) -> Result<Vec<Rule>, FilterError> {
     match operand {
         Value::Array(items) if items.is_empty() => {
-            Err(wrong(path, "an empty list: expected at least one value".to_owned()))
+            Err(wrong(path, "empty list: expected at least one value".to_owned()))
         }
         Value::Array(items) => {
             let indexed = items.iter().enumerate();
@@ -165,19 +169,19 @@ fn anything_but(operand: &Value, path: &str) -> Result<Vec<Rule>, FilterError> {
         Value::Object(object) => {
             let mut entries = object.iter();
             let (Some((operator, operand)), None) = (entries.next(), entries.next()) else {
-                let problem = format!("expected one operator, not {}", object.len());
+                let problem = format!("expected exactly one operator, found {}", object.len());
                 return Err(wrong(path, problem));
             };
             let path = step(path, operator);
-            // `{"prefix": ["a", "b"]}` is short for two of them.
+            // `{"prefix": ["a", "b"]}` is shorthand for two prefix rules.
             let operands = operand.as_array().map_or(std::slice::from_ref(operand), Vec::as_slice);
             if operands.is_empty() {
-                return Err(wrong(&path, "an empty list: expected at least one value".to_owned()));
+                return Err(wrong(&path, "empty list: expected at least one value".to_owned()));
             }
             let rules = operands.iter().map(|operand| {
                 on_text(operator, operand, &path)?.ok_or_else(|| {
                     let problem = format!(
-                        "anything-but doesn't take `{operator}`: expected a value, a list, \
+                        "anything-but does not support `{operator}`: expected a value, a list, \
                          prefix, suffix, equals-ignore-case or wildcard"
                     );
                     wrong(&path, problem)
@@ -198,12 +202,12 @@ fn literal(item: &Value, path: &str) -> Result<Rule, FilterError> {
         Value::Bool(value) => Ok(Rule::Bool(*value)),
         Value::Null => Ok(Rule::Null),
         other @ (Value::Array(_) | Value::Object(_)) => {
-            Err(wrong(path, format!("expected a value, not {}", kind(other))))
+            Err(wrong(path, format!("expected a scalar value, not {}", kind(other))))
         }
     }
 }
 
-/// `["=", 5]`, `[">", 0]` or `[">=", 0, "<", 10]`.
+/// Parses the operand of a `numeric` rule, such as `["=", 5]`, `[">", 0]` or `[">=", 0, "<", 10]`.
 fn range(operand: &Value, path: &str) -> Result<Range, FilterError> {
     let Value::Array(items) = operand else {
         return Err(wrong(path, format!("expected a list, not {}", kind(operand))));
@@ -217,7 +221,7 @@ fn range(operand: &Value, path: &str) -> Result<Range, FilterError> {
         let first = index.saturating_mul(2);
         let path_of = |offset: usize| format!("{path}[{}]", first.saturating_add(offset));
         let [operator, operand] = pair else {
-            return Err(wrong(&path_of(0), "a comparison without a number".to_owned()));
+            return Err(wrong(&path_of(0), "missing number after comparison operator".to_owned()));
         };
         let at = number(operand, &path_of(1))?;
         let operator = string(operator, &path_of(0))?;
@@ -227,16 +231,22 @@ fn range(operand: &Value, path: &str) -> Result<Range, FilterError> {
                 range.low = bound;
                 &mut range.high
             }
-            "=" => return Err(wrong(&path_of(0), "`=` stands alone".to_owned())),
+            "=" => {
+                return Err(wrong(
+                    &path_of(0),
+                    "`=` cannot be combined with another comparison".to_owned(),
+                ));
+            }
             ">" | ">=" => &mut range.low,
             "<" | "<=" => &mut range.high,
             other => {
-                let problem = format!("`{other}` is not one of =, <, <=, >, >=");
+                let problem =
+                    format!("unknown comparison operator `{other}`: expected =, <, <=, > or >=");
                 return Err(wrong(&path_of(0), problem));
             }
         };
         if side.is_some() {
-            return Err(wrong(&path_of(0), "a second bound on the same side".to_owned()));
+            return Err(wrong(&path_of(0), "duplicate lower or upper bound".to_owned()));
         }
         *side = bound;
     }
@@ -244,7 +254,7 @@ fn range(operand: &Value, path: &str) -> Result<Range, FilterError> {
     Ok(range)
 }
 
-/// A range that nothing is in is a mistake.
+/// Rejects a range that contains no number.
 fn check_order(range: &Range, path: &str) -> Result<(), FilterError> {
     let (Some(low), Some(high)) = (range.low, range.high) else { return Ok(()) };
     let is_empty = match low.at.compare(high.at) {
@@ -252,11 +262,11 @@ fn check_order(range: &Range, path: &str) -> Result<(), FilterError> {
         Some(std::cmp::Ordering::Equal) => !(low.is_inclusive && high.is_inclusive),
         Some(std::cmp::Ordering::Greater) | None => true,
     };
-    if is_empty { Err(wrong(path, "no number is in this range".to_owned())) } else { Ok(()) }
+    if is_empty { Err(wrong(path, "numeric range is empty".to_owned())) } else { Ok(()) }
 }
 
 fn object<'a>(value: &'a Value, path: &str) -> Result<&'a Map<String, Value>, FilterError> {
-    let problem = || wrong(path, format!("a policy is an object, not {}", kind(value)));
+    let problem = || wrong(path, format!("a policy must be a JSON object, not {}", kind(value)));
     value.as_object().ok_or_else(problem)
 }
 
@@ -278,7 +288,7 @@ fn wrong(path: &str, problem: String) -> FilterError {
     FilterError::Policy { path: path.to_owned(), problem }
 }
 
-/// One step of a path: `.name`, or `["odd name"]`.
+/// Returns `path` with a key appended: `.name`, or `["name"]` if the key has special characters.
 fn step(path: &str, name: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "_-$".contains(c);
     if !name.is_empty() && name.chars().all(is_plain) {

@@ -1,4 +1,4 @@
-//! One rule on one value.
+//! Matches a single policy rule against a single value.
 
 use std::cmp::Ordering;
 
@@ -9,7 +9,7 @@ use crate::number::Number;
 use super::cidr::Cidr;
 use super::wildcard::Wildcard;
 
-/// One of the things in the list under a key.
+/// One condition in the list under a policy key.
 #[derive(Debug)]
 pub(crate) enum Rule {
     Text(Box<str>),
@@ -18,18 +18,19 @@ pub(crate) enum Rule {
     Null,
     Prefix(Box<str>),
     Suffix(Box<str>),
-    /// In lower case.
+    /// Case-insensitive comparison. The operand is stored in lower case.
     EqualsIgnoreCase(Box<str>),
     Wildcard(Wildcard),
     Numeric(Range),
     Cidr(Cidr),
-    /// None of these may match.
+    /// Matches if none of these rules match.
     AnythingBut(Vec<Rule>),
-    /// Whether the key must be there, with a value that is neither null nor empty; or must not.
+    /// `true`: the key must have a value that is neither null nor empty. `false`: the key must be
+    /// absent.
     Exists(bool),
 }
 
-/// The bounds of a `numeric` rule; `=` is both of them.
+/// The bounds of a `numeric` rule. `=` sets both bounds to the same number.
 #[derive(Debug, Default)]
 pub(crate) struct Range {
     pub(crate) low: Option<Bound>,
@@ -42,16 +43,16 @@ pub(crate) struct Bound {
     pub(crate) is_inclusive: bool,
 }
 
-/// A value of a message.
+/// A header value or body field that rules are matched against.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Seen<'a> {
-    /// The text of a header: what it reads as is up to the rule.
+    /// A header value, which each rule interprets as the type it needs.
     Untyped(&'a str),
     Text(&'a str),
     Number(Number),
     Bool(bool),
     Null,
-    /// An object, or a header that is no text: no rule accepts it.
+    /// An object or another non-scalar value, which no rule matches.
     Other,
 }
 
@@ -71,7 +72,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// Pays for it.
+    /// Charges for parsing an untyped value as a number.
     fn charge_number(self, budget: &mut Budget) -> Result<(), EvaluationError> {
         match self {
             Self::Untyped(text) => budget.charge_number(text.len()),
@@ -95,7 +96,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// What `exists` asks for: only leaves have values.
+    /// Whether the value satisfies `"exists": true`: a non-empty string, a number or a boolean.
     fn is_something(self) -> bool {
         match self {
             Self::Untyped(text) | Self::Text(text) => !text.is_empty(),
@@ -104,7 +105,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// No rule speaks of what is neither text, number, bool nor null.
+    /// Whether the value is not a string, number, boolean or null, so that no rule matches it.
     fn is_other(self) -> bool {
         match self {
             Self::Other => true,
@@ -128,12 +129,12 @@ impl Range {
 }
 
 impl Rule {
-    /// Whether the rule accepts that a key is absent.
+    /// Whether the rule matches when its key is absent.
     pub(crate) fn accepts_absence(&self) -> bool {
         matches!(self, Self::Exists(false))
     }
 
-    /// Whether the rule accepts this value.
+    /// Returns whether the rule matches the value.
     pub(crate) fn matches(
         &self,
         seen: Seen<'_>,
@@ -159,7 +160,7 @@ impl Rule {
                 holds(&|text| text.chars().flat_map(char::to_lowercase).eq(lower.chars()))
             }
             Self::Wildcard(wildcard) => {
-                // A part may be tried at each letter, and each part costs some more.
+                // Each pattern segment may be tried at every byte, and has a fixed cost as well.
                 let letters = text.map_or(0, str::len);
                 budget.charge(letters.saturating_add(wildcard.parts_within(letters)))?;
                 holds(&|text| wildcard.matches(text))
@@ -182,7 +183,7 @@ impl Rule {
     }
 }
 
-/// Whether one of the rules accepts this value.
+/// Returns whether any of `rules` matches the value.
 pub(crate) fn any(
     rules: &[Rule],
     seen: Seen<'_>,

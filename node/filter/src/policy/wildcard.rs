@@ -1,22 +1,24 @@
-//! Patterns with `*`: any letters, none included.
+//! Wildcard patterns, in which `*` matches zero or more characters.
 
-/// A pattern, split at its stars.
+/// A wildcard pattern, split into literal segments at each `*`.
 #[derive(Debug)]
 pub(crate) struct Wildcard {
     first: Box<str>,
-    /// What follows each star; nothing if there is no star.
+    /// The segment after each `*`; empty if the pattern has no `*`.
     rest: Vec<Box<str>>,
 }
 
 impl Wildcard {
-    /// Reads a pattern. `\*` is the character, `\\` a backslash.
+    /// Parses a pattern. `\*` is a literal asterisk and `\\` a literal backslash.
     pub(crate) fn parse(pattern: &str) -> Result<Self, &'static str> {
         let mut parts = vec![String::new()];
         let mut letters = pattern.chars();
         let mut follows_star = false;
         while let Some(letter) = letters.next() {
             let literal = match letter {
-                '*' if follows_star => return Err("two `*` in a row: one is enough"),
+                '*' if follows_star => {
+                    return Err("consecutive `*` are not allowed: use a single `*`");
+                }
                 '*' => {
                     follows_star = true;
                     parts.push(String::new());
@@ -24,7 +26,11 @@ impl Wildcard {
                 }
                 '\\' => match letters.next() {
                     Some(escaped @ ('*' | '\\')) => escaped,
-                    Some(_) | None => return Err("after `\\` comes `*` or another `\\`"),
+                    Some(_) | None => {
+                        return Err(
+                            "invalid escape sequence: `\\` must be followed by `*` or `\\`",
+                        );
+                    }
                 },
                 other => other,
             };
@@ -38,7 +44,8 @@ impl Wildcard {
         Ok(Self { first, rest: parts.collect() })
     }
 
-    /// How many of its parts a text of so many bytes can have at most, two steps for each.
+    /// Returns the fixed cost of matching an input of `bytes` bytes: two steps for each segment
+    /// that the input can contain.
     pub(crate) fn parts_within(&self, bytes: usize) -> usize {
         self.rest.len().min(bytes).saturating_mul(2)
     }
@@ -46,7 +53,7 @@ impl Wildcard {
     pub(crate) fn matches(&self, text: &str) -> bool {
         let Some((last, middle)) = self.rest.split_last() else { return *self.first == *text };
         let Some(mut text) = text.strip_prefix(&*self.first) else { return false };
-        // The first place of each part leaves the most for those after it.
+        // Taking the earliest match of each segment leaves the most input for the following ones.
         for part in middle {
             let Some((_, after)) = text.split_once(&**part) else { return false };
             text = after;

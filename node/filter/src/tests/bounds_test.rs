@@ -20,7 +20,7 @@ fn what_takes_too_many_steps_is_stopped() {
         "body.l.all(x, x in body.m)",
         "body.l.all(x, body.l == body.m)",
         "body.l.map(x, body.l + body.m).size() > 0",
-        // No operator may swallow it.
+        // Logical operators must not hide the cost limit error.
         "body.l.all(x, x in body.m) || true",
         "!(body.l.all(x, x in body.m) && false)",
         "body.l.exists(x, body.l == body.m && false)",
@@ -94,14 +94,14 @@ fn texts_are_bounded() {
     assert_eq!(error, expected);
     let text = format!("{{\"a\":[\"{}\"]}}", "x".repeat(POLICY_BYTES_MAX));
     let error = Filter::policy(&text, Scope::Body).unwrap_err();
-    assert!(error.to_string().starts_with("the policy has 65546 bytes"), "{error}");
+    assert!(error.to_string().starts_with("policy of 65546 bytes exceeds"), "{error}");
     let nested = |depth| format!("{}[1]{}", "{\"a\":".repeat(depth), "}".repeat(depth));
     assert!(Filter::policy(&nested(POLICY_DEPTH_MAX), Scope::Body).is_ok());
     let error = Filter::policy(&nested(POLICY_DEPTH_MAX + 1), Scope::Body).unwrap_err();
-    assert!(error.to_string().ends_with("a: nested deeper than 16"), "{error}");
+    assert!(error.to_string().ends_with("a: nesting depth exceeds the limit of 16"), "{error}");
 }
 
-/// Half of what a thread of the server has.
+/// Runs `run` on a 1 MiB stack, half the size of a server thread's stack.
 fn on_a_small_stack(run: impl FnOnce() + Send) {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(1 << 20);
@@ -135,7 +135,7 @@ fn nothing_nests_deeper_than_the_stack() {
         ] {
             assert!(Filter::cel(&text).is_err(), "{}", &text[..40]);
         }
-        // These are long and not deep.
+        // Long but shallow expressions are accepted.
         let equal = " && key == 'a'".repeat(500);
         assert!(Filter::cel(&format!("true{equal}")).is_ok());
         let either = " || key == 'a'".repeat(500);
@@ -148,7 +148,7 @@ fn nothing_nests_deeper_than_the_stack() {
 #[test]
 fn the_deepest_expression_is_evaluated_on_a_small_stack() {
     on_a_small_stack(|| {
-        // A call counts twice: for itself, and for its argument's brackets.
+        // A call uses two nesting levels: one for itself and one for the brackets of its argument.
         let depth = crate::limits::EXPRESSION_DEPTH_MAX - 2;
         for (open, close) in [("!(", ")"), ("size([", "])"), ("[", "][0]"), ("{'a':", "}.a")] {
             let cost = open.len().min(2) + usize::from(close.len() > 2);

@@ -4,7 +4,7 @@ use crate::{EvaluationError, Filter, Message};
 #[test]
 fn expressions_that_are_true() {
     for text in [
-        // What a message is.
+        // Headers, key and metadata.
         "headers.kind == 'order.placed'",
         "headers['kind'].startsWith('order.')",
         "headers.shop == 'north'",
@@ -17,7 +17,7 @@ fn expressions_that_are_true() {
         "meta.topic == 'orders' && meta.partition == 3 && meta.offset == 42",
         "meta.timestamp_ms > 1600000000000 && meta.priority >= 7 && meta.attempts < 2",
         "size(meta) == 6",
-        // The body.
+        // JSON body.
         "body.id == 7 && body.id == 7.0 && body.id == 7u",
         "body.id + 1 == 8 && body.id / 2 == 3.5 && body.id % 4 == 3 && body.id * body.id == 49",
         "body.id * 1.5 == 10.5 && 1.5 * body.id == 10.5 && body.id - 0.5 == 6.5 && -body.id == -7",
@@ -47,12 +47,12 @@ fn expressions_that_are_true() {
         "body['customer']['zip'].matches('^[0-9]{5}$')",
         "has(body.customer) && !has(body.customer.age)",
         "body.customer == {'name': 'Ada', 'tags': ['vip', 'eu'], 'zip': '01067'}",
-        // Classes of patterns are those of RE2: ASCII.
+        // Character classes are ASCII-only, as in RE2.
         r"'größe'.matches('^\\w+$') == false && 'groesse_1'.matches('^\\w+$')",
         r"!'٣'.matches('\\d') && '٣'.matches('\\D') && '٣'.matches('^.$') && '3'.matches('[\\d.]')",
         r"'\u00a0'.matches('\\S') && ' '.matches('^[\\s]$') && 'a b'.matches('\\bb\\b')",
         r"'äb'.matches('\\bb') && 'Ä'.matches('(?i)ä') && 'ä'.matches('[[:alpha:]]') == false",
-        // Values.
+        // Literals, operators and conversions.
         "'a' + 'b' == \"ab\" && b'a' + b'b' == b'ab' && [1] + [2] == [1, 2]",
         "size('größe') == 5 && size(b'abc') == 3",
         "'abc'.contains('b') && 'abc'.endsWith('c') && !'abc'.startsWith('b')",
@@ -70,13 +70,13 @@ fn expressions_that_are_true() {
         "body.id == 7 ? true : body.missing",
         "1.0 / 0.0 > 1.0 && !(0.0 / 0.0 == 0.0 / 0.0)",
         "1.0 / 0.0 > 9223372036854775807 && -1.0 / 0.0 < -9223372036854775807",
-        // One side that decides is enough.
+        // An operand that decides `&&` or `||` hides an error in the other operand.
         "body.missing == 1 || true",
         "!(body.missing == 1 && false)",
         "body.lines.exists(l, l.missing == 1 || l.sku == 'cup')",
         "['a', 1, 'b'].exists(x, x > 0)",
         "!['a', -1].all(x, x > 0)",
-        // Names of comprehensions hide others, and the inner one the outer.
+        // Comprehension variables shadow built-in variables and those of outer comprehensions.
         "[1].exists(key, key == 1) && [1].all(x, [2].all(x, x == 2))",
         "r'\\d' == '\\\\d' && '''it's''' == \"it's\" && '\\u00e9' == 'é'",
         "1 == 1 // and so on",
@@ -89,7 +89,7 @@ fn expressions_that_are_true() {
 fn expressions_that_have_no_answer() {
     use EvaluationError as E;
     let types = |operation, types: &str| E::Types { operation, types: types.to_owned() };
-    let range = |operation| E::Arithmetic { operation, problem: "the result is out of range" };
+    let range = |operation| E::Arithmetic { operation, problem: "integer overflow" };
     let zero = |operation| E::Arithmetic { operation, problem: "division by zero" };
     let no_key = |key: &str| E::NoSuchKey { key: key.to_owned() };
     for (text, expected) in [
@@ -148,7 +148,10 @@ fn only_filters_that_name_the_body_need_one() {
     assert_eq!(evaluate("headers.raw == b'\\xff\\xfe' && key == b'\\xff'"), Ok(true));
     assert_eq!(evaluate("headers.a == '1' || body.x == 1"), Ok(true));
     let error = evaluate("body.x == 1").unwrap_err();
-    assert_eq!(error.to_string(), "the body is not JSON: key must be a string at line 1 column 2");
+    assert_eq!(
+        error.to_string(),
+        "message body is not valid JSON: key must be a string at line 1 column 2"
+    );
     let keyless = Message::new(&headers, None, b"", super::META);
     assert_eq!(Filter::cel("key == null").unwrap().evaluate(&keyless), Ok(true));
 }

@@ -1,4 +1,4 @@
-//! What evaluations cost, and that nothing expensive is cheap.
+//! Tests that evaluations report their cost and that all expensive operations are charged.
 
 use crate::limits::COST_MAX;
 use crate::{EvaluationError, Filter, Message, Scope};
@@ -11,7 +11,7 @@ fn cel_on_body(text: &str, body: &str) -> Result<bool, EvaluationError> {
     Filter::cel(text).unwrap().evaluate(&message)
 }
 
-/// A list of so many ones, and a text.
+/// Returns a JSON body with a list `l` of `count` ones and the string `s`.
 fn ones_and(count: usize, text: &str) -> String {
     format!("{{\"l\":[{}],\"s\":\"{text}\"}}", vec!["1"; count].join(","))
 }
@@ -47,10 +47,10 @@ fn a_body_is_parsed_and_paid_for_once() {
     let message = Message::new(&NO_HEADERS, None, body.as_bytes(), super::META);
     let other = Filter::cel("key == null").unwrap().evaluate_counted(&message);
     assert!(other.steps < 10, "{other:?}");
-    assert_eq!(message.parse_steps(), 0, "nobody has asked for it");
+    assert_eq!(message.parse_steps(), 0, "no filter has read the body yet");
     let filter = Filter::cel("body.s == ''").unwrap();
     let first = filter.evaluate_counted(&message);
-    assert!(message.parse_steps() >= 10_000, "each element is at least a step");
+    assert!(message.parse_steps() >= 10_000, "each element costs at least one step");
     let second = filter.evaluate_counted(&message);
     assert_eq!(first.matches, Ok(true));
     assert_eq!(first.steps, second.steps + message.parse_steps());
@@ -74,7 +74,7 @@ fn long_numbers_are_paid_for() {
         assert_eq!(cel_on_body(&text, &body), TOO_COSTLY, "{text}");
     }
     assert_eq!(cel_on_body("int(body.s) == 0 && uint(body.s) == 0u", &body), Ok(true));
-    // Policies read the text of a header as a number for each rule.
+    // Each numeric rule of a policy parses the header value again.
     let rules = vec!["-1"; 1_000].join(",");
     let policy = Filter::policy(&format!("{{\"a\":[{rules}]}}"), Scope::Attributes).unwrap();
     let headers = [("a", "0".repeat(4_000))];
@@ -128,7 +128,7 @@ fn letters_that_are_read_one_by_one_are_paid_for() {
     let or =
         |clause: &str, times: usize| format!("{{\"$or\":[{}]}}", vec![clause; times].join(","));
     for (what, policy) in [
-        ("an ignored case", or(&format!("{{\"a\":[{rule}]}}"), 300)),
+        ("equals-ignore-case", or(&format!("{{\"a\":[{rule}]}}"), 300)),
         ("an array in a header", or("{\"l\":[7]}", 30)),
     ] {
         let policy = Filter::policy(&policy, Scope::Attributes).unwrap();

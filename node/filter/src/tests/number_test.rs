@@ -1,9 +1,10 @@
-//! The same digits are the same number, wherever they are written.
+//! Tests that identical digits compare equal in every kind of filter, in headers and in bodies.
 
 use super::META;
 use crate::{Filter, Message, Scope};
 
-/// Whether each kind of filter for the number `wanted` matches a message with `sent`.
+/// Returns, for each kind of filter on the number `wanted`, whether it matches a message that
+/// contains `sent`.
 fn matches(wanted: &str, suffix: &str, sent: &str) -> [bool; 6] {
     let headers = vec![("x", sent.to_owned()), ("list", format!("[{sent}]"))];
     let body = format!(r#"{{"x":{sent}}}"#);

@@ -34,7 +34,7 @@ fn policies_on_headers() {
         (r#"{"event": [{"anything-but": {"wildcard": "order*"}}]}"#, false),
         (r#"{"event": [{"anything-but": {"equals-ignore-case": "ORDER_PLACED"}}]}"#, false),
         (r#"{"none": [{"anything-but": "x"}]}"#, false),
-        // Numbers, as the text of a header.
+        // Header values parsed as numbers.
         (r#"{"price": [{"numeric": ["=", 210.75]}]}"#, true),
         (r#"{"price": [{"numeric": [">", 0, "<=", 210.75]}]}"#, true),
         (r#"{"price": [{"numeric": [">", 0, "<", 210.75]}]}"#, false),
@@ -47,7 +47,7 @@ fn policies_on_headers() {
         (r#"{"count": [{"anything-but": [3, 4]}]}"#, false),
         (r#"{"count": [{"anything-but": [4]}]}"#, true),
         (r#"{"shop": [{"numeric": [">", 0]}]}"#, false),
-        // Of an array, one element is enough.
+        // An array matches if any element matches.
         (r#"{"hobbies": ["rugby"]}"#, true),
         (r#"{"hobbies": ["golf", "chess"]}"#, true),
         (r#"{"hobbies": ["golf"]}"#, false),
@@ -60,7 +60,7 @@ fn policies_on_headers() {
         (r#"{"hobbies": [{"anything-but": ["rugby"]}]}"#, true),
         (r#"{"hobbies": [{"anything-but": ["rugby", "chess", 5, true, null]}]}"#, false),
         (r#"{"odd": ["[chess"]}"#, true),
-        // Whether it is there.
+        // The `exists` operator.
         (r#"{"shop": [{"exists": true}]}"#, true),
         (r#"{"empty": [{"exists": true}]}"#, false),
         (r#"{"empty": [{"exists": false}]}"#, false),
@@ -69,14 +69,14 @@ fn policies_on_headers() {
         (r#"{"none": [{"exists": false}]}"#, true),
         (r#"{"none": [{"exists": true}]}"#, false),
         (r#"{"none": ["x", {"exists": false}]}"#, true),
-        // Addresses, bools, null.
+        // IP addresses, booleans and null.
         (r#"{"ip": [{"cidr": "10.0.0.0/16"}]}"#, true),
         (r#"{"ip": [{"cidr": "10.1.0.0/16"}]}"#, false),
         (r#"{"express": [true]}"#, true),
         (r#"{"express": ["true"]}"#, true),
         (r#"{"express": [false]}"#, false),
         (r#"{"note": [null]}"#, true),
-        // Either, and both.
+        // `$or`, alone and combined with other keys.
         (r#"{"$or": [{"shop": ["x"]}, {"count": [3]}]}"#, true),
         (r#"{"$or": [{"shop": ["x"]}, {"count": [4]}]}"#, false),
         (r#"{"event": ["order_placed"], "$or": [{"shop": ["x"]}, {"count": [3]}]}"#, true),
@@ -124,7 +124,8 @@ fn policies_on_bodies() {
         (r#"{"customer": [{"exists": true}]}"#, false),
         (r#"{"customer": {"name": [{"exists": true}]}}"#, true),
         (r#"{"customer": [{"anything-but": "x"}]}"#, false),
-        // Arrays: one element, at any depth; of objects, one that matches alone.
+        // An array matches if an element at any depth matches. In an array of objects, a single
+        // object must match all keys.
         (r#"{"tags": ["b"]}"#, true),
         (r#"{"tags": ["c"]}"#, true),
         (r#"{"tags": ["d"]}"#, false),

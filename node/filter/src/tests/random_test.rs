@@ -34,7 +34,7 @@ fn json() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Pieces that often make an expression.
+/// Generates sequences of CEL fragments, many of which are valid expressions.
 fn expression() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         4 => prop::sample::select(vec![

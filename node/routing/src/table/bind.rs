@@ -1,4 +1,4 @@
-//! Bindings come and go.
+//! Adds and removes bindings.
 
 use std::hash::BuildHasher;
 
@@ -14,7 +14,7 @@ use crate::pattern::Syntax;
 use crate::ring::{exchange_identity, gate_identity, queue_identity};
 use crate::sinks::Sink;
 
-/// Everything that makes a binding what it is.
+/// The fields that uniquely identify a binding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Identity<'a> {
     source: u32,
@@ -36,19 +36,18 @@ impl<'a> Identity<'a> {
 }
 
 impl Table {
-    /// Adds a binding; false if the same one is there already, which changes nothing.
+    /// Adds a binding. Returns false, and changes nothing, if an identical binding exists.
     ///
     /// # Errors
-    /// [`Error::UnknownExchange`] for its source and its destination, [`Error::DefaultExchange`],
-    /// [`Error::TooLong`] for its key, what [`Pattern::compile`](crate::Pattern::compile) says of
-    /// a pattern, [`Error::BadArgument`], [`Error::BadWeight`], and [`Error::TooMany`] above
-    /// [`BINDINGS_MAX`].
+    /// [`Error::UnknownExchange`] for the source or destination, [`Error::DefaultExchange`],
+    /// [`Error::TooLong`] for the key, any error of [`Pattern::compile`](crate::Pattern::compile),
+    /// [`Error::BadArgument`], [`Error::BadWeight`], and [`Error::TooMany`] above [`BINDINGS_MAX`].
     pub fn bind(&mut self, binding: &Binding<'_>) -> Result<bool, Error> {
         let source = self.find_exchange(binding.source)?;
         if let Destination::Exchange(name) | Destination::Gate(_, name) = binding.destination {
             self.find_exchange(name)?;
         }
-        Error::check_length("routing key of binding", binding.key, KEY_BYTES_MAX)?;
+        Error::check_length("binding key", binding.key, KEY_BYTES_MAX)?;
         let arguments = Arguments::new(binding.source, binding.arguments)?;
         let plan = self.exchanges.get(source).index.plan(binding, &arguments)?;
         let encoded = arguments.encoded();
@@ -65,9 +64,12 @@ impl Table {
         }
         if self.bindings.len() >= BINDINGS_MAX {
             return Err(Error::TooMany {
-                what: format!("binding {:?} of {:?} is one too many", binding.key, binding.source),
+                what: format!(
+                    "too many bindings to add {:?} to exchange {:?}",
+                    binding.key, binding.source
+                ),
                 limit: BINDINGS_MAX,
-                advice: "remove some that are not used",
+                advice: "remove unused bindings",
             });
         }
         let target = self.take_target(binding.destination);
@@ -110,7 +112,7 @@ impl Table {
         (record.at_source, record.at_target, record.place) = (at_source, at_target, place);
     }
 
-    /// Removes a binding; false if there is none that is just the same.
+    /// Removes a binding. Returns false if no identical binding exists.
     pub fn unbind(&mut self, binding: &Binding<'_>) -> bool {
         let Some(source) = self.names.get(binding.source).copied() else { return false };
         let Some(target) = self.find_target(binding.destination) else { return false };
@@ -124,13 +126,14 @@ impl Table {
         true
     }
 
-    /// Removes all bindings that lead to a queue, and answers how many there were.
+    /// Removes all bindings to a queue and returns their number.
     pub fn remove_queue(&mut self, queue: QueueId) -> usize {
         let before = self.bindings.len();
-        // The queue is forgotten with its last binding. The last one first: nothing need be moved.
+        // The queue's entry is removed with its last binding. Removing from the end avoids moving
+        // list entries.
         while let Some(target) = self.queues.get(&queue) {
             let last = self.targets.get(*target).incoming.last();
-            self.remove_binding(*last.expect("a queue is known by its bindings"));
+            self.remove_binding(*last.expect("a queue in the table has at least one binding"));
         }
         before - self.bindings.len()
     }
@@ -138,7 +141,7 @@ impl Table {
     pub(super) fn remove_binding(&mut self, id: u32) {
         let hash = Identity::of(self.bindings.get(id)).hash(&self.hasher);
         let entry = self.identities.find_entry(hash, |other| *other == id);
-        entry.expect("every binding is in the table of identities").remove();
+        entry.expect("every binding is in the identity table").remove();
         let record = self.bindings.remove(id);
 
         let exchange = self.exchanges.get_mut(record.source);
@@ -187,7 +190,7 @@ impl Table {
         }
     }
 
-    /// The number of a destination; a queue or gate that is not yet known gets one.
+    /// Returns the target ID of a destination, allocating one for a new queue or gate.
     fn take_target(&mut self, destination: Destination<'_>) -> u32 {
         match (self.find_target(destination), destination) {
             (Some(target), _) => target,
@@ -206,20 +209,20 @@ impl Table {
                 target
             }
             (None, Destination::Exchange(name)) => {
-                unreachable!("exchange {name:?} was looked up before")
+                unreachable!("exchange {name:?} was checked to exist")
             }
         }
     }
 }
 
 fn last_position(list: &[u32]) -> u32 {
-    u32::try_from(list.len() - 1).expect("BINDINGS_MAX is below 32 bits")
+    u32::try_from(list.len() - 1).expect("BINDINGS_MAX fits in 32 bits")
 }
 
-/// Takes a binding out of a list, and answers which one took its position, if any did.
+/// Removes binding `id` from `list`. Returns the binding that was moved into its position, if any.
 fn take_out(list: &mut Vec<u32>, position: u32, id: u32) -> Option<u32> {
     let at = position as usize;
-    assert_eq!(list.get(at), Some(&id), "a binding remembers its position");
+    assert_eq!(list.get(at), Some(&id), "the binding's stored position must be current");
     list.swap_remove(at);
     list.get(at).copied()
 }

@@ -1,4 +1,4 @@
-//! Where a message goes. Nothing here changes the table, and in the long run nothing allocates.
+//! Routes messages. Routing does not modify the table and does not allocate after warm-up.
 
 use super::{Node, Table};
 use crate::Error;
@@ -8,15 +8,15 @@ use crate::limits::KEY_BYTES_MAX;
 use crate::routed::{Reached, Routed};
 
 impl Table {
-    /// Finds the queues that a message goes to, each once however many bindings lead there, and
-    /// answers whether there are any.
+    /// Finds the destination queues of a message, without duplicates, and returns whether there are
+    /// any.
     ///
-    /// Where an exchange's bindings choose no destination, its alternate exchange is asked, and
-    /// that one's alternate in turn; no exchange is asked twice. `headers` may be `&()` for none,
-    /// and is looked at by headers exchanges and by consistent-hash exchanges of a header.
+    /// If no binding of an exchange matches, the message goes to its alternate exchange,
+    /// recursively. Each exchange is visited at most once. `headers` is read by headers exchanges
+    /// and by consistent-hash exchanges that hash a header; pass `&()` for none.
     ///
     /// # Errors
-    /// [`Error::UnknownExchange`], [`Error::DefaultExchange`] (which see [`Table`] for), and
+    /// [`Error::UnknownExchange`], [`Error::DefaultExchange`] (see [`Table`]), and
     /// [`Error::TooLong`] for a routing key above [`KEY_BYTES_MAX`] bytes.
     pub fn route<H: Headers + ?Sized>(
         &self,
@@ -28,12 +28,12 @@ impl Table {
         self.route_keys(exchange, &[key], headers, routed)
     }
 
-    /// The same for a message with several routing keys (AMQP's CC and BCC headers): it goes
-    /// wherever one of them leads, and to an alternate exchange only where none of them leads
-    /// anywhere. Without keys only fanout and headers exchanges choose anything.
+    /// Like [`Table::route`], for a message with several routing keys (AMQP's CC and BCC headers).
+    /// The message follows the bindings that match any key, and goes to an alternate exchange only
+    /// if no key matches. With no keys, only exchanges that ignore the routing key match.
     ///
     /// # Errors
-    /// As [`Table::route`].
+    /// Same as [`Table::route`].
     pub fn route_keys<H: Headers + ?Sized>(
         &self,
         exchange: &str,
@@ -44,14 +44,14 @@ impl Table {
         self.route_where(exchange, keys, headers, routed, |_| Verdict::Accepted)
     }
 
-    /// The same, to queues and through gates only where `accept` takes them: a binding that leads
-    /// to one that it refuses is not chosen. One that is undecided is chosen, so that no alternate
-    /// exchange is asked in its place, but not reached: with any of them the answer is not the last
-    /// one. It is asked for each of them until it accepts it, once for each binding and key that
-    /// leads there.
+    /// Like [`Table::route_keys`], but routes to a queue or through a gate only if `accept` accepts
+    /// it. A binding to a rejected candidate does not count as a match. A binding to an undecided
+    /// candidate counts as a match, so the alternate exchange is skipped, but is not followed: the
+    /// result is then provisional. `accept` is called once per matching binding and key, until it
+    /// accepts that candidate.
     ///
     /// # Errors
-    /// As [`Table::route`].
+    /// Same as [`Table::route`].
     pub fn route_where<H: Headers + ?Sized>(
         &self,
         exchange: &str,

@@ -1,4 +1,4 @@
-//! Every refusal: when it comes, and what it says to whoever reads it.
+//! Tests of every routing error: its cause and its message.
 
 use super::{bind, table};
 use crate::limits::{ARGUMENTS_MAX, BINDINGS_MAX};
@@ -7,15 +7,15 @@ use crate::{Binding, Declaration, Error, Kind, Pattern, QueueId, Routed, Syntax,
 fn refused(table: &mut Table, binding: &Binding<'_>) -> String {
     let before = table.bindings_len();
     let message = table.bind(binding).unwrap_err().to_string();
-    assert_eq!(table.bindings_len(), before, "what is refused changes nothing");
-    assert!(!table.unbind(binding), "and is nothing that could be unbound");
+    assert_eq!(table.bindings_len(), before, "a rejected binding must not change the table");
+    assert!(!table.unbind(binding), "a rejected binding cannot be unbound");
     message
 }
 
 #[test]
 fn exchanges_that_are_not_there() {
     let mut table = table("t", Kind::Topic);
-    let message = "no exchange \"missing\": declare it first";
+    let message = "exchange \"missing\" does not exist: declare it first";
     assert_eq!(refused(&mut table, &Binding::to_queue("missing", QueueId(1), "")), message);
     assert_eq!(refused(&mut table, &Binding::to_exchange("t", "missing", "")), message);
     let mut routed = Routed::new();
@@ -23,15 +23,14 @@ fn exchanges_that_are_not_there() {
     assert!(table.route("t", "", &(), &mut routed).unwrap());
     let error = table.route("missing", "", &(), &mut routed).unwrap_err();
     assert_eq!(error.to_string(), message);
-    assert!(!routed.is_routed(), "nothing is left of the message before");
+    assert!(!routed.is_routed(), "the previous result must be cleared");
     assert_eq!(table.set_alternate("missing", None).unwrap_err().to_string(), message);
 }
 
 #[test]
 fn the_default_exchange() {
-    let message = "the default exchange \"\" leads to every queue by the queue's name and can't be \
-                   declared, deleted, bound, routed through or an alternate here: use an exchange \
-                   with a name";
+    let message = "the default exchange \"\" routes by queue name and cannot be declared, deleted, \
+                   bound, used in routing or set as an alternate exchange: use a named exchange";
     let mut table = table("t", Kind::Topic);
     assert_eq!(refused(&mut table, &Binding::to_queue("", QueueId(1), "")), message);
     assert_eq!(refused(&mut table, &Binding::to_exchange("t", "", "")), message);
@@ -54,19 +53,22 @@ fn another_declaration() {
         assert_eq!(table.exchange("t"), Some(&first));
         error
     };
-    let end = "declare it as it is, or delete it first";
+    let end = "declare it with the same properties, or delete it first";
     let hash = Kind::ConsistentHash { header: Some("h".into()) };
     assert_eq!(
         refused(Declaration { kind: hash, ..first.clone() }),
-        format!("exchange \"t\" has kind topic, not consistent-hash of header \"h\": {end}")
+        format!(
+            "exchange \"t\" already exists with kind topic, not consistent-hash of header \"h\": \
+             {end}"
+        )
     );
     assert_eq!(
         refused(Declaration { internal: false, ..first.clone() }),
-        format!("exchange \"t\" has internal true, not false: {end}")
+        format!("exchange \"t\" already exists with internal true, not false: {end}")
     );
     assert_eq!(
         refused(first.clone().with_alternate("u")),
-        format!("exchange \"t\" has alternate exchange none, not \"u\": {end}")
+        format!("exchange \"t\" already exists with alternate exchange none, not \"u\": {end}")
     );
 }
 
@@ -75,28 +77,27 @@ fn lengths() {
     let mut table = table("t", Kind::Topic);
     let long = "é".repeat(128);
     let name = "é".repeat(513);
-    let of_name =
-        format!("{:?}... has 1026 bytes, at most 1024 are allowed: shorten it", &name[..48]);
+    let of_name = format!("{:?}... of 1026 bytes exceeds the limit of 1024 bytes", &name[..48]);
     let fits = "e".repeat(255);
-    let ending = format!("{:?}... has 256 bytes, at most 255 are allowed: shorten it", &long[..48]);
+    let ending = format!("{:?}... of 256 bytes exceeds the limit of 255 bytes", &long[..48]);
     let binding = Binding::to_queue("t", QueueId(1), &long);
-    assert_eq!(refused(&mut table, &binding), format!("routing key of binding {ending}"));
+    assert_eq!(refused(&mut table, &binding), format!("binding key {ending}"));
     let error = Pattern::compile(&long, Syntax::Amqp).unwrap_err();
     assert_eq!(error.to_string(), format!("pattern {ending}"));
     let error = table.declare_exchange(&name, Declaration::new(Kind::Direct)).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of exchange {of_name}"));
+    assert_eq!(error.to_string(), format!("exchange name {of_name}"));
     let declaration = Declaration::new(Kind::Direct).with_alternate(&name);
     let error = table.declare_exchange("d", declaration).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of alternate exchange {of_name}"));
+    assert_eq!(error.to_string(), format!("alternate exchange name {of_name}"));
     let error = table.set_alternate("t", Some(&name)).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of alternate exchange {of_name}"));
+    assert_eq!(error.to_string(), format!("alternate exchange name {of_name}"));
     let hash = Kind::ConsistentHash { header: Some(long.as_str().into()) };
     let error = table.declare_exchange("d", Declaration::new(hash)).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of the header to hash {ending}"));
+    assert_eq!(error.to_string(), format!("hash header name {ending}"));
     let error = table.route("t", &long, &(), &mut Routed::new()).unwrap_err();
     assert_eq!(error.to_string(), format!("routing key {ending}"));
     let error = table.route(&name, "", &(), &mut Routed::new()).unwrap_err();
-    assert_eq!(error.to_string(), format!("name of exchange {of_name}"));
+    assert_eq!(error.to_string(), format!("exchange name {of_name}"));
 
     bind(&mut table, "t", 1, &fits);
     table.route("t", &fits, &(), &mut Routed::new()).unwrap();
@@ -111,20 +112,20 @@ fn patterns() {
     assert!(Pattern::compile(&long, Syntax::Amqp).is_ok());
     let long = ".".repeat(128);
     let message = format!(
-        "pattern {long:?} has 129 words, at most 128 are allowed: let one # stand for many"
+        "pattern {long:?} of 129 words exceeds the limit of 128 words: use # to match several words"
     );
     assert_eq!(refused(&mut table, &Binding::to_queue("t", QueueId(1), &long)), message);
     let binding = |pattern| Binding::to_queue("t", QueueId(1), pattern).in_syntax(Syntax::Nats);
     assert_eq!(
         refused(&mut table, &binding("a.>.b")),
-        "pattern \"a.>.b\": `>` may only be the last word; `*` stands for one elsewhere"
+        "invalid pattern \"a.>.b\": `>` must be the last word; use `*` to match one word elsewhere"
     );
     for pattern in ["", "a.", ".a", "a..b", "a.."] {
         assert_eq!(
             refused(&mut table, &binding(pattern)),
             format!(
-                "pattern {pattern:?}: a word is empty; remove the dot beside it, or let `*` stand \
-                 for a word"
+                "invalid pattern {pattern:?}: empty word; remove the extra dot, or use `*` to \
+                 match any word"
             )
         );
     }
@@ -137,30 +138,30 @@ fn arguments() {
     for mode in [&b"most"[..], b"", b"ALL"] {
         assert_eq!(
             refused(&mut table, &binding.with(&[("x-match", Some(mode))])),
-            "binding of exchange \"h\", argument \"x-match\": it must be all, any, all-with-x or \
-             any-with-x; all is the default"
+            "invalid argument \"x-match\" in a binding of exchange \"h\": must be all (the \
+             default), any, all-with-x or any-with-x"
         );
     }
     assert_eq!(
         refused(&mut table, &binding.with(&[("a", None), ("b", None), ("a", Some(b"1"))])),
-        "binding of exchange \"h\", argument \"a\": it is given twice; give it once"
+        "invalid argument \"a\" in a binding of exchange \"h\": must not be specified more than \
+         once"
     );
     let name = "n".repeat(256);
     assert_eq!(
         refused(&mut table, &binding.with(&[(&name, None)])),
-        "argument name \"nnnnnnnnnnnnnnnnnnnnnnnn\"... has 256 bytes, at most 255 are allowed: \
-         shorten it"
+        "argument name \"nnnnnnnnnnnnnnnnnnnnnnnn\"... of 256 bytes exceeds the limit of 255 bytes"
     );
     assert_eq!(
         refused(&mut table, &binding.with(&[("a", Some(&[0; 4097]))])),
-        "value of argument \"a\"... has 4097 bytes, at most 4096 are allowed: shorten it"
+        "value of argument \"a\"... of 4097 bytes exceeds the limit of 4096 bytes"
     );
     let names: Vec<String> = (0..=ARGUMENTS_MAX).map(|index| index.to_string()).collect();
     let many: Vec<(&str, Option<&[u8]>)> = names.iter().map(|name| (name.as_str(), None)).collect();
     assert_eq!(
         refused(&mut table, &binding.with(&many)),
-        "65 arguments of a binding of \"h\": at most 64 are allowed: split them over several \
-         bindings"
+        "too many arguments (65) in a binding of exchange \"h\": the limit is 64; split them \
+         across several bindings"
     );
     table.bind(&binding.with(&many[1..])).unwrap();
 }
@@ -172,8 +173,8 @@ fn weights() {
         assert_eq!(
             refused(&mut table, &Binding::to_queue("r", QueueId(1), key)),
             format!(
-                "binding of consistent-hash exchange \"r\": its routing key is the weight, a whole \
-                 number from 1 to 1000, and not {key:?}"
+                "invalid binding key {key:?} for consistent-hash exchange \"r\": the key is the \
+                 weight and must be an integer from 1 to 1000"
             )
         );
     }
@@ -183,15 +184,15 @@ fn weights() {
 
 #[test]
 fn full_tables() {
-    // Too many to try; what they say is what counts.
+    // Filling a table would take too long, so this checks only the message format.
     let error = Error::TooMany {
-        what: "binding \"k\" of \"t\" is one too many".to_owned(),
+        what: "too many bindings to add \"k\" to exchange \"t\"".to_owned(),
         limit: BINDINGS_MAX,
-        advice: "remove some that are not used",
+        advice: "remove unused bindings",
     };
     assert_eq!(
         error.to_string(),
-        "binding \"k\" of \"t\" is one too many: at most 16777216 are allowed: remove some that \
-         are not used"
+        "too many bindings to add \"k\" to exchange \"t\": the limit is 16777216; remove unused \
+         bindings"
     );
 }

@@ -1,4 +1,4 @@
-//! Direct and fanout exchanges, exchanges behind exchanges, and alternate ones.
+//! Tests of direct and fanout exchanges, exchange-to-exchange bindings and alternate exchanges.
 
 use super::{bind, route, table};
 use crate::{Binding, Candidate, Declaration, Kind, QueueId, Routed, Table};
@@ -65,7 +65,7 @@ fn a_binding_that_is_not_accepted_is_not_chosen() {
     };
     assert_eq!(some(&[]), [1, 2]);
     assert_eq!(some(&[1]), [2]);
-    assert_eq!(some(&[1, 2]), [3], "the alternate exchange is asked");
+    assert_eq!(some(&[1, 2]), [3], "the alternate exchange is used");
     assert_eq!(some(&[1, 2, 3]), [0; 0]);
 }
 
@@ -100,10 +100,10 @@ fn an_alternate_exchange_gets_what_nobody_else_wants() {
     bind(&mut table, "second", 2, "b");
     assert_eq!(route(&table, "first", "a", &()), [1]);
     assert_eq!(route(&table, "first", "b", &()), [2]);
-    assert_eq!(route(&table, "first", "c", &()), [], "the third is not there");
+    assert_eq!(route(&table, "first", "c", &()), [], "exchange third does not exist yet");
     table.declare_exchange("third", Declaration::new(Kind::Fanout)).unwrap();
     bind(&mut table, "third", 3, "");
-    assert_eq!(route(&table, "first", "c", &()), [3], "now it is");
+    assert_eq!(route(&table, "first", "c", &()), [3], "exchange third exists now");
     assert_eq!(table.set_alternate("first", None), Ok(true));
     assert_eq!(table.set_alternate("first", None), Ok(false));
     assert_eq!(route(&table, "first", "c", &()), []);
@@ -124,7 +124,8 @@ fn alternates_may_go_in_circles_and_messages_do_not() {
 
 #[test]
 fn an_exchange_that_was_chosen_keeps_the_alternate_away() {
-    // As in RabbitMQ: what counts is whether a binding was chosen, not whether a queue was reached.
+    // As in RabbitMQ, the alternate exchange is skipped if a binding matches, even if no queue is
+    // reached.
     let mut table = exchanges(&[("f", Kind::Fanout), ("d", Kind::Direct), ("late", Kind::Fanout)]);
     bind(&mut table, "late", 9, "");
     table.set_alternate("f", Some("late")).unwrap();
@@ -171,8 +172,8 @@ fn random_and_modulus_exchanges_choose_evenly_whatever_the_order_of_bindings() {
 
 #[test]
 fn a_chain_of_delays_as_celery_declares_it() {
-    // 28 levels: bit n of the delay, in front of the key, sends a message through queue n or past
-    // it to the next level.
+    // 28 levels. Bit n of the delay, encoded as a prefix of the key, routes a message either into
+    // queue n or on to the next level.
     let mut table = Table::new(1);
     let name = |level: u32| format!("celery_delayed_{level}");
     for level in 0..28 {

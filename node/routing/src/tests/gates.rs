@@ -1,4 +1,4 @@
-//! Gates: bindings to exchanges that only some messages may follow.
+//! Tests of gates: conditions on exchange-to-exchange bindings.
 
 use super::{bind, table};
 use crate::{
@@ -17,7 +17,8 @@ fn gate(table: &mut Table, source: &str, gate: u64, destination: &str, key: &str
     assert!(table.bind(&Binding::to_gate(source, GateId(gate), destination, key)).unwrap());
 }
 
-/// The queues of a message that these gates let through, and which gates were asked, in order.
+/// Routes a message with only the gates in `open` accepting it. Returns the sorted IDs of the
+/// queues reached and of the gates evaluated.
 fn route(table: &Table, exchange: &str, keys: &[&str], open: &[u64]) -> (Vec<u64>, Vec<u64>) {
     let mut routed = Routed::new();
     let mut asked = Vec::new();
@@ -46,10 +47,10 @@ fn a_gate_in_the_middle_lets_some_messages_through() {
     bind(&mut table, "d", 3, "a.b");
     assert_eq!(route(&table, "f", &["a.b"], &[10, 11]), (vec![1, 2, 3], vec![10, 11]));
     assert_eq!(route(&table, "f", &["a.b"], &[10]), (vec![1, 2], vec![10, 11]));
-    // Nobody asks what is behind a gate that is shut.
+    // Gates behind a closed gate are not evaluated.
     assert_eq!(route(&table, "f", &["a.b"], &[11]), (vec![1], vec![10]));
     assert_eq!(route(&table, "f", &["a.c"], &[10, 11]), (vec![1, 2], vec![10]));
-    // One key leads to the gate, another one on from there.
+    // One key matches the binding to the gate, and another key matches the binding behind it.
     assert_eq!(route(&table, "t", &["x.b", "a.b", "y"], &[11]), (vec![2, 3], vec![11]));
 }
 
@@ -60,10 +61,10 @@ fn a_gate_that_is_shut_is_no_way_and_leaves_it_to_the_alternate() {
     gate(&mut table, "a", 1, "b", "k");
     bind(&mut table, "late", 9, "");
     assert_eq!(route(&table, "a", &["k"], &[]), (vec![9], vec![1]));
-    assert_eq!(route(&table, "a", &["k"], &[1]), (vec![], vec![1]), "b was chosen");
+    assert_eq!(route(&table, "a", &["k"], &[1]), (vec![], vec![1]), "the binding to b matched");
     bind(&mut table, "b", 2, "");
     assert_eq!(route(&table, "a", &["k"], &[1]), (vec![2], vec![1]));
-    // A way around it.
+    // A second binding to the same exchange bypasses the gate.
     assert!(table.bind(&Binding::to_exchange("a", "b", "x")).unwrap());
     assert_eq!(route(&table, "a", &["k", "x"], &[]), (vec![2], vec![1]));
 }
@@ -101,7 +102,7 @@ fn a_ring_leads_to_a_gate_or_not_at_all() {
         assert_eq!(queues, if asked == [1] { vec![1] } else { vec![] });
         owners.extend(asked);
     }
-    // Frozen: if this fails, an upgrade would send keys elsewhere.
+    // Pinned values: if this fails, an upgrade would route keys to different destinations.
     assert_eq!(owners, FROZEN);
 }
 
@@ -118,7 +119,7 @@ fn gates_are_what_their_number_and_their_exchange_say() {
     gate(&mut table, "a", 2, "b", "k");
     assert_eq!(route(&table, "a", &["k"], &[1]).0, [2, 3]);
     assert_eq!(route(&table, "a", &["k"], &[2]).0, [2]);
-    assert!(!table.unbind(&Binding::to_exchange("a", "b", "k")), "there is none without a gate");
+    assert!(!table.unbind(&Binding::to_exchange("a", "b", "k")), "no ungated binding exists");
     assert!(!table.unbind(&Binding::to_gate("a", GateId(3), "b", "k")));
     assert!(table.unbind(&Binding::to_gate("a", GateId(1), "b", "k")));
     assert_eq!(route(&table, "a", &["k"], &[1]).0, [3]);

@@ -1,4 +1,4 @@
-//! Headers exchanges: known cases. Random ones are with the model.
+//! Example-based tests of headers exchanges. Randomized tests are in `random.rs`.
 
 use super::{bind, route, table};
 use crate::{Binding, Kind, QueueId, Table};
@@ -81,7 +81,7 @@ fn other_arguments_make_another_binding_also_where_they_mean_nothing() {
     let first: Arguments<'_> = &[("a", Some(b"1")), ("b", None)];
     let turned: Arguments<'_> = &[("b", None), ("a", Some(b"1"))];
     assert!(table.bind(&plain.with(first)).unwrap());
-    assert!(!table.bind(&plain.with(turned)).unwrap(), "the order of arguments is nothing");
+    assert!(!table.bind(&plain.with(turned)).unwrap(), "argument order is irrelevant");
     assert_eq!(route(&table, "d", "key", &()), [1]);
     assert!(table.unbind(&plain));
     assert_eq!(route(&table, "d", "key", &()), [1]);

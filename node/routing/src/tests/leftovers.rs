@@ -1,11 +1,11 @@
-//! What is removed leaves nothing behind.
+//! Tests that removing bindings and exchanges frees all their internal state.
 
 use super::{bind, table};
 use crate::exchange::Index;
 use crate::{Binding, Declaration, Kind, QueueId, Table};
 
 impl Table {
-    /// There are no bindings, and nothing is left of those that there were.
+    /// Asserts that the table has no bindings and no state left from removed ones.
     pub(super) fn assert_bare(&self) {
         assert_eq!(self.bindings_len(), 0);
         assert_eq!(

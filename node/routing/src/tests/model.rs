@@ -1,4 +1,4 @@
-//! The definition of routing, without any thought for speed.
+//! A naive reference implementation of routing, used as the test oracle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub(super) enum End {
 }
 
 impl End {
-    /// The exchange that it is, or leads to.
+    /// Returns the name of the destination exchange, or `None` for a queue.
     pub(super) fn exchange(&self) -> Option<&str> {
         match self {
             Self::Queue(_) => None,
@@ -23,7 +23,7 @@ impl End {
     }
 }
 
-/// A binding that owns what it says.
+/// A binding that owns its strings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Bound {
     pub(super) source: String,
@@ -34,9 +34,9 @@ pub(super) struct Bound {
 }
 
 impl Bound {
-    /// Calls `use_it` with the binding as a table takes it.
+    /// Calls the closure with a borrowed [`Binding`] for use with a table.
     pub(super) fn lend<T>(&self, use_it: impl FnOnce(&Binding<'_>) -> T) -> T {
-        // Not in order: a table puts arguments in order itself.
+        // Reversed, to check that the table sorts arguments itself.
         let arguments: Vec<_> =
             self.arguments.iter().rev().map(|(n, v)| (n.as_str(), v.as_deref())).collect();
         let destination = match &self.end {
@@ -58,8 +58,8 @@ pub(super) struct Model {
 pub(super) type HeaderList = Vec<(String, Vec<u8>)>;
 
 impl Model {
-    /// The table of all that is declared and bound, made at once, in another order and with another
-    /// seed.
+    /// Builds a table from scratch with the model's exchanges and bindings, in reverse order and
+    /// with a different hash seed.
     pub(super) fn rebuild(&self) -> Table {
         let mut table = Table::new(99);
         for (name, declaration) in self.exchanges.iter().rev() {
@@ -71,7 +71,8 @@ impl Model {
         table
     }
 
-    /// Gates below `open` let everything through, others nothing.
+    /// Returns the destination queues of a message. Gates with IDs below `open` accept every
+    /// message; the others accept none.
     pub(super) fn route(
         &self,
         exchange: &str,
@@ -121,7 +122,9 @@ impl Model {
             return point.map(|(_, end)| (*end).clone()).into_iter().collect();
         }
         let chosen = bindings.filter(|bound| match kind {
-            Kind::Random | Kind::ModulusHash => unreachable!("the model declares none"),
+            Kind::Random | Kind::ModulusHash => {
+                unreachable!("the model never declares these exchange types")
+            }
             Kind::Direct => bound.key == key,
             Kind::Topic => matches_naively(&bound.key, bound.syntax, key),
             Kind::Fanout | Kind::ConsistentHash { .. } => true,

@@ -1,5 +1,5 @@
-//! Random changes: a table that was changed step by step answers what the model answers, and what a
-//! table answers that is made at once.
+//! Property test: after random changes, an incrementally updated table routes the same as the
+//! reference model and as a table built from scratch.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::{
     Candidate, Declaration, Error, Headers, Kind, QueueId, Routed, Syntax, Table, Verdict,
 };
 
-/// Numbers of gates.
+/// Number of distinct gate IDs.
 const GATES: u64 = 4;
 const NAMES: [&str; 6] = ["u", "v", "w", "x", "y", "z"];
 
@@ -53,7 +53,7 @@ fn bound() -> impl Strategy<Value = Bound> {
         1 => name().prop_map(End::Exchange),
         1 => (0..GATES, name()).prop_map(|(gate, name)| End::Gate(gate, name)),
     ];
-    // Keys for every kind of exchange: some are words, patterns and weights at once.
+    // Keys for every exchange type. Some are valid as a word, a pattern and a weight.
     let key = select(&["1", "2", "3", "*.1", "#", "#.2", "a.#.b", "*", "a", "a.b", ">", "a.>"][..]);
     let argument = select(&["h", "i", "x-h", "x-i"][..]).prop_map(str::to_owned);
     let arguments =
@@ -86,7 +86,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Takes a step in the table and in the model, and compares what they say about it.
+/// Applies `step` to the table and to the model, and compares the results.
 fn take(table: &mut Table, model: &mut Model, step: &Step) {
     match step {
         Step::Declare(name, declaration) => {
@@ -136,7 +136,7 @@ fn take(table: &mut Table, model: &mut Model, step: &Step) {
 fn bind(table: &mut Table, model: &mut Model, bound: &Bound) {
     let result = bound.lend(|binding| table.bind(binding));
     let source = model.exchanges.get(&bound.source);
-    // The syntax is a part of what a binding is only where it means something.
+    // The syntax is part of a binding's identity only for topic exchanges.
     let mut bound = bound.clone();
     if source.is_some_and(|source| source.kind != Kind::Topic) {
         bound.syntax = Syntax::Amqp;
@@ -161,7 +161,7 @@ fn message() -> impl Strategy<Value = (String, HeaderList)> {
     (key.prop_map(str::to_owned), prop::collection::vec((header, value()), 0..4))
 }
 
-/// The queues of a message, where gates below `open` let everything through.
+/// Routes a message and returns its sorted queue IDs. Only gates with IDs below `open` accept it.
 fn route_below<H: Headers + ?Sized>(
     table: &Table,
     exchange: &str,

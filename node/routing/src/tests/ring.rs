@@ -1,4 +1,4 @@
-//! Consistent hashing: what is frozen, how even it is, and what moves.
+//! Tests of consistent hashing: stability across releases, distribution and key movement.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::{Binding, Declaration, Kind, QueueId, Table};
 
 const RING: Kind = Kind::ConsistentHash { header: None };
 
-/// The queue of each of some keys.
+/// Returns the destination queue of each of `keys` generated keys.
 fn owners(table: &Table, keys: u32) -> Vec<u64> {
     let owner = |key: u32| match route(table, "r", &format!("key-{key}"), &())[..] {
         [queue] => queue,
@@ -31,7 +31,7 @@ fn keys_stay_with_their_queues_from_release_to_release() {
     table.declare_exchange("next", Declaration::new(Kind::Fanout)).unwrap();
     bind(&mut table, "next", 100, "");
     table.bind(&Binding::to_exchange("r", "next", "10")).unwrap();
-    // Frozen: if this fails, an upgrade would send keys to other queues.
+    // Pinned values: if this fails, an upgrade would route keys to different queues.
     assert_eq!(owners(&table, 16), FROZEN);
 }
 
@@ -49,7 +49,10 @@ fn every_weight_gets_its_share() {
     for (queue, weight) in weights {
         let expected = f64::from(keys) * weight.parse::<f64>().unwrap() / 400.0;
         let share = shares[&queue] as f64 / expected;
-        assert!((0.85..1.15).contains(&share), "queue {queue} has {share} of its share");
+        assert!(
+            (0.85..1.15).contains(&share),
+            "queue {queue} received {share} times its expected share"
+        );
     }
 }
 
@@ -68,16 +71,16 @@ fn another_queue_takes_its_share_and_nothing_else_moves() {
         .filter(|(old, new)| old != new)
         .map(|(_, new)| *new)
         .collect();
-    assert!(moved.iter().all(|queue| *queue == 5), "only to the new one");
+    assert!(moved.iter().all(|queue| *queue == 5), "keys move only to the new queue");
     assert!((600..1000).contains(&moved.len()), "{} of 4000 moved", moved.len());
 
     assert_eq!(table.remove_queue(QueueId(2)), 1);
     let without_second = owners(&table, 4000);
     for (old, new) in with_fifth.iter().zip(&without_second) {
-        assert!(old == new || *old == 2, "only from the removed one");
+        assert!(old == new || *old == 2, "keys move only from the removed queue");
         assert_ne!(*new, 2);
     }
-    // And the way back is the way there.
+    // Undoing both changes restores the original assignment.
     assert_eq!(table.remove_queue(QueueId(5)), 1);
     bind(&mut table, "r", 2, "20");
     assert_eq!(owners(&table, 4000), before);

@@ -1,4 +1,5 @@
-//! Topic patterns: known cases, the naive definition, and patterns that are expensive elsewhere.
+//! Tests of topic patterns: known cases, comparison with a naive matcher, and patterns that make
+//! backtracking matchers slow.
 
 use proptest::prelude::*;
 
@@ -7,7 +8,7 @@ use super::{bind, route, table};
 use crate::limits::PATTERN_WORDS_MAX;
 use crate::{Binding, Kind, Pattern, QueueId, Syntax};
 
-/// The patterns of RabbitMQ's own suite; the first is bound to queue 1.
+/// The patterns of RabbitMQ's test suite. The nth pattern is bound to queue n, starting at 1.
 const PATTERNS: [&str; 26] = [
     "a.b.c",
     "a.*.c",
@@ -37,7 +38,7 @@ const PATTERNS: [&str; 26] = [
     "#.b.#",
 ];
 
-/// What that suite expects: a key, and the queues that get it.
+/// The expected results of RabbitMQ's test suite: each routing key with its destination queues.
 const EXPECTED: [(&str, &[u64]); 11] = [
     ("a.b.c", &[1, 2, 5, 6, 10, 11, 12, 18, 20, 21, 22, 23, 24, 26]),
     ("a.b", &[3, 5, 6, 7, 8, 9, 11, 12, 15, 21, 22, 23, 24, 26]),
@@ -97,7 +98,7 @@ fn the_cases_of_nats() {
         (">", "", false),
         ("*.>", "foo.bar", true),
         ("*.>", "foo", false),
-        // What is special to the others is a word here.
+        // In NATS syntax, `#` and words that merely contain a wildcard are literals.
         ("foo.#", "foo.#", true),
         ("foo.#", "foo.bar", false),
         ("foo.a>", "foo.a>", true),
@@ -142,7 +143,7 @@ fn empty_words_are_words() {
 
 #[test]
 fn many_hashes_against_long_keys_take_no_time() {
-    // Each of these takes ages where every `#` is tried at every word.
+    // A matcher that tries every `#` at every word needs exponential time for these patterns.
     let mut table = table("t", Kind::Topic);
     let mut patterns = Vec::new();
     for letters in ["ab", "ba", "aa", "aab", "abb"] {
@@ -165,7 +166,7 @@ fn many_hashes_against_long_keys_take_no_time() {
     }
 }
 
-/// Words of which many are equal, and some are special.
+/// Generates dot-separated words from a small alphabet, mixed with the wildcards in `special`.
 fn text(special: &'static [&'static str]) -> impl Strategy<Value = String> {
     let word = prop_oneof![
         6 => prop::sample::select(vec!["a", "b"]),
