@@ -1,6 +1,6 @@
-//! How messages are encoded: as tonic's own codec for Prost does it, but into a buffer of the
-//! right size. That one doubles its buffer as a message grows, and copies it each time; and it
-//! begins each call with two buffers of 8 KiB, which streams that rest keep.
+//! The gRPC message codec. Works like tonic's Prost codec, but reserves the exact encoded size.
+//! Tonic's codec doubles and copies its buffer as a message grows, and starts each call with two 8
+//! KiB buffers, which idle streams retain.
 
 use std::marker::PhantomData;
 
@@ -9,16 +9,16 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, EncodeBuf};
 use tonic_prost::ProstDecoder;
 
-/// What a call begins with.
+/// Initial buffer size of a call.
 const BUFFER_BYTES: usize = 1 << 10;
-/// Small messages of a stream are sent together up to this size.
+/// Small messages on a stream are coalesced up to this size.
 const TOGETHER_BYTES: usize = 32 << 10;
 
-/// Encodes `T`, decodes `U`.
+/// A codec that encodes `T` and decodes `U`.
 #[derive(Debug, Clone)]
 pub struct Codec<T, U>(PhantomData<(T, U)>);
 
-/// Encodes `T`.
+/// An encoder for messages of type `T`.
 #[derive(Debug, Clone)]
 pub struct Encoder<T>(PhantomData<T>);
 

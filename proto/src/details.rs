@@ -1,5 +1,6 @@
-//! A typed [`Error`](crate::v1::Error) inside a gRPC status: packed into `google.rpc.Status`, as
-//! other languages' libraries expect it in the trailer `grpc-status-details-bin`.
+//! Carries a typed [`Error`](crate::v1::Error) in a gRPC status. The error is packed into a
+//! `google.rpc.Status` in the `grpc-status-details-bin` trailer, where libraries in other languages
+//! expect it.
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,7 +9,7 @@ use crate::v1::Error;
 
 const TYPE_URL: &str = "type.googleapis.com/kontiki.v1.Error";
 
-/// `google.rpc.Status`, of which only this much is needed.
+/// A minimal definition of `google.rpc.Status`.
 #[derive(Clone, PartialEq, Message)]
 struct RpcStatus {
     #[prost(int32, tag = "1")]
@@ -19,7 +20,7 @@ struct RpcStatus {
     details: Vec<prost_types::Any>,
 }
 
-/// A gRPC status of this code that carries the error.
+/// Builds a gRPC status with the given code and `error` in its details.
 #[must_use]
 pub fn status(code: tonic::Code, error: &Error) -> tonic::Status {
     let packed = RpcStatus {
@@ -34,7 +35,7 @@ pub fn status(code: tonic::Code, error: &Error) -> tonic::Status {
     tonic::Status::with_details(code, error.message.clone(), details)
 }
 
-/// The error that a status carries; `None` where it carries none, or not one of ours.
+/// Extracts the Kontiki error from the details of a status; `None` if there is none.
 #[must_use]
 pub fn error(status: &tonic::Status) -> Option<Error> {
     let packed = RpcStatus::decode(status.details()).ok()?;

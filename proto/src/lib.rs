@@ -1,24 +1,23 @@
-//! The gRPC contracts of Kontiki, as generated code (`tests/generated.rs` writes it).
+//! Generated code for Kontiki's gRPC APIs (written by `tests/generated.rs`).
 //!
-//! [`v1`] is the public contract: read the `.proto` files in `proto/kontiki/v1`, they say what
-//! every field means. [`node`] is spoken between the nodes of one cluster only. Nothing here has
-//! behaviour, except [`details`], which carries a typed error in a gRPC status, and [`codec`],
-//! which says how messages are encoded.
+//! [`v1`] is the public API; the `.proto` files in `proto/kontiki/v1` document every field.
+//! [`node`] is used only between the nodes of a cluster. The only hand-written code is [`details`],
+//! which carries a typed error in a gRPC status, and [`codec`], which encodes messages.
 
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
 pub mod codec;
 pub mod details;
 
-/// The public contract, `kontiki.v1`.
+/// The public API, `kontiki.v1`.
 pub mod v1 {
     include!("../generated/kontiki.v1.rs");
 }
 
-/// Between nodes, `kontiki.node.v1`.
+/// The internal API between nodes, `kontiki.node.v1`.
 pub mod node {
     include!("../generated/kontiki.node.v1.rs");
 }
 
-/// All descriptors, encoded: for gRPC reflection and for the test that catches breaking changes.
+/// The encoded file descriptor set, for gRPC reflection and the test that detects breaking changes.
 pub const DESCRIPTORS: &[u8] = include_bytes!("../generated/kontiki.descriptors");

@@ -1,5 +1,5 @@
-//! The generated code is that of the contracts. It is kept with them, so that whoever compiles
-//! Kontiki doesn't have to compile the generator first.
+//! Checks that the generated code matches the `.proto` files. The code is committed so that
+//! building Kontiki does not require building the generator.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ const FILES: [&str; 12] = [
     "kontiki/node/v1/node.proto",
 ];
 
-/// Set, the code is written instead of compared.
+/// If this environment variable is set, the test rewrites the code instead of comparing it.
 const WRITE: &str = "KONTIKI_WRITE_PROTO";
 
 /// Top-level messages and enums of `kontiki.v1` that were released without `#[non_exhaustive]`.
@@ -29,12 +29,12 @@ const RELEASED_TYPES: &str = include_str!("released_types.txt");
 
 fn generate(into: &Path, released_types: &str) {
     let root = env!("CARGO_MANIFEST_DIR");
-    let mut compiler = protox::Compiler::new([root]).expect("the folder is there");
+    let mut compiler = protox::Compiler::new([root]).expect("the crate directory exists");
     compiler.include_source_info(true).include_imports(true);
-    compiler.open_files(FILES).expect("the contracts are right");
+    compiler.open_files(FILES).expect("the .proto files are valid");
     let descriptors = compiler.file_descriptor_set();
     std::fs::write(into.join("kontiki.descriptors"), descriptors.encode_to_vec())
-        .expect("a file can be written");
+        .expect("the output directory is writable");
     let mut builder = tonic_prost_build::configure();
     for file in descriptors.file.iter().filter(|file| file.package() == "kontiki.v1") {
         let messages = file.message_type.iter().map(|message| message.name());
@@ -49,7 +49,7 @@ fn generate(into: &Path, released_types: &str) {
         .codec_path("crate::codec::Codec")
         .out_dir(into)
         .compile_fds(descriptors)
-        .expect("there is code for all of it");
+        .expect("code generation succeeds");
 }
 
 #[test]
@@ -59,13 +59,15 @@ fn the_generated_code_is_that_of_the_contracts() {
         generate(&kept, RELEASED_TYPES);
         return;
     }
-    let fresh = tempfile::tempdir().expect("a folder can be made");
+    let fresh = tempfile::tempdir().expect("a temporary directory can be created");
     generate(fresh.path(), RELEASED_TYPES);
     for file in ["kontiki.v1.rs", "kontiki.node.v1.rs", "kontiki.descriptors"] {
-        let read = |folder: &Path| std::fs::read(folder.join(file)).expect("it is there");
+        let read =
+            |folder: &Path| std::fs::read(folder.join(file)).expect("the generated file exists");
         assert!(
             read(&kept) == read(fresh.path()),
-            "proto/generated/{file} is old: run this test once with {WRITE}=1, and commit it"
+            "proto/generated/{file} is out of date: run this test with {WRITE}=1 and commit the \
+             result"
         );
     }
 }

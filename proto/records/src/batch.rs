@@ -1,8 +1,7 @@
-//! One checked batch, as bytes that are shared and never changed in place.
+//! A validated record batch, stored as shared, immutable bytes.
 //!
-//! A [`Batch`] is what the rest of the system passes around: whoever holds one knows that its
-//! header is sound, that its length is its own and that its checksum was verified. It does not
-//! know its records: see [`crate::validate_records`] for those.
+//! A [`Batch`] guarantees a valid header, a length field that matches its bytes, and a verified
+//! checksum. It guarantees nothing about its records: [`crate::validate_records`] checks those.
 
 use bytes::{Bytes, BytesMut};
 
@@ -13,7 +12,7 @@ use crate::{
     TimestampType,
 };
 
-/// A batch whose header and checksum are right. A clone shares the bytes.
+/// A record batch with a valid header and checksum. Clones share the bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     header: BatchHeader,
@@ -21,11 +20,12 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Takes `bytes` as exactly one batch.
+    /// Parses `bytes` as exactly one batch.
     ///
     /// # Errors
-    /// What [`BatchHeader::peek`] refuses; [`Error::TooLarge`] over a limit; [`Error::Truncated`]
-    /// or [`Error::Trailing`] if the length is not that of `bytes`; [`Error::Checksum`].
+    /// Any error of [`BatchHeader::peek`]; [`Error::TooLarge`] if a limit is exceeded;
+    /// [`Error::Truncated`] or [`Error::Trailing`] if the length field does not match `bytes`;
+    /// [`Error::Checksum`] on a checksum mismatch.
     pub fn parse(bytes: Bytes, limits: &Limits) -> Result<Self, Error> {
         let batch = Self::from_verified(bytes, limits)?;
         let computed = checksum(&batch.bytes);
@@ -35,11 +35,11 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Like [`Batch::parse`], but trusts the checksum: for bytes that came from a place which has
-    /// verified its own (payload segments).
+    /// Like [`Batch::parse`], but skips the checksum. For bytes from a source that verifies its own
+    /// checksums, such as payload segments.
     ///
     /// # Errors
-    /// As [`Batch::parse`], without [`Error::Checksum`].
+    /// Same as [`Batch::parse`], except [`Error::Checksum`].
     pub fn from_verified(bytes: Bytes, limits: &Limits) -> Result<Self, Error> {
         let header = BatchHeader::peek(&bytes)?;
         check_limits(&header, limits)?;
@@ -55,10 +55,10 @@ impl Batch {
         Ok(Self { header, bytes })
     }
 
-    /// Takes one batch from the front of `bytes`, which may hold several.
+    /// Splits the first batch off `bytes`, which may contain several.
     ///
     /// # Errors
-    /// As [`Batch::parse`], without [`Error::Trailing`]; `bytes` is untouched then.
+    /// Same as [`Batch::parse`], except [`Error::Trailing`]. On error, `bytes` is unchanged.
     pub fn split_first(bytes: &mut Bytes, limits: &Limits) -> Result<Self, Error> {
         let header = BatchHeader::peek(bytes)?;
         check_limits(&header, limits)?;
@@ -75,10 +75,11 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Joins a header and the encoded records that follow it; `buffer` has room for the header in
-    /// front. Computes length and checksum.
+    /// Writes `header` into the space reserved at the front of `buffer`, before the encoded
+    /// records. Computes the length and the checksum.
     pub(crate) fn seal(mut header: BatchHeader, mut buffer: BytesMut) -> Self {
-        header.batch_bytes = u32::try_from(buffer.len()).expect("the builder bounds a batch");
+        header.batch_bytes =
+            u32::try_from(buffer.len()).expect("the builder limits the batch size");
         write_front(&mut buffer, &header.encode());
         header.crc = checksum(&buffer);
         write_front(&mut buffer, &header.encode());
@@ -97,7 +98,7 @@ impl Batch {
         &self.bytes
     }
 
-    /// The encoded batch, without a further reference.
+    /// Returns the encoded batch without incrementing its reference count.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         self.bytes
@@ -109,22 +110,23 @@ impl Batch {
         self.bytes.slice(HEADER_BYTES..)
     }
 
-    /// The first [`PREFIX_BYTES`] bytes of this batch at another position. They and [`Batch::tail`]
-    /// are the whole batch: a server writes the two without copying the records.
+    /// Returns the first [`PREFIX_BYTES`] bytes of this batch with the given base offset and leader
+    /// epoch. Followed by [`Batch::tail`] they form the whole batch, so a server can send both
+    /// without copying the records.
     #[must_use]
     pub fn prefix_at(&self, base_offset: i64, leader_epoch: i32) -> [u8; PREFIX_BYTES] {
         let header = BatchHeader { base_offset, leader_epoch, ..self.header };
-        header.encode().first_chunk().copied().expect("a header is longer than its prefix")
+        header.encode().first_chunk().copied().expect("the header is longer than its prefix")
     }
 
-    /// What follows the prefix: the bytes that no patch changes.
+    /// Returns the bytes after the prefix, which do not depend on base offset or leader epoch.
     #[must_use]
     pub fn tail(&self) -> Bytes {
         self.bytes.slice(PREFIX_BYTES..)
     }
 
-    /// This batch at another position. Copies the bytes if they are shared; see
-    /// [`Batch::prefix_at`] for the way without a copy.
+    /// Sets the base offset and leader epoch. Copies the bytes if they are shared;
+    /// [`Batch::prefix_at`] avoids the copy.
     #[must_use]
     pub fn at(self, base_offset: i64, leader_epoch: i32) -> Self {
         let prefix = self.prefix_at(base_offset, leader_epoch);
@@ -134,8 +136,8 @@ impl Batch {
         Self { header, bytes: bytes.freeze() }
     }
 
-    /// This batch with `timestamp` (ms since 1970) as the time of all its records. Computes a new
-    /// checksum, and copies the bytes if they are shared.
+    /// Sets `timestamp` (ms since the Unix epoch) as the log append time of all records. Recomputes
+    /// the checksum, and copies the bytes if they are shared.
     #[must_use]
     pub fn with_log_append_time(self, timestamp: i64) -> Self {
         let timestamp_type = TimestampType::LogAppend;
@@ -143,27 +145,28 @@ impl Batch {
         Self::seal(header, owned(self.bytes))
     }
 
-    /// This batch with the `max_timestamp` that its records really have, for clients that do not
-    /// compute it. Computes a new checksum, and copies the bytes if they are shared.
+    /// Sets the header's `max_timestamp`, for clients that do not compute it. Recomputes the
+    /// checksum, and copies the bytes if they are shared.
     #[must_use]
     pub fn with_max_timestamp(self, max_timestamp: i64) -> Self {
         let header = BatchHeader { max_timestamp, ..self.header };
         Self::seal(header, owned(self.bytes))
     }
 
-    /// The records, decompressed at once if they are compressed and decoded one by one; key, value
-    /// and headers are slices of this batch or of the one decompressed buffer.
+    /// Returns an iterator that decodes the records lazily. A compressed batch is decompressed up
+    /// front. Keys, values and headers are slices of the batch or of the decompressed buffer.
     ///
     /// # Errors
-    /// [`Error::Codec`], or [`Error::TooLarge`] if they expand to more than the limit.
+    /// [`Error::Codec`] if decompression fails; [`Error::TooLarge`] if the decompressed records
+    /// exceed the limit.
     pub fn records(&self, limits: &Limits) -> Result<RecordIter, Error> {
         self.records_with(limits, &mut Decompressor::default())
     }
 
-    /// [`Batch::records`] with a decompressor that is kept from batch to batch.
+    /// Like [`Batch::records`], but reuses a decompressor across batches.
     ///
     /// # Errors
-    /// As [`Batch::records`].
+    /// Same as [`Batch::records`].
     pub fn records_with(
         &self,
         limits: &Limits,
@@ -173,10 +176,11 @@ impl Batch {
         Ok(RecordIter::new(self.header, bytes, limits.headers_max))
     }
 
-    /// The encoded records without compression: a slice of this batch, or a new buffer.
+    /// Returns the decompressed, still encoded records: a slice of this batch if it is
+    /// uncompressed, otherwise a new buffer.
     ///
     /// # Errors
-    /// As [`Batch::records`].
+    /// Same as [`Batch::records`].
     pub fn decompressed(
         &self,
         limits: &Limits,
@@ -185,15 +189,16 @@ impl Batch {
         decompressor.run(self.header.compression, self.encoded_records(), limits)
     }
 
-    /// Borrowed records out of what [`Batch::decompressed`] returned: the way without reference
-    /// counting.
+    /// Iterates over records borrowed from the result of [`Batch::decompressed`], which avoids
+    /// reference counting.
     #[must_use]
     pub fn record_refs<'a>(&self, decompressed: &'a [u8], limits: &Limits) -> RecordRefs<'a> {
         RecordRefs::new(self.header, decompressed, limits.headers_max)
     }
 }
 
-/// The batches that follow each other in a buffer, as in the body of a fetch or a produce.
+/// An iterator over consecutive batches in a buffer, such as the body of a fetch response or
+/// produce request.
 #[derive(Debug, Clone)]
 pub struct Batches {
     bytes: Bytes,
@@ -202,14 +207,14 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// All batches of `bytes`; the last one has to be complete.
+    /// Iterates over all batches in `bytes`. A truncated last batch is an error.
     #[must_use]
     pub fn new(bytes: Bytes, limits: Limits) -> Self {
         Self { bytes, limits, cut_allowed: false }
     }
 
-    /// All complete batches of `bytes`: a last one that is cut off is passed over, as in Kafka's
-    /// fetch responses.
+    /// Iterates over the complete batches in `bytes`. A truncated last batch, which Kafka allows in
+    /// fetch responses, is ignored.
     #[must_use]
     pub fn with_cut_end(bytes: Bytes, limits: Limits) -> Self {
         Self { bytes, limits, cut_allowed: true }
@@ -236,7 +241,7 @@ impl Iterator for Batches {
 
 fn check_limits(header: &BatchHeader, limits: &Limits) -> Result<(), Error> {
     let size = u64::from(header.batch_bytes);
-    at_most("record batch in bytes", size, "batch_bytes_max", limits.batch_bytes_max.into())?;
+    at_most("record batch size in bytes", size, "batch_bytes_max", limits.batch_bytes_max.into())?;
     let count = u64::from(header.record_count);
     at_most("record_count", count, "records_max", limits.records_max.into())
 }
@@ -250,7 +255,7 @@ fn owned(bytes: Bytes) -> BytesMut {
 }
 
 fn write_front(buffer: &mut [u8], front: &[u8]) {
-    let place = buffer.get_mut(..front.len()).expect("a batch starts with its header");
+    let place = buffer.get_mut(..front.len()).expect("a batch starts with a header");
     place.copy_from_slice(front);
 }
 

@@ -1,8 +1,8 @@
-//! Records in, one batch out.
+//! Encodes records into a batch.
 //!
-//! Records are encoded where they will be sent from, behind room for the header: a batch without
-//! compression is finished without a copy and costs one allocation. A builder is meant to be kept:
-//! it remembers how large its batches get, and its codecs' memory.
+//! Records are encoded directly into the output buffer, after space reserved for the header, so an
+//! uncompressed batch costs one allocation and no copy. Reuse a builder: it retains the size of its
+//! last batch and its codec state.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -13,10 +13,10 @@ use crate::{
     TimestampType, varint,
 };
 
-/// What one record takes beyond key, value and headers, at most: length, attributes, timestamp
-/// delta, offset delta, key length, value length, header count.
+/// Maximum bytes per record besides key, value and headers: length, attributes, timestamp delta,
+/// offset delta, key length, value length, header count.
 const RECORD_OVERHEAD_MAX: usize = 5 + 1 + 10 + 5 + 5 + 5 + 5;
-/// What one header takes beyond name and value, at most.
+/// Maximum bytes per header besides name and value.
 const HEADER_OVERHEAD_MAX: usize = 5 + 5;
 
 const RECORD_ATTRIBUTES: u8 = 0;
@@ -27,20 +27,20 @@ const UNKNOWN_LEADER_EPOCH: i32 = -1;
 #[derive(Debug)]
 pub struct BatchBuilder {
     limits: Limits,
-    /// Room for the header, then the records; empty without records.
+    /// Space for the header, followed by the records. Empty until the first record is added.
     buffer: BytesMut,
     record_count: u32,
     base_timestamp: i64,
     max_timestamp: i64,
-    /// What to reserve for the next batch: the size of the last one.
+    /// Capacity to reserve for the next batch; by default the size of the previous one.
     reserve_bytes: usize,
     compressor: Compressor,
     scratch: Vec<u8>,
 }
 
 impl BatchBuilder {
-    /// An empty builder. It refuses records beyond `limits`, so that what it builds is accepted by
-    /// whoever has the same ones.
+    /// Creates an empty builder. It rejects records that exceed `limits`, so a parser with the same
+    /// limits accepts its batches.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self {
@@ -55,13 +55,13 @@ impl BatchBuilder {
         }
     }
 
-    /// The next batch will have records of so many bytes: it is allocated at once, and not copied
-    /// as it grows.
+    /// Sets the expected size of the next batch's records, so that its buffer is allocated once and
+    /// never copied to grow.
     pub fn reserve(&mut self, record_bytes: usize) {
         self.reserve_bytes = record_bytes.saturating_add(HEADER_BYTES);
     }
 
-    /// What a record takes in a batch, at most, before compression.
+    /// Returns an upper bound on the encoded size of a record, before compression.
     #[must_use]
     pub fn record_bytes_max(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
         let headers = headers.iter().fold(0_usize, |sum, header| {
@@ -75,7 +75,7 @@ impl BatchBuilder {
             .saturating_add(headers)
     }
 
-    /// The encoded size of a record as the first of a batch, before compression.
+    /// Returns the encoded size of a record that is first in its batch, before compression.
     #[must_use]
     pub fn record_bytes(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
         let headers = headers.iter().map(|header| (&header.name[..], header.value.as_deref()));
@@ -83,13 +83,13 @@ impl BatchBuilder {
         body.saturating_add(varint::size(body as i64))
     }
 
-    /// Adds a record and returns its position in the batch, from 0. `timestamp` is in ms since
-    /// 1970.
+    /// Appends a record and returns its zero-based index in the batch. `timestamp` is in ms since
+    /// the Unix epoch.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] if there are too many records or headers, or too many bytes: the batch
-    /// stays as it was. [`Error::Invalid`] for a timestamp more than 2^63 ms away from that of the
-    /// first record.
+    /// [`Error::TooLarge`] if the record count, header count or size exceeds its limit; the batch
+    /// is unchanged. [`Error::Invalid`] if the timestamp differs from the first record's by more
+    /// than 2^63 ms.
     pub fn push(
         &mut self,
         timestamp: i64,
@@ -101,11 +101,11 @@ impl BatchBuilder {
         self.push_with(timestamp, key, value, headers)
     }
 
-    /// [`BatchBuilder::push`] with headers from anywhere, as pairs of name and value. The iterator
-    /// is walked twice.
+    /// Like [`BatchBuilder::push`], but takes the headers as name-value pairs. Iterates over them
+    /// twice.
     ///
     /// # Errors
-    /// As [`BatchBuilder::push`].
+    /// Same as [`BatchBuilder::push`].
     pub fn push_with<'a>(
         &mut self,
         timestamp: i64,
@@ -120,7 +120,7 @@ impl BatchBuilder {
         let delta = timestamp.checked_sub(base).ok_or(Error::Invalid {
             field: "timestamp",
             value: timestamp,
-            expected: "a time within 2^63 ms of the first record's",
+            expected: "a value within 2^63 ms of the first record's timestamp",
         })?;
         let (body, header_count) = body_bytes(delta, position, key, value, headers.clone());
         at_most("header count", header_count, "headers_max", self.limits.headers_max.into())?;
@@ -141,7 +141,11 @@ impl BatchBuilder {
             write_nullable(out, Some(name));
             write_nullable(out, value);
         }
-        assert_eq!(out.len().checked_sub(start), Some(record), "a record has the size it claims");
+        assert_eq!(
+            out.len().checked_sub(start),
+            Some(record),
+            "encoded record size differs from the computed size"
+        );
 
         self.max_timestamp =
             if position == 0 { timestamp } else { self.max_timestamp.max(timestamp) };
@@ -150,36 +154,36 @@ impl BatchBuilder {
         Ok(position)
     }
 
-    /// Number of records so far.
+    /// Returns the number of records added so far.
     #[must_use]
     pub fn len(&self) -> u32 {
         self.record_count
     }
 
-    /// True without records.
+    /// Whether the builder has no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.record_count == 0
     }
 
-    /// Bytes of the batch so far, with its header and before compression.
+    /// Returns the current batch size in bytes, including the header, before compression.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.buffer.len().max(HEADER_BYTES)
     }
 
-    /// Forgets the records.
+    /// Discards the records.
     pub fn clear(&mut self) {
         self.buffer.clear();
         self.record_count = 0;
     }
 
-    /// The batch of all records so far, at offset 0 and of unknown leader epoch; the builder is
-    /// empty then. Records that compression would not make smaller are stored without it.
+    /// Builds a batch with base offset 0 and unknown leader epoch, and empties the builder. Stores
+    /// the records uncompressed if compression would not make them smaller.
     ///
     /// # Errors
-    /// [`Error::Invalid`] without records; [`Error::TooLarge`] over `batch_bytes_max`, or
-    /// [`Error::Codec`]: the records stay in the builder then.
+    /// [`Error::Invalid`] if there are no records; [`Error::TooLarge`] above `batch_bytes_max`;
+    /// [`Error::Codec`] if compression fails. On error, the records stay in the builder.
     pub fn finish(
         &mut self,
         compression: Compression,
@@ -188,10 +192,10 @@ impl BatchBuilder {
         self.build(compression, producer, false, false)
     }
 
-    /// [`BatchBuilder::finish`] for a batch that belongs to a transaction.
+    /// Like [`BatchBuilder::finish`], but marks the batch as transactional.
     ///
     /// # Errors
-    /// As [`BatchBuilder::finish`].
+    /// Same as [`BatchBuilder::finish`].
     pub fn finish_transactional(
         &mut self,
         compression: Compression,
@@ -200,8 +204,8 @@ impl BatchBuilder {
         self.build(compression, Some(producer), true, false)
     }
 
-    /// The control batch that ends a producer's transaction in a partition. `timestamp` is in ms
-    /// since 1970.
+    /// Builds the control batch that ends a producer's transaction in a partition. `timestamp` is
+    /// in ms since the Unix epoch.
     #[must_use]
     pub fn control(
         marker: ControlMarker,
@@ -215,7 +219,7 @@ impl BatchBuilder {
         builder
             .push(timestamp, Some(&key), Some(&value), &[])
             .and_then(|_| builder.build(Compression::None, Some(producer), true, true))
-            .expect("one small record is below every default limit")
+            .expect("a control record is within the default limits")
     }
 
     fn build(
@@ -249,7 +253,8 @@ impl BatchBuilder {
         Ok(Batch::seal(header, buffer))
     }
 
-    /// Takes the batch out of the builder: room for the header and the records as they are sent.
+    /// Returns the codec used and the output buffer: space for the header, followed by the records
+    /// in their wire form.
     fn encoded(&mut self, compression: Compression) -> Result<(Compression, BytesMut), Error> {
         self.reserve_bytes = self.buffer.len();
         if compression != Compression::None {
@@ -270,13 +275,18 @@ impl BatchBuilder {
 
     fn check_batch(&self, bytes: usize) -> Result<(), Error> {
         let limit = u64::from(self.limits.batch_bytes_max);
-        at_most("record batch in bytes", bytes as u64, "batch_bytes_max", limit)
+        at_most("record batch size in bytes", bytes as u64, "batch_bytes_max", limit)
     }
 
     fn check_room(&self, record: usize) -> Result<(), Error> {
         let limit = u64::from(self.limits.decompressed_bytes_max);
         let records = self.bytes().saturating_sub(HEADER_BYTES).saturating_add(record);
-        at_most("records in bytes", records as u64, "decompressed_bytes_max", limit)
+        at_most(
+            "uncompressed size of the records in bytes",
+            records as u64,
+            "decompressed_bytes_max",
+            limit,
+        )
     }
 
     fn make_room(&mut self, record: usize) {
@@ -290,7 +300,7 @@ impl BatchBuilder {
     }
 }
 
-/// Bytes of a record after its length, and its number of headers.
+/// Returns the size of a record without its length prefix, and its header count.
 fn body_bytes<'a>(
     delta: i64,
     position: u32,

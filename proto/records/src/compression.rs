@@ -1,7 +1,7 @@
-//! The codecs of a batch's records, and the bound on what they may expand to.
+//! Compression codecs for record batches, with a limit on the decompressed size.
 //!
-//! Decompression streams into one buffer and stops one byte after the limit: a batch that claims
-//! or contains more is refused at the cost of the limit, whatever it claims.
+//! Decompression streams into one buffer and stops one byte past the limit. Rejecting an oversized
+//! batch therefore costs no more than the limit, whatever size the batch declares.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -14,26 +14,26 @@ use crate::{Error, Limits};
 mod snappy;
 mod zstandard;
 
-/// How the records of a batch are compressed.
+/// The compression codec of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip (RFC 1952), level 6.
     Gzip,
-    /// Snappy in the framing of `snappy-java`, which every Kafka client reads; written that way,
-    /// and read with or without framing.
+    /// Snappy. Written in the `snappy-java` framing, which every Kafka client reads; read with or
+    /// without framing.
     Snappy,
-    /// LZ4 frames with independent blocks of 64 KiB (the only blocks that the Java client reads).
+    /// LZ4 frames with independent 64 KiB blocks, the only kind that the Java client reads.
     Lz4,
     /// Zstandard (RFC 8878), level 3.
     Zstd,
 }
 
 impl Compression {
-    /// All of them, in the order of their numbers.
+    /// All codecs, ordered by wire id.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
     pub(crate) fn bits(self) -> i16 {
@@ -54,7 +54,7 @@ impl Compression {
         })
     }
 
-    /// Its name in configuration files and messages.
+    /// Returns the codec's name, as used in configuration files and messages.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -82,12 +82,12 @@ impl std::str::FromStr for Compression {
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         Self::ALL.into_iter().find(|codec| codec.name() == name).ok_or_else(|| {
-            format!("compression is '{name}', expected none, gzip, snappy, lz4 or zstd")
+            format!("unknown compression codec '{name}': expected none, gzip, snappy, lz4 or zstd")
         })
     }
 }
 
-/// Codec state for writing, kept from batch to batch.
+/// Compression state that is reused across batches.
 #[derive(Default)]
 pub(crate) struct Compressor {
     zstd: Option<zstd::bulk::Compressor<'static>>,
@@ -101,7 +101,7 @@ impl fmt::Debug for Compressor {
 }
 
 impl Compressor {
-    /// Fills `out` with `records`, compressed.
+    /// Replaces the contents of `out` with the compressed `records`.
     pub(crate) fn run(
         &mut self,
         compression: Compression,
@@ -123,7 +123,7 @@ impl Compressor {
     }
 }
 
-/// Codec state for reading, kept from batch to batch; costs nothing until it is needed.
+/// Decompression state that is reused across batches. Allocated on first use.
 #[derive(Default)]
 pub struct Decompressor {
     zstd: Option<zstd::zstd_safe::DCtx<'static>>,
@@ -136,7 +136,7 @@ impl fmt::Debug for Decompressor {
 }
 
 impl Decompressor {
-    /// The records without compression: `records` itself if there is none.
+    /// Decompresses `records`, or returns them unchanged if they are uncompressed.
     pub(crate) fn run(
         &mut self,
         compression: Compression,
@@ -166,7 +166,7 @@ impl Decompressor {
     }
 }
 
-/// Reads `decoder` to its end, or to one byte more than `max`.
+/// Reads `decoder` to its end, but at most `max + 1` bytes.
 fn stream(
     compression: Compression,
     decoder: &mut impl Read,
@@ -182,7 +182,12 @@ fn stream(
 
 fn bounded(bytes: usize, max: usize) -> Result<(), Error> {
     let (value, limit) = (bytes as u64, max as u64);
-    crate::limits::at_most("decompressed records", value, "decompressed_bytes_max", limit)
+    crate::limits::at_most(
+        "decompressed size of the records in bytes",
+        value,
+        "decompressed_bytes_max",
+        limit,
+    )
 }
 
 fn ended(rest: &[u8]) -> Result<(), Error> {

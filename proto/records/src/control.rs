@@ -1,5 +1,5 @@
-//! Control records: the markers that end a transaction. They occupy an offset and are never shown
-//! to an application.
+//! Control records: the markers that end a transaction. They occupy an offset but are never
+//! delivered to applications.
 
 use crate::{Error, RecordRef, wire::Reader};
 
@@ -8,17 +8,17 @@ const VALUE_VERSION: i16 = 0;
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
 
-/// How a transaction ended.
+/// The outcome of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ControlMarker {
-    /// True if it was committed, false if it was aborted.
+    /// Whether the transaction was committed rather than aborted.
     pub committed: bool,
-    /// Epoch of the transaction coordinator that decided.
+    /// Epoch of the transaction coordinator that wrote the marker.
     pub coordinator_epoch: i32,
 }
 
 impl ControlMarker {
-    /// Key and value of the marker's record.
+    /// Encodes the marker as a record key and value.
     #[must_use]
     pub fn encode(&self) -> ([u8; 4], [u8; 6]) {
         let kind = if self.committed { COMMIT } else { ABORT };
@@ -29,10 +29,10 @@ impl ControlMarker {
         ([v0, v1, k0, k1], [w0, w1, e0, e1, e2, e3])
     }
 
-    /// Reads the record of a control batch.
+    /// Decodes the record of a control batch.
     ///
     /// # Errors
-    /// [`Error::Truncated`]; [`Error::Invalid`] for a kind that is neither commit nor abort.
+    /// [`Error::Truncated`]; [`Error::Invalid`] if the control type is neither commit nor abort.
     pub fn decode(record: &RecordRef<'_>) -> Result<Self, Error> {
         let mut key = Reader::new(record.key.unwrap_or_default());
         key.i16("control key version")?;

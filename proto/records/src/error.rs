@@ -1,92 +1,90 @@
-//! What can be wrong with a batch. Every message names the field, the value and the limit.
+//! Record batch errors. Every message names the field, its value and the limit.
 
 use crate::Compression;
 
-/// Why bytes are not a batch, or why records can't become one.
+/// An error in parsing or building a record batch.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The bytes end before the field does.
-    #[error("{field}: needs {needed} bytes, {available} are left")]
+    /// The input ends in the middle of a field.
+    #[error("truncated {field}: expected {needed} bytes, found {available}")]
     Truncated {
         /// The field that was being read.
         field: &'static str,
-        /// Bytes that it needs.
+        /// Bytes that the field requires.
         needed: u64,
-        /// Bytes that there are.
+        /// Bytes remaining in the input.
         available: u64,
     },
-    /// A field holds a value that it can't have.
+    /// A field has an invalid value.
     #[error("{field} is {value}, expected {expected}")]
     Invalid {
-        /// The field.
+        /// Name of the field.
         field: &'static str,
-        /// What it holds.
+        /// The invalid value.
         value: i64,
-        /// What it may hold, in words.
+        /// A description of the valid values.
         expected: &'static str,
     },
-    /// A field disagrees with what it describes.
-    #[error("{field} is {value}, but the records say {actual}")]
+    /// A batch header field does not match the records.
+    #[error("{field} is {value} in the batch header, but {actual} according to the records")]
     Mismatch {
         /// The field of the batch header.
         field: &'static str,
-        /// What the header holds.
+        /// The value in the header.
         value: i64,
-        /// What was found.
+        /// The value computed from the records.
         actual: i64,
     },
-    /// More than a limit allows.
-    #[error("{field} is {value}, the limit ({limit_name}) is {limit}")]
+    /// A size or count exceeds its limit.
+    #[error("{field} is {value}, which exceeds the limit of {limit} ({limit_name})")]
     TooLarge {
-        /// What is too large.
+        /// Name of the size or count.
         field: &'static str,
-        /// Its size; for something that was not read to its end, what it is at least.
+        /// The size or count; a lower bound if the input was not read to its end.
         value: u64,
-        /// Which limit it exceeds: a field of [`crate::Limits`], or a limit of the format.
+        /// Name of the limit: a field of [`crate::Limits`], or a limit of the format.
         limit_name: &'static str,
-        /// That limit.
+        /// Value of the limit.
         limit: u64,
     },
-    /// The checksum does not fit the bytes: they changed on their way, or were never a batch.
-    #[error(
-        "crc is {stored:#010x}, but the bytes from attributes to the end give {computed:#010x}"
-    )]
+    /// Checksum mismatch: the bytes were corrupted in transit, or are not a record batch.
+    #[error("record batch crc mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Checksum {
-        /// CRC32C in the header.
+        /// The CRC32C stored in the header.
         stored: u32,
-        /// CRC32C of the bytes.
+        /// The CRC32C computed from the attributes to the end of the batch.
         computed: u32,
     },
-    /// The codec refused the compressed records, or could not compress them.
-    #[error("{compression} records: {detail}")]
+    /// Compression or decompression of the records failed.
+    #[error("{compression} codec failed on the records: {detail}")]
     Codec {
-        /// Which codec.
+        /// The codec that failed.
         compression: Compression,
-        /// What it said.
+        /// The codec's error message.
         detail: String,
     },
-    /// Bytes are left after the last thing that should be there.
-    #[error("{field}: {bytes} unexpected bytes after its end")]
+    /// Unexpected bytes follow the end of a structure.
+    #[error("{field}: {bytes} unexpected trailing bytes")]
     Trailing {
-        /// What ended too early.
+        /// The structure that the bytes follow.
         field: &'static str,
-        /// How many bytes follow.
+        /// Number of trailing bytes.
         bytes: u64,
     },
-    /// One record of the batch is wrong.
+    /// A record in the batch is invalid.
     #[error("record {index} of the batch: {source}")]
     Record {
-        /// Its position in the batch, from 0.
+        /// Zero-based index of the record in the batch.
         index: u32,
-        /// What is wrong with it.
+        /// The record's error.
         source: Box<Error>,
     },
 }
 
 impl Error {
-    /// True if the bytes were damaged (Kafka: `CORRUPT_MESSAGE`); false if they are what was sent,
-    /// and what was sent is not allowed (`INVALID_RECORD`, `MESSAGE_TOO_LARGE`).
+    /// Whether the bytes are corrupt (Kafka: `CORRUPT_MESSAGE`), as opposed to intact but not
+    /// allowed (`INVALID_RECORD`, `MESSAGE_TOO_LARGE`).
     #[must_use]
     pub fn is_corruption(&self) -> bool {
         match self {
@@ -99,7 +97,7 @@ impl Error {
         }
     }
 
-    /// True if a limit was exceeded (Kafka: `MESSAGE_TOO_LARGE`).
+    /// Whether a limit was exceeded (Kafka: `MESSAGE_TOO_LARGE`).
     #[must_use]
     pub fn is_too_large(&self) -> bool {
         match self {

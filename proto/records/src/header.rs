@@ -1,4 +1,4 @@
-//! The 61 bytes in front of every batch.
+//! The 61-byte record batch header.
 //!
 //! ```text
 //!  0 base offset i64          21 attributes i16          43 producer id i64
@@ -8,20 +8,21 @@
 //! 17 crc u32 (of 21 ..)
 //! ```
 //!
-//! Only what the header itself can show is checked here: not the checksum (see [`crate::Batch`])
-//! and not the records (see [`crate::validate_records`]).
+//! This module validates only the header fields, not the checksum (see [`crate::Batch`]) or the
+//! records (see [`crate::validate_records`]).
 
 use crate::{Compression, Error, wire::Reader};
 
-/// Bytes of a batch header.
+/// Size of a batch header in bytes.
 pub const HEADER_BYTES: usize = 61;
 
-/// Bytes that may change without touching the checksum: base offset, length and leader epoch.
+/// Size of the leading fields that the checksum does not cover: base offset, length and leader
+/// epoch.
 pub const PREFIX_BYTES: usize = 16;
 
-/// Bytes before the ones that the length field counts.
+/// Number of leading bytes that the length field does not count.
 pub(crate) const BEFORE_LENGTH: usize = 12;
-/// Where the bytes start that the checksum covers.
+/// Offset of the first byte that the checksum covers.
 pub(crate) const CHECKSUM_FROM: usize = 21;
 
 const MAGIC: i8 = 2;
@@ -33,20 +34,20 @@ const TRANSACTIONAL: i16 = 1 << 4;
 const CONTROL: i16 = 1 << 5;
 const KNOWN_BITS: i16 = COMPRESSION_BITS | LOG_APPEND_TIME | TRANSACTIONAL | CONTROL;
 
-/// Who wrote a batch, and which of its batches it is (idempotent producers only).
+/// The identity and sequence number of the idempotent producer that wrote a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {
     /// Producer id, 0 or more.
     pub id: i64,
     /// Producer epoch, 0 or more.
     pub epoch: i16,
-    /// Sequence of the first record, 0 or more; after 2^31 - 1 comes 0. -1 in control batches,
-    /// which have none.
+    /// Sequence number of the first record, 0 or more; wraps to 0 after 2^31 - 1. Control batches
+    /// have none and use -1.
     pub base_sequence: i32,
 }
 
 impl Producer {
-    /// The sequence of the record that is `delta` records after `sequence` (it wraps to 0).
+    /// Returns the sequence number `delta` records after `sequence`, wrapping to 0.
     #[must_use]
     pub fn sequence_after(sequence: i32, delta: u32) -> i32 {
         let sum = i64::from(sequence).saturating_add(i64::from(delta));
@@ -55,54 +56,54 @@ impl Producer {
     }
 }
 
-/// What the timestamps of a batch mean.
+/// The source of a batch's timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TimestampType {
-    /// Each record has its own, set by whoever produced it.
+    /// Each record has its own timestamp, set by the producer.
     #[default]
     Create,
-    /// All have the batch's largest one: when the log took it.
+    /// All records have the batch's `max_timestamp`: the time of the append to the log.
     LogAppend,
 }
 
 /// The decoded header of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record. Outside of the checksum.
+    /// Offset of the first record. Not covered by the checksum.
     pub base_offset: i64,
-    /// The whole batch in bytes, with its header.
+    /// Size of the whole batch in bytes, including the header.
     pub batch_bytes: u32,
-    /// Term of the leader that took it; -1 if unknown. Outside of the checksum.
+    /// Raft term of the leader that appended the batch; -1 if unknown. Not covered by the checksum.
     pub leader_epoch: i32,
-    /// CRC32C of everything from the attributes on.
+    /// CRC32C of the bytes from the attributes to the end of the batch.
     pub crc: u32,
-    /// Codec of the records.
+    /// Compression codec of the records.
     pub compression: Compression,
-    /// What the timestamps mean.
+    /// The source of the timestamps.
     pub timestamp_type: TimestampType,
-    /// Belongs to a transaction.
+    /// Whether the batch belongs to a transaction.
     pub transactional: bool,
-    /// Holds a marker and no user records.
+    /// Whether the batch contains a transaction marker instead of user records.
     pub control: bool,
-    /// Offset of the last record minus that of the first.
+    /// Offset of the last record minus the base offset.
     pub last_offset_delta: u32,
-    /// What the records' timestamps are relative to, in ms since 1970.
+    /// Base of the records' timestamp deltas, in ms since the Unix epoch.
     pub base_timestamp: i64,
-    /// The largest of the records' timestamps, in ms since 1970; -1 if they have none.
+    /// Largest record timestamp, in ms since the Unix epoch; -1 if the records have none.
     pub max_timestamp: i64,
-    /// Who wrote it; none if the producer is not idempotent.
+    /// The batch's producer; `None` if it is not idempotent.
     pub producer: Option<Producer>,
     /// Number of records, 1 or more.
     pub record_count: u32,
 }
 
 impl BatchHeader {
-    /// Reads the header at the front of `bytes`; the batch itself need not be complete.
+    /// Parses the header at the front of `bytes`. The rest of the batch may be missing.
     ///
     /// # Errors
-    /// [`Error::Truncated`] with fewer than 61 bytes; [`Error::Invalid`] for a length below 49, a
-    /// magic other than 2, unknown attribute bits or codec, fewer than one record, offsets that
-    /// are not dense, a producer without epoch or sequence, a transaction without a producer.
+    /// [`Error::Truncated`] if there are fewer than 61 bytes. [`Error::Invalid`] for a length below
+    /// 49, a magic other than 2, unknown attribute bits or codec, zero records, non-consecutive
+    /// offsets, a producer without epoch or sequence, or a transaction without a producer.
     pub fn peek(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let mut reader = Reader::new(reader.take("batch header", HEADER_BYTES)?);
@@ -144,25 +145,25 @@ impl BatchHeader {
         })
     }
 
-    /// Offset of the last record (saturating at the largest offset that there is).
+    /// Returns the offset of the last record, saturating at `i64::MAX`.
     #[must_use]
     pub fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// Offset after the last record (saturating).
+    /// Returns the offset after the last record, saturating at `i64::MAX`.
     #[must_use]
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// Bytes of the records, as they are encoded.
+    /// Returns the size of the encoded (possibly compressed) records in bytes.
     #[must_use]
     pub fn record_bytes(&self) -> u32 {
         self.batch_bytes.saturating_sub(HEADER_BYTES as u32)
     }
 
-    /// Sequence of the last record, for a batch of an idempotent producer.
+    /// Returns the sequence number of the last record, if the producer is idempotent.
     #[must_use]
     pub fn last_sequence(&self) -> Option<i32> {
         self.producer.filter(|producer| producer.base_sequence >= 0).map(|producer| {
@@ -170,7 +171,7 @@ impl BatchHeader {
         })
     }
 
-    /// The 61 bytes of this header, with `self.crc` as it is.
+    /// Encodes the header. Writes `self.crc` without recomputing it.
     #[must_use]
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut out = [0; HEADER_BYTES];
@@ -230,7 +231,7 @@ fn magic(magic: i8) -> Result<(), Error> {
     Err(Error::Invalid {
         field: "magic",
         value: i64::from(magic),
-        expected: "2 (the message formats 0 and 1 of Kafka before 0.11 are not supported)",
+        expected: "2 (message formats 0 and 1, used before Kafka 0.11, are not supported)",
     })
 }
 
@@ -241,7 +242,7 @@ fn attributes(attributes: i16) -> Result<i16, Error> {
     Err(Error::Invalid {
         field: "attributes",
         value: i64::from(attributes),
-        expected: "only the bits 0 to 5 (codec, timestamp type, transactional, control)",
+        expected: "only bits 0 to 5 (codec, timestamp type, transactional, control)",
     })
 }
 
@@ -260,11 +261,12 @@ fn dense(last_offset_delta: i32, record_count: u32) -> Result<u32, Error> {
         .ok_or(Error::Invalid {
             field: "last_offset_delta",
             value: i64::from(last_offset_delta),
-            expected: "record_count - 1 (offsets are dense)",
+            expected: "record_count - 1 (offsets must be consecutive)",
         })
 }
 
-/// Some clients fill epoch and sequence with zeros when there is no producer: those don't count.
+/// Validates the producer fields. Without a producer id, epoch and sequence are ignored, because
+/// some clients set them to zero.
 fn checked_producer(
     producer: Producer,
     control: bool,
@@ -285,7 +287,7 @@ fn checked_producer(
         return Err(Error::Invalid {
             field: "producer_epoch",
             value: i64::from(producer.epoch),
-            expected: "0 or more with a producer id",
+            expected: "0 or more when producer_id is set",
         });
     }
     let least = if control { -1 } else { 0 };
@@ -293,7 +295,7 @@ fn checked_producer(
         return Err(Error::Invalid {
             field: "base_sequence",
             value: i64::from(producer.base_sequence),
-            expected: "0 or more with a producer id",
+            expected: "0 or more when producer_id is set",
         });
     }
     Ok(Some(producer))

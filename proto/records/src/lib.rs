@@ -1,19 +1,19 @@
-//! Kafka's record batch, format v2 (magic 2): the bytes in which records are produced, replicated,
-//! stored and fetched.
+//! Kafka's record batch format v2 (magic 2), in which records are produced, replicated, stored and
+//! fetched.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`header`](BatchHeader) | the 61 bytes in front of every batch, and their checks |
-//! | [`batch`](Batch) | one checked batch; patching of what lies outside of its checksum |
-//! | [`builder`](BatchBuilder) | records in, one batch out |
-//! | [`record`](Record) | records out of a batch, lazily and without copies |
-//! | [`validate`](validate_records) | the deep check of a batch from a stranger |
-//! | [`compression`](Compression) | the four codecs, each with a bound on what it may expand to |
+//! | [`header`](BatchHeader) | the 61-byte batch header and its validation |
+//! | [`batch`](Batch) | a validated batch; patching of the fields that its checksum does not cover |
+//! | [`builder`](BatchBuilder) | encoding of records into a batch |
+//! | [`record`](Record) | lazy, zero-copy decoding of records |
+//! | [`validate`](validate_records) | full validation of an untrusted batch |
+//! | [`compression`](Compression) | the four codecs, each with a limit on the decompressed size |
 //! | [`control`](ControlMarker) | transaction markers |
-//! | [`partitioner`](partition_for_key) | which partition a key belongs to |
+//! | [`partitioner`](partition_for_key) | mapping of keys to partitions |
 //!
-//! Sans-io: there is no socket, no clock and no task here, and nothing of a server's state. No
-//! input can make it panic or allocate more than its [`Limits`] say.
+//! The crate is sans-io: it uses no sockets, clocks, tasks or server state. No input can make it
+//! panic or allocate more than its [`Limits`] allow.
 //!
 //! Format: <https://kafka.apache.org/documentation/#recordbatch>.
 

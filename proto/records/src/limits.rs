@@ -1,26 +1,26 @@
-//! How large a batch may be, on the wire and when it is unpacked.
+//! Size limits for a batch, both encoded and decompressed.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Error, HEADER_BYTES};
 
-/// Limits on one batch. What exceeds them is refused before memory is spent on it.
+/// Limits on one batch. Input that exceeds them is rejected before memory is allocated for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// Encoded batch with its header, in bytes. 61 ..= 1 GiB; default 1,048,588 (1 MiB of records
-    /// and a little, as in Kafka).
+    /// Maximum size of an encoded batch including its header, in bytes. 61 ..= 1 GiB; default
+    /// 1,048,588 (1 MiB plus 12 bytes, as in Kafka).
     pub batch_bytes_max: u32,
-    /// Records of one batch after decompression, in bytes. 1 ..= 2 GiB - 1; default 64 MiB. Bounds
-    /// what a small batch that was made to expand ("decompression bomb") can cost.
+    /// Maximum decompressed size of a batch's records, in bytes. 1 ..= 2 GiB - 1; default 64 MiB.
+    /// Bounds the cost of a decompression bomb.
     pub decompressed_bytes_max: u32,
-    /// Records in one batch. 1 ..= 2^31 - 1; default 1,000,000.
+    /// Maximum number of records in a batch. 1 ..= 2^31 - 1; default 1,000,000.
     pub records_max: u32,
-    /// Headers on one record. 0 ..= 2^31 - 1; default 1,024.
+    /// Maximum number of headers per record. 0 ..= 2^31 - 1; default 1,024.
     pub headers_max: u32,
-    /// Window that a zstd stream of unknown size may ask for, as a power of two. 10 ..= 27;
-    /// default 27 (128 MiB, what the highest level of Kafka's clients asks for). The window is
-    /// reserved, but only touched as far as the stream expands.
+    /// Maximum window of a zstd stream of unknown size, as a power of two. 10 ..= 27; default 27
+    /// (128 MiB, which Kafka clients use at the highest compression level). The window is reserved,
+    /// but only touched as far as the stream expands.
     pub zstd_window_log_max: u32,
 }
 
@@ -66,7 +66,7 @@ impl Limits {
     }
 }
 
-/// Refuses `value` if it is larger than `limit`.
+/// Returns [`Error::TooLarge`] if `value` exceeds `limit`.
 pub(crate) fn at_most(
     field: &'static str,
     value: u64,

@@ -1,11 +1,11 @@
-//! Which partition a key belongs to: the same answer as Kafka's own clients give, so that the
-//! records of a key stay in one partition whoever produces them.
+//! Maps keys to partitions exactly as Kafka's default partitioner does, so that records with the
+//! same key go to the same partition from any client.
 
 const MULTIPLIER: u32 = 0x5bd1_e995;
 const SEED: u32 = 0x9747_b28c;
 const SHIFT: u32 = 24;
 
-/// MurmurHash2, 32 bits, with the seed and the byte order of Kafka's default partitioner.
+/// Computes the 32-bit MurmurHash2 with the seed and byte order of Kafka's default partitioner.
 #[must_use]
 pub fn murmur2(key: &[u8]) -> i32 {
     let (words, tail) = key.as_chunks::<4>();
@@ -24,7 +24,7 @@ pub fn murmur2(key: &[u8]) -> i32 {
     (hash ^ (hash >> 15)) as i32
 }
 
-/// The partition of `key` among `partition_count`, or none if there are no partitions.
+/// Returns the partition for `key`, or `None` if `partition_count` is 0.
 #[must_use]
 pub fn partition_for_key(key: &[u8], partition_count: u32) -> Option<u32> {
     ((murmur2(key) & i32::MAX) as u32).checked_rem(partition_count)

@@ -1,11 +1,11 @@
-//! Records out of a batch: decoded one at a time, as slices of the bytes that they came in.
+//! Decodes the records of a batch one at a time, as slices of the batch's bytes.
 //!
 //! ```text
 //! length varint | attributes i8 | timestamp delta varlong | offset delta varint
 //! key (varint length, bytes) | value (varint length, bytes) | header count varint
 //! headers: name (varint length, bytes), value (varint length, bytes)
 //! ```
-//! A length of -1 means none.
+//! A length of -1 means null.
 
 use std::borrow::Cow;
 
@@ -14,30 +14,30 @@ use bytes::Bytes;
 use crate::limits::at_most;
 use crate::{BatchHeader, Error, TimestampType, wire::Reader};
 
-/// One header of a record. Names may repeat, and their order is kept.
+/// A record header. Names may repeat, and their order is preserved.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Header {
-    /// Its name; UTF-8 in every batch that passed [`crate::validate_records`].
+    /// The header name. Valid UTF-8 if the batch passed [`crate::validate_records`].
     pub name: Bytes,
-    /// Its value, if it has one.
+    /// The header value; `None` if null.
     pub value: Option<Bytes>,
 }
 
 impl Header {
-    /// A header of a static name.
+    /// Creates a header with a static name.
     #[must_use]
     pub fn new(name: &'static str, value: impl Into<Bytes>) -> Self {
         Self { name: Bytes::from_static(name.as_bytes()), value: Some(value.into()) }
     }
 
-    /// The name as text, with replacement characters where it isn't UTF-8.
+    /// Returns the name as a string, replacing invalid UTF-8 with U+FFFD.
     #[must_use]
     pub fn name_lossy(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.name)
     }
 }
 
-/// The headers of one record, checked and still encoded.
+/// The headers of one record, validated but still encoded.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Headers {
     count: u32,
@@ -45,19 +45,19 @@ pub struct Headers {
 }
 
 impl Headers {
-    /// How many there are.
+    /// Returns the number of headers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// True if there is none.
+    /// Whether there are no headers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The headers in their order, as slices of the batch.
+    /// Iterates over the headers in order, as slices of the batch.
     pub fn iter(&self) -> impl Iterator<Item = Header> + '_ {
         HeaderRefs { count: self.count, encoded: &self.encoded }.iter().map(|(name, value)| {
             Header {
@@ -67,8 +67,8 @@ impl Headers {
         })
     }
 
-    /// The value of the last header called `name`: none if there is no such header or if it has no
-    /// value.
+    /// Returns the value of the last header called `name`; `None` if there is no such header or its
+    /// value is null.
     #[must_use]
     pub fn last(&self, name: &str) -> Option<Bytes> {
         let all = HeaderRefs { count: self.count, encoded: &self.encoded };
@@ -77,18 +77,18 @@ impl Headers {
     }
 }
 
-/// One record; its parts share the bytes of the batch.
+/// A record whose key, value and headers share the bytes of its batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset in the partition.
+    /// Offset in the partition.
     pub offset: i64,
-    /// Its time in ms since 1970: of its creation, or of the append (see [`TimestampType`]).
+    /// Create time or log append time (see [`TimestampType`]), in ms since the Unix epoch.
     pub timestamp: i64,
-    /// Its key, if it has one.
+    /// The record key; `None` if null.
     pub key: Option<Bytes>,
-    /// Its value; none is a tombstone.
+    /// The record value; `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers.
+    /// The record headers.
     pub headers: Headers,
 }
 
@@ -100,27 +100,27 @@ pub struct HeaderRefs<'a> {
 }
 
 impl<'a> HeaderRefs<'a> {
-    /// How many there are.
+    /// Returns the number of headers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// True if there is none.
+    /// Whether there are no headers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Name and value of each, in order.
+    /// Iterates over the name-value pairs in order.
     pub fn iter(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         let mut reader = Reader::new(self.encoded);
-        // They were decoded once when the record was: there is no error left to find.
+        // The headers were validated when the record was decoded, so this cannot fail.
         (0..self.count).map_while(move |_| header(&mut reader).ok())
     }
 }
 
-/// One record, borrowed.
+/// A record that borrows from the bytes of its batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordRef<'a> {
     /// See [`Record::offset`].
@@ -135,7 +135,7 @@ pub struct RecordRef<'a> {
     pub headers: HeaderRefs<'a>,
 }
 
-/// What the records of a batch have in common, and how far an iteration has come.
+/// The state of an iteration over a batch's records.
 #[derive(Debug, Clone, Copy)]
 struct Cursor {
     header: BatchHeader,
@@ -192,7 +192,7 @@ impl Cursor {
                 self.header.base_timestamp.checked_add(delta).ok_or(Error::Invalid {
                     field: "timestamp delta",
                     value: delta,
-                    expected: "a delta that keeps the timestamp in 64 bits",
+                    expected: "a delta that does not overflow the 64-bit timestamp",
                 })
             }
         }
@@ -203,13 +203,13 @@ impl Cursor {
             return Err(Error::Invalid {
                 field: "offset delta",
                 value: i64::from(delta),
-                expected: "the position of the record in its batch (offsets are dense)",
+                expected: "the index of the record in its batch (offsets must be consecutive)",
             });
         }
         self.header.base_offset.checked_add(i64::from(delta)).ok_or(Error::Invalid {
             field: "base_offset",
             value: self.header.base_offset,
-            expected: "an offset that leaves room for the records of the batch",
+            expected: "a value low enough that the record offsets do not overflow",
         })
     }
 
@@ -244,7 +244,7 @@ fn header<'a>(reader: &mut Reader<'a>) -> Result<(&'a [u8], Option<&'a [u8]>), E
     Ok((name, reader.nullable("header value")?))
 }
 
-/// Iterates over the records of a batch, each sharing its bytes. Ends after the first error.
+/// An iterator over records that share the bytes of their batch. Stops after the first error.
 #[derive(Debug, Clone)]
 pub struct RecordIter {
     cursor: Cursor,
@@ -258,7 +258,7 @@ impl RecordIter {
         Self { cursor, bytes, position: 0 }
     }
 
-    /// Bytes of the records that are to come, without compression.
+    /// Returns the uncompressed size of the remaining records in bytes.
     #[must_use]
     pub fn bytes_left(&self) -> usize {
         self.bytes.len().saturating_sub(self.position)
@@ -289,7 +289,7 @@ impl Iterator for RecordIter {
     }
 }
 
-/// Iterates over the records of a batch by reference. Ends after the first error.
+/// An iterator over records that borrow from their batch. Stops after the first error.
 #[derive(Debug, Clone)]
 pub struct RecordRefs<'a> {
     cursor: Cursor,

@@ -1,4 +1,4 @@
-//! Tests over the whole crate: known bytes, round trips, limits, and input from a stranger.
+//! Crate-level tests: known encodings, round trips, limits and untrusted input.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ mod strangers;
 
 const TIME: i64 = 1_700_000_000_000;
 
-/// A small generator (SplitMix64), so that a failure is found again by its seed.
+/// A small random number generator (SplitMix64), so that a seed reproduces a failure.
 struct Random(u64);
 
 impl Random {
@@ -30,7 +30,7 @@ impl Random {
 
     fn bytes(&mut self, length_max: u64) -> Bytes {
         let length = self.below(length_max + 1);
-        // Half of them compress well.
+        // Half of the generated values compress well.
         let mask = if self.next() & 1 == 0 { 0xff } else { 0x03 };
         (0..length).map(|_| self.next() as u8 & mask).collect()
     }
@@ -98,7 +98,7 @@ fn batch_of(records: &[Plain], compression: Compression, producer: Option<Produc
     builder.finish(compression, producer).unwrap()
 }
 
-/// A few records that every codec makes smaller.
+/// Returns `count` records that every codec can compress.
 fn compressible(count: usize) -> Vec<Plain> {
     (0..count)
         .map(|index| Plain {
@@ -110,7 +110,7 @@ fn compressible(count: usize) -> Vec<Plain> {
         .collect()
 }
 
-/// `batch` with `change` made to its bytes and the checksum made to fit again.
+/// Applies `change` to the bytes of `batch`, then recomputes the length and checksum.
 fn resealed(batch: &Batch, change: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let mut bytes = batch.bytes().to_vec();
     change(&mut bytes);

@@ -1,25 +1,26 @@
-//! The deep check of a batch from a stranger: every record is decoded once and thrown away.
+//! Full validation of an untrusted batch: every record is decoded once and discarded.
 
 use crate::{Batch, ControlMarker, Decompressor, Error, Limits};
 
-/// Checks that the records are what the header says: their number, dense offset deltas from 0,
-/// header names in UTF-8, nothing after the last record; and for a control batch that it holds one
-/// marker. Answers the largest timestamp of the records, which some clients leave out of the
-/// header: see [`Batch::with_max_timestamp`].
+/// Validates the records against the header: the record count, consecutive offset deltas from 0,
+/// UTF-8 header names, no trailing bytes, and exactly one marker in a control batch. Returns the
+/// largest record timestamp, which some clients omit from the header: see
+/// [`Batch::with_max_timestamp`].
 ///
-/// A batch that passes can be decoded by everyone, in every protocol, without an error.
+/// A batch that passes can be decoded without error by every consumer, in every protocol.
 ///
 /// # Errors
-/// The first thing that is wrong, naming the record; [`Error::TooLarge`] over one of `limits`.
+/// The first error found, with the index of the record; [`Error::TooLarge`] if one of `limits` is
+/// exceeded.
 pub fn validate_records(batch: &Batch, limits: &Limits) -> Result<i64, Error> {
     inspect_records(batch, limits, &mut Decompressor::default(), |_| {})
 }
 
-/// The same with a decompressor that is kept from batch to batch; `seen` is shown the name of every
-/// header.
+/// Like [`validate_records`], but reuses a decompressor across batches and calls `seen` with the
+/// name of every header.
 ///
 /// # Errors
-/// As [`validate_records`].
+/// Same as [`validate_records`].
 pub fn inspect_records(
     batch: &Batch,
     limits: &Limits,

@@ -9,7 +9,7 @@ pub(crate) const BYTES_MAX: usize = 10;
 const MORE: u8 = 0x80;
 const SEVEN: u8 = 0x7f;
 
-/// Bytes that `value` takes.
+/// Returns the encoded size of `value` in bytes.
 pub(crate) const fn size(value: i64) -> usize {
     let bits = 64_u32.saturating_sub(zigzag(value).leading_zeros());
     match bits.div_ceil(7) {
@@ -26,7 +26,7 @@ const fn unzigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ ((value & 1) as i64).wrapping_neg()
 }
 
-/// Appends `value`.
+/// Encodes `value` and appends it to `out`.
 #[inline]
 pub(crate) fn write(out: &mut impl bytes::BufMut, value: i64) {
     let mut rest = zigzag(value);
@@ -37,7 +37,7 @@ pub(crate) fn write(out: &mut impl bytes::BufMut, value: i64) {
     out.put_u8(rest as u8);
 }
 
-/// Reads a value of at most `bits` bits (32 or 64); returns it and the bytes that it took.
+/// Decodes a value of at most `bits` bits (32 or 64). Returns the value and its encoded size.
 #[inline]
 pub(crate) fn read(field: &'static str, bytes: &[u8], bits: u32) -> Result<(i64, usize), Error> {
     let mut value = 0_u64;

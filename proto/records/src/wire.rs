@@ -1,8 +1,8 @@
-//! Reading of big-endian fields from a slice, forwards, without a way to read past its end.
+//! A bounds-checked, forward-only reader of big-endian fields in a slice.
 
 use crate::{Error, varint};
 
-/// What is left of a slice.
+/// A cursor over the unread part of a slice.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -17,7 +17,7 @@ impl<'a> Reader<'a> {
         self.rest
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     pub(crate) fn take(&mut self, field: &'static str, count: usize) -> Result<&'a [u8], Error> {
         let Some((head, rest)) = self.rest.split_at_checked(count) else {
             return Err(Error::Truncated {
@@ -62,7 +62,7 @@ impl<'a> Reader<'a> {
         self.array(field).map(i64::from_be_bytes)
     }
 
-    /// A zigzag varint of at most 32 bits.
+    /// Reads a zigzag varint of at most 32 bits.
     pub(crate) fn varint(&mut self, field: &'static str) -> Result<i32, Error> {
         let (value, used) = varint::read(field, self.rest, 32)?;
         self.rest = self.rest.get(used..).unwrap_or_default();
@@ -73,14 +73,14 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// A zigzag varint of at most 64 bits.
+    /// Reads a zigzag varint of at most 64 bits.
     pub(crate) fn varlong(&mut self, field: &'static str) -> Result<i64, Error> {
         let (value, used) = varint::read(field, self.rest, 64)?;
         self.rest = self.rest.get(used..).unwrap_or_default();
         Ok(value)
     }
 
-    /// A length (-1 = none) and that many bytes.
+    /// Reads a length-prefixed byte string; a length of -1 means null.
     pub(crate) fn nullable(&mut self, field: &'static str) -> Result<Option<&'a [u8]>, Error> {
         let length = self.varint(field)?;
         match usize::try_from(length) {
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
             Err(_) => Err(Error::Invalid {
                 field,
                 value: i64::from(length),
-                expected: "a length of -1 (none) or more",
+                expected: "a length of -1 (null) or more",
             }),
         }
     }

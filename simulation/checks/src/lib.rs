@@ -1,9 +1,9 @@
-//! What a simulated cluster has to keep: the promises, and what clients and nodes have seen that
-//! they are checked against. Nothing here runs a cluster.
+//! The guarantees of a cluster, and the observations of clients and nodes that they are checked
+//! against. This crate does not run a cluster.
 //!
-//! * [`history`]: what clients asked and were answered
-//! * [`check`]: the promises, one file for each
-//! * [`names`], [`routes`]: the topics, queues and exchanges that both are about
+//! * [`history`]: the clients' requests and responses
+//! * [`check`]: the guarantees and their checks
+//! * [`names`], [`routes`]: the topics, queues and exchanges shared by workloads and checks
 
 pub mod check;
 pub mod history;

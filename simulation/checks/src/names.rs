@@ -1,67 +1,65 @@
-//! The topics and queues of a run, by what is promised of them: for those who use them, and those
-//! who check.
+//! The topics and queues of a run and their settings, shared by the workloads and the checks.
 
-/// Messages fail so often at most in [`FRAGILE`]; then they go to [`DEAD`].
+/// Maximum delivery attempts in [`FRAGILE`] before a message is moved to [`DEAD`].
 pub const ATTEMPTS_MAX: u32 = 3;
-/// A queue to which some messages are sent with a delay of their own.
+/// A queue in which some messages have an individual delay.
 pub const JOBS: &str = "jobs";
-/// A queue whose messages fail for good.
+/// A queue whose messages can exhaust their delivery attempts.
 pub const FRAGILE: &str = "fragile";
-/// Where they go.
+/// The dead-letter queue of [`FRAGILE`] and [`SPILLING`].
 pub const DEAD: &str = "dead";
-/// A queue whose messages wait before they are delivered.
+/// A queue that delays every message.
 pub const LATER: &str = "later";
-/// How long.
+/// The delay of [`LATER`].
 pub const LATER_MS: i64 = 700;
-/// A queue that takes no more messages than [`LENGTH_MAX`].
+/// A queue that rejects sends beyond [`LENGTH_MAX`] messages.
 pub const NARROW: &str = "narrow";
-/// A queue whose oldest messages go to [`DEAD`] when there are more than [`LENGTH_MAX`].
+/// A queue that moves its oldest messages to [`DEAD`] beyond [`LENGTH_MAX`] messages.
 pub const SPILLING: &str = "spilling";
-/// How many messages those two may have.
+/// The length limit of [`NARROW`] and [`SPILLING`].
 pub const LENGTH_MAX: u64 = 6;
-/// A queue with groups.
+/// A queue with FIFO groups.
 pub const ORDERED: &str = "ordered";
 
-/// Queues that messages are published to.
+/// Queues that receive messages through exchanges.
 pub const ROUTED: [&str; 3] = ["routed-a", "routed-b", "routed-c"];
-/// A queue that messages are published to, and whose dead letters go through an exchange.
+/// A queue that receives messages through an exchange and dead-letters to [`FAILED_EXCHANGE`].
 pub const FAILING: &str = "failing";
-/// Where that exchange leads them.
+/// The queues bound to [`FAILED_EXCHANGE`].
 pub const FAILED: [&str; 2] = ["failed-a", "failed-b"];
-/// A queue for messages that are bound to no other one.
+/// The queue for unroutable messages, bound to the alternate exchange.
 pub const SPARED: &str = "spared";
-/// The exchange.
+/// The dead-letter exchange of [`FAILING`].
 pub const FAILED_EXCHANGE: &str = "failed";
-/// A queue whose dead letters come back.
+/// A queue whose dead letters are redriven.
 pub const AGAIN: &str = "again";
-/// Where they are until then.
+/// The dead-letter queue of [`AGAIN`].
 pub const AGAIN_DEAD: &str = "again-dead";
 /// A queue with a single active consumer.
 pub const SINGLE: &str = "single";
 /// A queue with fair groups.
 pub const FAIR: &str = "fair";
-/// A queue with messages of all sizes, which are received over streams.
+/// A queue with messages of widely varying sizes, consumed over streams.
 pub const BULKY: &str = "bulky";
-/// Messages fail so often at most in it; then they go to [`BULKY_DEAD`].
+/// Maximum delivery attempts in [`BULKY`] before a message is moved to [`BULKY_DEAD`].
 pub const BULKY_ATTEMPTS_MAX: u32 = 4;
-/// Where they go.
+/// The dead-letter queue of [`BULKY`].
 pub const BULKY_DEAD: &str = "bulky-dead";
 
-/// The topic that is followed.
+/// The topic that the durable subscription reads.
 pub const FOLLOWED: &str = "log";
-/// How long messages are leased.
+/// The lease duration of received messages.
 pub const LEASE_MS: u64 = 3_000;
 
-/// Whether the subscription wants the record at an offset: what the filter says.
+/// Whether the record at `offset` matches the subscription's filter.
 #[must_use]
 pub fn is_wanted(offset: u64) -> bool {
     offset.is_multiple_of(2)
 }
 
-/// Topics that consumer groups read; they get more partitions now and then.
+/// The topics that consumer groups read. Partitions are added to them during a run.
 pub const SHARED: [&str; 2] = ["shared.a", "shared.b"];
-/// The groups. Each reads all of these topics.
+/// The consumer groups. Each reads all [`SHARED`] topics.
 pub const GROUPS: [&str; 2] = ["readers", "others"];
-/// When all faults are over, each partition has a reader after this time at the latest, and is read
-/// to its end.
+/// Time limit, after the faults end, for each partition to have an owner and be read to its end.
 pub const GATHER_MS: u64 = 30_000;

@@ -1,28 +1,28 @@
-//! What exchanges there are, and where each of them leads a message: what the bindings say.
+//! The exchanges and bindings of a run, and the expected route of each message.
 
 use crate::history::Bound;
 use crate::names::{FAILED, FAILED_EXCHANGE, FAILING, ROUTED, SPARED};
 
-/// By patterns over the routing key.
+/// A topic exchange.
 pub const BY_TOPIC: &str = "by-topic";
-/// All of it.
+/// A fanout exchange.
 pub const TO_SOME: &str = "to-some";
-/// By the routing key itself; what is bound nowhere goes to [`SPARE`].
+/// A direct exchange whose alternate exchange is [`SPARE`].
 pub const BY_KEY: &str = "by-key";
-/// All that others don't want.
+/// The alternate exchange, which receives unroutable messages.
 pub const SPARE: &str = "spare";
-/// By the headers [`KIND`] and [`TINT`].
+/// A headers exchange that matches on [`KIND`] and [`TINT`].
 pub const BY_HEADER: &str = "by-header";
-/// One of the first two of [`ROUTED`], by the routing key.
+/// A consistent-hash exchange over the first two [`ROUTED`] queues.
 pub const BY_HASH: &str = "by-hash";
-/// A header with the routing key in it.
+/// The name of a header that contains the routing key.
 pub const KIND: &str = "kind";
-/// A header of some messages.
+/// The name of a second header; see [`tint`] for its values.
 pub const TINT: &str = "tint";
-/// Which it wants.
+/// The filter expression of the filtered bindings.
 pub const SIFTED: &str = "headers.kind == 'sift-yes'";
 
-/// What is published, by exchange and routing key.
+/// The exchange and routing key pairs that the workload publishes to.
 pub const PUBLISHED: [(&str, &str); 25] = [
     (BY_TOPIC, "a.x"),
     (BY_TOPIC, "x.b"),
@@ -51,37 +51,37 @@ pub const PUBLISHED: [(&str, &str); 25] = [
     (SPARE, "spare"),
 ];
 
-/// The value of the header [`TINT`] in messages with a routing key.
+/// Returns the value of the [`TINT`] header for a routing key.
 pub fn tint(key: &str) -> &'static str {
     if key == "green" { "deep" } else { "pale" }
 }
 
-/// Where a message goes.
+/// The expected target queues of a message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Route {
-    /// All of these queues.
+    /// Queues that all receive the message.
     pub all: &'static [&'static str],
-    /// And one of these, always the same for the same key.
+    /// Queues of which exactly one receives the message, always the same one for a key.
     pub one: &'static [&'static str],
-    /// And where a binding leads that comes and goes.
+    /// A temporary binding that may route the message to a further queue.
     pub moving: Option<Moving>,
 }
 
-/// A binding that comes and goes.
+/// The effect of a temporary binding on a route.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Moving {
     /// The binding.
     pub binding: Bound,
-    /// The queue that it leads to.
+    /// The target queue while the binding exists.
     pub queue: &'static str,
-    /// The queues that get what it does not lead on.
+    /// The target queues while the binding does not exist.
     pub without: &'static [&'static str],
 }
 
-/// The keys of what the binding of a number leads on, begin so.
+/// The prefix of the routing keys that match temporary bindings.
 const MOVING: &str = "moving";
 
-/// The bindings of a number, with a routing key that each of them leads on.
+/// Returns the two temporary bindings with the given number, each with a matching routing key.
 pub fn moving(number: u64) -> [(Bound, String); 2] {
     let bound = |exchange: &str, key: String, queue: &str| Bound {
         exchange: exchange.to_owned(),
@@ -94,7 +94,7 @@ pub fn moving(number: u64) -> [(Bound, String); 2] {
     [(bound(BY_TOPIC, pattern, ROUTED[2]), matches), (bound(BY_KEY, key.clone(), ROUTED[1]), key)]
 }
 
-/// Where a message goes, by exchange and routing key.
+/// Returns the expected route for an exchange and routing key.
 #[must_use]
 pub fn route(exchange: &str, key: &str) -> Route {
     const ALL: [&str; 3] = ROUTED;
@@ -120,7 +120,7 @@ pub fn route(exchange: &str, key: &str) -> Route {
     let [by_topic, by_key] = moving(number);
     if exchange == BY_TOPIC {
         let moving = Moving { binding: by_topic.0, queue: ROUTED[2], without: &[] };
-        // Another one leads on all that ends so.
+        // The permanent binding `#.b` matches these keys as well.
         Route { all: &[ROUTED[1]], moving: Some(moving), ..Route::default() }
     } else {
         let moving = Moving { binding: by_key.0, queue: ROUTED[1], without: &[SPARED] };
@@ -128,17 +128,17 @@ pub fn route(exchange: &str, key: &str) -> Route {
     }
 }
 
-/// A binding that stays.
+/// A permanent binding from an exchange to a queue.
 pub struct Fixed {
-    /// From here.
+    /// The source exchange.
     pub exchange: &'static str,
-    /// Messages with this key.
+    /// The binding key or pattern.
     pub key: &'static str,
-    /// To here.
+    /// The target queue.
     pub queue: &'static str,
-    /// With these arguments.
+    /// The binding's arguments.
     pub arguments: &'static [(&'static str, &'static str)],
-    /// Those that it matches, if there is one.
+    /// An optional filter expression that messages must match.
     pub filter: Option<&'static str>,
 }
 
@@ -146,7 +146,7 @@ const fn fixed(exchange: &'static str, key: &'static str, queue: &'static str) -
     Fixed { exchange, key, queue, arguments: &[], filter: None }
 }
 
-/// The bindings to queues that stay.
+/// All permanent bindings to queues.
 pub const FIXED: [Fixed; 16] = [
     fixed(BY_TOPIC, "a.*", ROUTED[0]),
     fixed(BY_TOPIC, "#.b", ROUTED[1]),
@@ -183,7 +183,7 @@ mod tests {
     fn a_moving_binding_is_known_by_what_it_leads_on() {
         let [(by_topic, matches), (by_key, key)] = moving(17);
         let found = route(BY_TOPIC, &matches);
-        assert_eq!(found.all, [ROUTED[1]], "another binding leads it on as well");
+        assert_eq!(found.all, [ROUTED[1]], "a permanent binding matches as well");
         assert_eq!(found.moving.map(|moving| moving.binding), Some(by_topic));
         let found = route(BY_KEY, &key).moving.unwrap();
         assert_eq!((found.binding, found.queue, found.without), (by_key, ROUTED[1], &[SPARED][..]));

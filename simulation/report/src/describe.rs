@@ -1,4 +1,4 @@
-//! Events in words.
+//! Formats trace events as text.
 
 use crate::trace::{Event, Timed};
 use kontiki_checks::check::{Deed, Probe};
@@ -6,10 +6,10 @@ use kontiki_checks::history::{
     Answer, Assignment, Bound, Call, GroupAnswer, GroupCall, Outcome, Part,
 };
 
-/// Letters of what the system says itself (errors, log lines).
+/// Maximum characters shown of an error message or log line.
 const LETTERS: usize = 240;
 
-/// The beginning of a text, on one line.
+/// Truncates a text to `letters` characters on one line.
 #[must_use]
 pub fn short(text: &str, letters: usize) -> String {
     let mut short: String =
@@ -20,13 +20,13 @@ pub fn short(text: &str, letters: usize) -> String {
     short
 }
 
-/// A time of a run, in seconds.
+/// Formats a simulated time in seconds.
 #[must_use]
 pub fn time(ms: u64) -> String {
     format!("{}.{:03} s", ms / 1_000, ms % 1_000)
 }
 
-/// An event with its time, on one line.
+/// Formats an event with its time, on one line.
 #[must_use]
 pub fn line(timed: &Timed) -> String {
     format!("{:>11}  {}", time(timed.at), event(&timed.event))
@@ -41,10 +41,10 @@ fn event(event: &Event) -> String {
             format!("fault  {number}{name} {}", short(detail, LETTERS))
         }
         Event::Invoke { op, client, call } => {
-            format!("c{}  op {} begins: {}", client.0, op.0, self::call(call))
+            format!("c{}  op {} invoked: {}", client.0, op.0, self::call(call))
         }
         Event::Return { op, outcome } => {
-            format!("op {} ends: {}", op.0, self::outcome(outcome))
+            format!("op {} returned: {}", op.0, self::outcome(outcome))
         }
         Event::Log { node, text } => format!("{node}  log: {}", short(text, LETTERS)),
     }
@@ -52,10 +52,10 @@ fn event(event: &Event) -> String {
 
 fn probe(probe: &Probe) -> String {
     let deed = match &probe.deed {
-        Deed::Leads { term } => format!("leads, term {term}"),
-        Deed::Applied { index, term, .. } => format!("applied {index} of term {term}"),
-        Deed::Installed { next } => format!("installed a snapshot, goes on with entry {next}"),
-        Deed::Opened { next } => format!("opened its state, goes on with entry {next}"),
+        Deed::Leads { term } => format!("elected leader, term {term}"),
+        Deed::Applied { index, term, .. } => format!("applied entry {index} of term {term}"),
+        Deed::Installed { next } => format!("installed a snapshot, next entry {next}"),
+        Deed::Opened { next } => format!("loaded its state, next entry {next}"),
     };
     format!("n{}  shard {} {deed}", probe.node, probe.shard)
 }
@@ -69,7 +69,7 @@ fn bound(binding: &Bound) -> String {
     format!("{queue} to {exchange}, key {key}")
 }
 
-/// What a client asks.
+/// Formats a client's request.
 #[must_use]
 pub fn call(call: &Call) -> String {
     match call {
@@ -79,8 +79,8 @@ pub fn call(call: &Call) -> String {
             format!("{kind}produce c{client}#{number} to {}, session {session}", part(at))
         }
         Call::Fetch { at, from } => format!("fetch {} from {from}", part(at)),
-        Call::Earliest { at } => format!("earliest of {}", part(at)),
-        Call::Latest { at } => format!("latest of {}", part(at)),
+        Call::Earliest { at } => format!("earliest offset of {}", part(at)),
+        Call::Latest { at } => format!("latest offset of {}", part(at)),
         Call::DeleteRecords { at, before } => format!("delete {} before {before}", part(at)),
         Call::CreateTopic { topic, partitions, settings } => {
             format!("create topic {topic}, {partitions} partitions, {settings:?}")
@@ -89,14 +89,14 @@ pub fn call(call: &Call) -> String {
         Call::DeleteTopic { topic } => format!("delete topic {topic}"),
         Call::DescribeTopic { topic } => format!("describe topic {topic}"),
         Call::AddPartitions { topic, partitions } => {
-            format!("partitions of {topic} to {partitions}")
+            format!("grow topic {topic} to {partitions} partitions")
         }
         Call::Send { queue, message, group, delay_ms } => {
             let group = group.map(|group| format!(", group {group}")).unwrap_or_default();
-            let delay = delay_ms.map(|ms| format!(", in {ms} ms")).unwrap_or_default();
+            let delay = delay_ms.map(|ms| format!(", delay {ms} ms")).unwrap_or_default();
             format!("send c{}#{} to {queue}{group}{delay}", message.client, message.number)
         }
-        Call::Receive { queue, max } => format!("receive {max} of {queue}"),
+        Call::Receive { queue, max } => format!("receive up to {max} from {queue}"),
         Call::Settle { queue, message_id, delivery, action } => {
             format!("{action:?} {message_id} of {queue}, delivery {delivery}")
         }
@@ -108,7 +108,7 @@ pub fn call(call: &Call) -> String {
         Call::Bind { binding } => format!("bind {}", bound(binding)),
         Call::Unbind { binding } => format!("unbind {}", bound(binding)),
         Call::StartRedrive { queue } => format!("redrive {queue}"),
-        Call::ListRedrives { queue } => format!("redrives of {queue}"),
+        Call::ListRedrives { queue } => format!("list redrives of {queue}"),
         Call::Subscribe { reset: None } => "subscribe".to_owned(),
         Call::Subscribe { reset: Some(reset) } => format!("subscribe from {reset:?}"),
         Call::Follow => "follow".to_owned(),
@@ -137,7 +137,7 @@ fn of_group(call: &GroupCall) -> String {
     match call {
         GroupCall::GiveUp(partitions) => format!(": {}", places(partitions)),
         GroupCall::Commit(committed) => format!(": {}", offsets(committed)),
-        GroupCall::Join { session_ms } => format!(", session of {session_ms} ms"),
+        GroupCall::Join { session_ms } => format!(", session timeout {session_ms} ms"),
         GroupCall::Resume
         | GroupCall::Hear
         | GroupCall::Leave
@@ -157,24 +157,24 @@ fn grouped(answer: &GroupAnswer) -> String {
             format!("{member} in epoch {epoch}: {all}")
         }
         GroupAnswer::Committed { refused } if refused.is_empty() => "committed".to_owned(),
-        GroupAnswer::Committed { refused } => format!("refused: {}", places(refused)),
+        GroupAnswer::Committed { refused } => format!("rejected: {}", places(refused)),
         GroupAnswer::Offsets(committed) => offsets(committed),
         GroupAnswer::Readers(readers) => {
             let one = |(at, members): &(Part, Vec<String>)| {
-                format!("{} by {}", part(at), members.join(" and "))
+                format!("{} owned by {}", part(at), members.join(" and "))
             };
             readers.iter().map(one).collect::<Vec<_>>().join(", ")
         }
     }
 }
 
-/// How it ended.
+/// Formats the outcome of an operation.
 #[must_use]
 pub fn outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok(answer) => format!("ok, {}", self::answer(answer)),
         Outcome::Refused(refusal) => {
-            format!("refused, {}: {}", refusal.kind, short(&refusal.text, LETTERS))
+            format!("rejected, {}: {}", refusal.kind, short(&refusal.text, LETTERS))
         }
         Outcome::Unknown(why) => format!("unknown, {}", short(why, LETTERS)),
     }
@@ -182,8 +182,8 @@ pub fn outcome(outcome: &Outcome) -> String {
 
 fn answer(answer: &Answer) -> String {
     match answer {
-        Answer::Produced { offset: Some(offset) } => format!("at {offset}"),
-        Answer::Produced { offset: None } => "a repetition, its place is forgotten".to_owned(),
+        Answer::Produced { offset: Some(offset) } => format!("offset {offset}"),
+        Answer::Produced { offset: None } => "duplicate, offset unknown".to_owned(),
         Answer::Fetched { records, high_watermark, log_start, next } => {
             let offsets = match (records.first(), records.last()) {
                 (Some(first), Some(last)) => {
@@ -201,9 +201,9 @@ fn answer(answer: &Answer) -> String {
         Answer::Settings(settings) => format!("{settings:?}"),
         Answer::Partitions(partitions) => format!("{partitions} partitions"),
         Answer::Done => "done".to_owned(),
-        Answer::Published { queues } => format!("{queues} queues have it"),
+        Answer::Published { queues } => format!("stored in {queues} queues"),
         Answer::Redrives { under_way, failed, stranded } => {
-            format!("under way: {under_way}, {failed} failed, {stranded} messages stranded")
+            format!("in progress: {under_way}, {failed} failed, {stranded} messages stranded")
         }
         Answer::Followed(None) => "nothing".to_owned(),
         Answer::Followed(Some((at, records))) => {
@@ -214,7 +214,7 @@ fn answer(answer: &Answer) -> String {
         Answer::Counted(counts) => format!("{counts:?}"),
         Answer::Group(answer) => grouped(answer),
         Answer::Sent { message_id, duplicate } => {
-            format!("{message_id}{}", if *duplicate { ", sent before" } else { "" })
+            format!("{message_id}{}", if *duplicate { ", duplicate" } else { "" })
         }
         Answer::Received(deliveries) => {
             let one = |delivery: &kontiki_checks::history::Delivery| {
@@ -224,7 +224,7 @@ fn answer(answer: &Answer) -> String {
             deliveries.iter().map(one).collect::<Vec<_>>().join(", ")
         }
         Answer::Settled { done: true, .. } => "settled".to_owned(),
-        Answer::Settled { done: false, .. } => "the lease had ended".to_owned(),
+        Answer::Settled { done: false, .. } => "lease expired".to_owned(),
     }
 }
 

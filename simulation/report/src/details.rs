@@ -1,21 +1,21 @@
-//! The events that a report and a timeline show.
+//! The events shown in a failure report or timeline.
 
 use serde::{Deserialize, Serialize};
 
 use crate::trace::{Timed, Trace};
 
-/// Events of a run.
+/// The retained events of a run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Details {
-    /// The last ones, of all kinds.
+    /// The most recent events, of all kinds.
     pub events: Vec<Timed>,
-    /// From the beginning: faults, operations of clients, and what replicas did but for applied
-    /// entries.
+    /// The timeline events of the whole run: faults, client operations, and replica events except
+    /// applied entries.
     pub shown: Vec<Timed>,
 }
 
 impl Details {
-    /// Those of a trace.
+    /// Copies the retained events from a trace.
     #[must_use]
     pub fn of(trace: &Trace) -> Self {
         Self { events: trace.last(), shown: trace.shown() }
@@ -46,8 +46,8 @@ mod tests {
         ];
         let events: Vec<Timed> = events.map(|event| Timed { at: 77, event }).into();
         let details = Details { shown: events.clone(), events };
-        let json = serde_json::to_string(&details).expect("plain data");
-        let read: Details = serde_json::from_str(&json).expect("it was written so");
+        let json = serde_json::to_string(&details).expect("events are serializable");
+        let read: Details = serde_json::from_str(&json).expect("the JSON was just serialized");
         assert_eq!(read, details);
     }
 }

@@ -1,4 +1,4 @@
-//! The report of a failure: what a person needs to understand it, and one command to see it again.
+//! The report of a failed run, with the command that reproduces it.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,35 +10,35 @@ use super::details::Details;
 use super::last;
 use super::outcome::Finished;
 
-/// A failure.
+/// The report of one failed run.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Failure {
-    /// How the run ended, with the faults that are left.
+    /// The run's result, with the faults that remain after shrinking.
     pub finished: Finished,
-    /// The sentence that was broken; empty where nobody knows it.
+    /// The violated guarantee; empty if the failure is not that of a known check.
     pub promise: String,
-    /// The command that runs it again.
+    /// The command that reproduces the failure.
     pub replay: String,
-    /// How many faults there were when it was found.
+    /// The number of faults before shrinking.
     pub found_faults: usize,
-    /// How many runs it took to leave faults out.
+    /// The number of runs spent on shrinking.
     pub trials: usize,
-    /// No fault that is left can be left out.
+    /// Whether each remaining fault is needed to reproduce the failure.
     pub is_minimal: bool,
-    /// It did not fail again when it was run once more.
+    /// Whether a rerun did not reproduce the failure.
     pub is_unsteady: bool,
-    /// Another one failed in the same way, and was looked at closely.
+    /// Whether an earlier seed failed in the same way, so that this one was not analyzed.
     pub is_repetition: bool,
-    /// Where more is written.
+    /// The files that contain further details.
     pub written: Vec<PathBuf>,
-    /// Events.
+    /// The retained events of the run.
     #[serde(skip)]
     pub details: Option<Details>,
 }
 
 impl Finished {
-    /// In which way it failed, if it did: the check, or the place of the panic. Two runs with the
-    /// same bug most likely fail in the same way.
+    /// Returns the failure signature, if the run failed: the name of the check or the location of
+    /// the panic. Runs that hit the same bug most likely have the same signature.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         if let Some(violation) = &self.violation {
@@ -53,7 +53,7 @@ impl Finished {
     }
 }
 
-/// Lines that don't begin the report begin so.
+/// Indentation of continuation lines.
 const INDENT: &str = "           ";
 
 impl fmt::Display for Failure {
@@ -62,11 +62,11 @@ impl fmt::Display for Failure {
         let way = finished.failure().unwrap_or_default();
         write!(f, "FAILED     seed {}, profile {}", finished.seed, finished.profile)?;
         if let Some(mutant) = &finished.mutant {
-            write!(f, ", with the deliberate bug {mutant}")?;
+            write!(f, ", with mutant {mutant}")?;
         }
         field(f, "broken", &way)?;
         if self.is_repetition {
-            field(f, "", "as another seed above, so it was not looked at closely")?;
+            field(f, "", "same failure as an earlier seed; not analyzed")?;
             return field(f, "replay", &self.replay);
         }
         if !self.promise.is_empty() {
@@ -84,7 +84,11 @@ impl fmt::Display for Failure {
         self.faults(f)?;
         self.last_events(f)?;
         if self.is_unsteady {
-            field(f, "unsteady", "run once more, it did not fail in this way: its process is not")?;
+            field(
+                f,
+                "unsteady",
+                "a rerun did not reproduce this failure: either the simulation is not",
+            )?;
             field(f, "", "deterministic, or the machine was too slow for the time limit")?;
         }
         field(f, "replay", &self.replay)?;
@@ -100,14 +104,14 @@ impl Failure {
         let faults = &self.finished.plan.faults;
         let how_many = match (faults.len(), self.found_faults) {
             (0, 0) => "none".to_owned(),
-            (0, all) => format!("none of {all} is needed"),
+            (0, all) => format!("0 of {all} needed"),
             (left, all) if self.trials == 0 => format!("{left} of {all}"),
-            (left, all) if self.is_minimal => format!("{left} of {all} are enough, no fewer are"),
-            (left, all) => format!("{left} of {all} are enough, perhaps fewer"),
+            (left, all) if self.is_minimal => format!("{left} of {all} needed (minimal)"),
+            (left, all) => format!("{left} of {all} needed (possibly not minimal)"),
         };
         let trials = match self.trials {
             0 => String::new(),
-            trials => format!(" ({trials} runs to find that out)"),
+            trials => format!(", shrunk in {trials} runs"),
         };
         field(f, "faults", &format!("{how_many}{trials}"))?;
         for fault in faults {
@@ -130,7 +134,7 @@ impl Failure {
             .map(|violation| violation.nodes.iter().map(|node| format!("n{node}")).collect())
             .unwrap_or_default();
         let whose = if nodes.is_empty() { "all nodes".to_owned() } else { nodes.join(", ") };
-        field(f, "events", &format!("the last ones of {whose}"))?;
+        field(f, "events", &format!("most recent on {whose}"))?;
         for event in events {
             write!(f, "\n{INDENT}{}", describe::line(event))?;
         }

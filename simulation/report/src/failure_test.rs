@@ -49,9 +49,9 @@ FAILED     seed 9, profile swarm
   found    c1#7 was acknowledged at 12
            and is not there
   at       3.000 s
-  faults   1 of 5 are enough, no fewer are (6 runs to find that out)
+  faults   1 of 5 needed (minimal), shrunk in 6 runs
            #4      1.500 s ..    2.750 s  crash: n2
-  events   the last ones of n2
+  events   most recent on n2
                2.999 s  n2  log: truncated
   replay   kontiki sim replay --seed 9 --profile swarm --drop 0-3
   written  sim-failures/seed-9.json";

@@ -1,5 +1,5 @@
-//! Which events a report of a failure shows: those of the operations concerned, and what happened
-//! last on the nodes concerned before it showed.
+//! Selects the events for a failure report: those of the operations involved, and the last ones on
+//! the nodes involved before the violation.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use crate::trace::{Event, Timed};
 use kontiki_checks::check::{Deed, Violation};
 use kontiki_checks::history::OpId;
 
-/// How many events are shown.
+/// Maximum number of events in a report.
 pub const SHOWN_MAX: usize = 40;
-/// How many of them may be those of operations.
+/// Maximum number of operation events in a report.
 const OF_OPS_MAX: usize = 16;
 
-/// The events to show, in order.
+/// Returns the events to show, in chronological order.
 #[must_use]
 pub fn concerning<'a>(details: &'a Details, violation: Option<&Violation>) -> Vec<&'a Timed> {
     let all = together(details);
@@ -37,7 +37,8 @@ pub fn concerning<'a>(details: &'a Details, violation: Option<&Violation>) -> Ve
     chosen.into_iter().map(|place| all[place]).collect()
 }
 
-/// What is shown of the whole run until the last events of all kinds begin, and then those.
+/// Returns the timeline events that precede the most recent events, followed by the most recent
+/// events.
 fn together(details: &Details) -> Vec<&Timed> {
     let begin = details.events.first().map_or(u64::MAX, |timed| timed.at);
     let before = details.shown.iter().filter(|timed| timed.at < begin);
@@ -51,7 +52,7 @@ fn op_of(event: &Event) -> Option<OpId> {
     }
 }
 
-/// Without nodes that are concerned, every node is.
+/// Whether an event is relevant to `nodes`. An empty list means all nodes.
 fn is_of_interest(event: &Event, nodes: &[u32]) -> bool {
     match event {
         Event::Fault { .. } => true,
@@ -62,7 +63,7 @@ fn is_of_interest(event: &Event, nodes: &[u32]) -> bool {
         Event::Log { node, .. } => {
             nodes.is_empty() || nodes.iter().any(|number| *node == format!("n{number}"))
         }
-        // Those of the operations concerned are chosen already, and of messages there are too many.
+        // Events of the operations involved are already selected; messages are too numerous.
         Event::Message { .. } | Event::Invoke { .. } | Event::Return { .. } => false,
     }
 }

@@ -1,7 +1,7 @@
-//! The [`trace`] of a simulation run, and the reports that are made from it.
+//! The [`trace`] of a simulation run, and the reports built from it.
 //!
-//! [`Finished`] and [`Details`] come from the run's process; [`Failure`] is the report of one that
-//! failed, [`Totals`] that of many, [`timeline`] a picture of one.
+//! The run's process emits [`Finished`] and [`Details`]. [`Failure`] reports a failed run,
+//! [`Totals`] summarizes many runs, and [`timeline`] draws one run.
 
 mod describe;
 mod details;

@@ -1,4 +1,4 @@
-//! How the run of one seed ended, as its process says it: one line of JSON.
+//! The result of one seed's run, which its process prints as one line of JSON.
 
 use std::collections::BTreeMap;
 
@@ -9,57 +9,57 @@ use kontiki_checks::check::Violation;
 /// One fault of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedFault {
-    /// Its number, by which `--drop` leaves it out.
+    /// The fault's number, as used by `--drop`.
     pub number: usize,
-    /// When it begins, simulated milliseconds.
+    /// Start time, in simulated milliseconds.
     pub at: u64,
-    /// When it is over; equal to `at` where it takes no time.
+    /// End time; equal to `at` for an instantaneous fault.
     pub until: u64,
-    /// `crash`, `partition`.
+    /// The kind of fault, such as `crash` or `partition`.
     pub name: String,
-    /// What exactly.
+    /// The fault's target and parameters.
     pub detail: String,
 }
 
-/// What a seed has decided.
+/// The cluster size, clients and faults derived from a seed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Nodes at the beginning.
+    /// The initial number of nodes.
     pub nodes: u32,
-    /// Clients.
+    /// The number of clients.
     pub clients: u32,
-    /// The kinds of faults that may happen.
+    /// The enabled kinds of faults.
     pub kinds: Vec<String>,
-    /// The faults, in the order of their numbers, without those that were dropped.
+    /// The faults in order of their numbers, without those that were dropped.
     pub faults: Vec<PlannedFault>,
 }
 
-/// How the run of one seed ended.
+/// The result of one seed's run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Finished {
     /// The seed.
     pub seed: u64,
     /// The profile's name.
     pub profile: String,
-    /// The deliberate bug that was armed.
+    /// The enabled mutant (deliberate bug), if any.
     pub mutant: Option<String>,
-    /// What the seed has decided.
+    /// The plan derived from the seed.
     pub plan: Plan,
-    /// Of the trace.
+    /// The hash of the trace.
     pub hash: u64,
-    /// Events in the trace.
+    /// The number of events in the trace.
     pub events: u64,
-    /// Simulated milliseconds.
+    /// Simulated duration in milliseconds.
     pub simulated_ms: u64,
-    /// Real milliseconds.
+    /// Wall-clock duration in milliseconds.
     pub real_ms: u64,
-    /// Operations of clients: by kind and end, `produce ok`, `fetch unknown`.
+    /// Counts of client operations by kind and outcome, such as `produce ok` or `fetch unknown`.
     pub operations: BTreeMap<String, u64>,
-    /// What happened how often: faults that took effect, and rare states that were seen
-    /// (`snapshot installed`, `leader changed`).
+    /// Coverage counters: faults that took effect, and rare states that were reached (`snapshot
+    /// installed`, `leader changed`).
     pub seen: BTreeMap<String, u64>,
-    /// The first promise that was broken.
+    /// The first violated guarantee, if any.
     pub violation: Option<Violation>,
-    /// The process ended before the run did: a panic with its place, or a signal.
+    /// Set if the process exited before the run ended: the panic with its location, or the signal.
     pub died: Option<String>,
 }

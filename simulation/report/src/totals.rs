@@ -1,4 +1,4 @@
-//! Many runs together.
+//! Summary statistics over many runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -8,28 +8,28 @@ use serde::Serialize;
 
 use super::outcome::Finished;
 
-/// Sums over runs.
+/// Totals over many runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Totals {
-    /// Runs.
+    /// The number of runs.
     pub seeds: u64,
-    /// Those that broke a promise or died.
+    /// The number of runs that violated a guarantee or crashed.
     pub failed: u64,
-    /// Simulated milliseconds.
+    /// Total simulated time in milliseconds.
     pub simulated_ms: u64,
-    /// Events in their traces.
+    /// Total number of trace events.
     pub events: u64,
-    /// Operations of clients: by kind and end.
+    /// Counts of client operations by kind and outcome.
     pub operations: BTreeMap<String, u64>,
-    /// What happened how often.
+    /// Coverage counters: faults that took effect, and rare states that were reached.
     pub seen: BTreeMap<String, u64>,
 }
 
-/// How an operation can end, in the order of columns.
+/// The outcomes of an operation, in column order.
 const ENDS: [&str; 4] = ["ok", "refused", "unknown", "unfinished"];
 
 impl Totals {
-    /// Takes a run in.
+    /// Adds a run to the totals.
     pub fn add(&mut self, finished: &Finished) {
         self.seeds += 1;
         self.failed += u64::from(finished.failure().is_some());
@@ -44,23 +44,23 @@ impl Totals {
         }
     }
 
-    /// How fast that was.
+    /// Formats the simulation speed, given the elapsed wall-clock time.
     #[must_use]
     pub fn speed(&self, wall: Duration) -> String {
         let (per_minute, ratio) = self.rates(wall);
         format!("{per_minute:.1} seeds per minute, {ratio:.1} simulated s per s")
     }
 
-    /// Seeds per minute, simulated seconds per second.
+    /// Returns seeds per minute and simulated seconds per second.
     fn rates(&self, wall: Duration) -> (f64, f64) {
         let seconds = wall.as_secs_f64().max(0.001);
         let simulated = Duration::from_millis(self.simulated_ms).as_secs_f64();
-        #[expect(clippy::cast_precision_loss, reason = "nobody runs 2^53 seeds")]
+        #[expect(clippy::cast_precision_loss, reason = "the seed count is far below 2^53")]
         let seeds = self.seeds as f64;
         (seeds * 60.0 / seconds, simulated / seconds)
     }
 
-    /// All of it, for people.
+    /// Formats all totals as a human-readable summary.
     #[must_use]
     pub fn summary(&self, wall: Duration) -> String {
         let mut text = String::new();

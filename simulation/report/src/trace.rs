@@ -1,9 +1,8 @@
-//! Everything that happened in a run, in order: a hash of all of it, the last events for the
-//! report, and a file of all of them where it is asked for.
+//! The ordered events of a run: a hash over all of them, the most recent ones for the failure
+//! report, and optionally a file with all of them.
 //!
-//! Two runs are the same when their hashes are: every message that was delivered (with its bytes),
-//! every command that was applied, every fault, and every answer to a client is in it, with its
-//! simulated time.
+//! Two runs are identical if their hashes match. The hash covers every delivered message (with its
+//! bytes), applied command, fault and client response, each with its simulated time.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -14,51 +13,51 @@ use serde::{Deserialize, Serialize};
 use kontiki_checks::check::Probe;
 use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
 
-/// One thing that happened.
+/// An event in the trace.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
-    /// Bytes arrived at the end of a connection.
+    /// Bytes were delivered on a connection.
     Message {
         /// Sender.
         from: Arc<str>,
         /// Receiver.
         to: Arc<str>,
-        /// How many.
+        /// The number of bytes.
         bytes: usize,
-        /// CRC-32C of them.
+        /// CRC-32C of the bytes.
         crc: u32,
     },
-    /// A replica did something.
+    /// An event inside a replica.
     Probe(Probe),
-    /// A fault begins, ends, or is left out; or a node starts or ends by itself.
+    /// A fault started, ended or was skipped, or a node started or stopped by itself.
     Fault {
-        /// Its number in the plan; `None`: it follows from another.
+        /// The fault's number in the plan; `None` for a consequence of another fault.
         number: Option<usize>,
-        /// Its name: `crash`, `partition`.
+        /// The event's name, such as `crash` or `partition`.
         name: String,
-        /// To whom, how long.
+        /// The fault's target and duration.
         detail: String,
     },
-    /// A client asks.
+    /// A client invoked an operation.
     Invoke {
-        /// Which operation.
+        /// The operation's id.
         op: OpId,
-        /// Whose.
+        /// The invoking client.
         client: ClientId,
-        /// What.
+        /// The request.
         call: Call,
     },
-    /// A client is answered.
+    /// An operation returned to its client.
     Return {
-        /// Which operation.
+        /// The operation's id.
         op: OpId,
-        /// How.
+        /// The operation's outcome.
         outcome: Outcome,
     },
     /// A line of a node's log.
     Log {
-        /// Whose.
+        /// The node that logged the line.
         node: String,
         /// Level and text.
         text: String,
@@ -68,15 +67,15 @@ pub enum Event {
 /// An event with its time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Timed {
-    /// When. A probe has a field `at` of its own, which would be in the same object.
+    /// Time of the event. Serialized as `ms`, because a flattened probe has its own `at` field.
     #[serde(rename = "ms")]
     pub at: Ms,
-    /// What.
+    /// The event.
     #[serde(flatten)]
     pub event: Event,
 }
 
-/// How many events the report may show.
+/// The number of recent events retained for the report.
 const LAST_MAX: usize = 4_000;
 
 #[derive(Default)]
@@ -85,39 +84,39 @@ struct Inner {
     hash: Fnv,
     count: u64,
     last: VecDeque<Timed>,
-    /// What the timeline shows: all but messages, applied entries and log lines.
+    /// The timeline events: all except messages, applied entries and log lines.
     shown: Vec<Timed>,
     file: Option<Box<dyn Write + Send>>,
     failed: Option<std::io::Error>,
 }
 
-/// A trace in the making. Clones write into the same one.
+/// Records the events of a run. Clones append to the same trace.
 #[derive(Clone, Default)]
 pub struct Trace(Arc<Mutex<Inner>>);
 
 impl Trace {
-    /// A trace that also writes each event into a file, one JSON object on each line.
+    /// Creates a trace that also writes each event to `file`, one JSON object per line.
     pub fn into_file(file: impl Write + Send + 'static) -> Self {
         let inner = Inner { file: Some(Box::new(file)), ..Inner::default() };
         Self(Arc::new(Mutex::new(inner)))
     }
 
-    /// It is so late now.
+    /// Sets the current simulated time.
     pub fn set_now(&self, now: Ms) {
         self.lock().now = now;
     }
 
-    /// How late it is.
+    /// Returns the current simulated time.
     #[must_use]
     pub fn now(&self) -> Ms {
         self.lock().now
     }
 
-    /// Something happens now.
+    /// Records an event at the current time.
     pub fn add(&self, event: Event) {
         let mut inner = self.lock();
         let timed = Timed { at: inner.now, event };
-        let line = serde_json::to_vec(&timed).expect("events are plain data");
+        let line = serde_json::to_vec(&timed).expect("events are serializable");
         inner.hash.add(&line);
         inner.count += 1;
         if let Some(file) = &mut inner.file {
@@ -135,29 +134,29 @@ impl Trace {
         inner.last.push_back(timed);
     }
 
-    /// The hash of everything so far, and how many events that was.
+    /// Returns the hash and the number of the events so far.
     #[must_use]
     pub fn hash(&self) -> (u64, u64) {
         let inner = self.lock();
         (inner.hash.0, inner.count)
     }
 
-    /// The last events.
+    /// Returns the most recent events.
     #[must_use]
     pub fn last(&self) -> Vec<Timed> {
         self.lock().last.iter().cloned().collect()
     }
 
-    /// What a timeline shows.
+    /// Returns the events that a timeline shows.
     #[must_use]
     pub fn shown(&self) -> Vec<Timed> {
         self.lock().shown.clone()
     }
 
-    /// Writes out what is still in memory.
+    /// Flushes the trace file.
     ///
     /// # Errors
-    /// The file can't be written, or could not be before.
+    /// If the flush or any earlier write failed.
     pub fn finish(&self) -> std::io::Result<()> {
         let mut inner = self.lock();
         if let Some(error) = inner.failed.take() {
@@ -179,7 +178,7 @@ fn is_shown(event: &Event) -> bool {
     }
 }
 
-/// FNV-1a, 64 bits: the same on every machine.
+/// A 64-bit FNV-1a hasher, which gives the same result on every machine.
 #[derive(Debug, Clone, Copy)]
 pub struct Fnv(pub u64);
 
@@ -190,7 +189,7 @@ impl Default for Fnv {
 }
 
 impl Fnv {
-    /// Takes more bytes in.
+    /// Adds bytes to the hash.
     pub fn add(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);

@@ -1,4 +1,5 @@
-//! Snappy, in the framing of `snappy-java`: a magic, two versions, then blocks with their length.
+//! Snappy in the `snappy-java` framing: magic bytes, two version fields, then length-prefixed
+//! blocks.
 
 use std::io;
 
@@ -8,9 +9,11 @@ use crate::{Error, wire::Reader};
 const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const VERSION: i32 = 1;
 const VERSION_READABLE_BY: i32 = 1;
-/// Bytes per block. The codec's own window: larger blocks would not compress better.
+/// Uncompressed bytes per block. Equals Snappy's window, so larger blocks would not compress
+/// better.
 const BLOCK_BYTES: usize = 64 << 10;
-/// The shortest code of the format yields 64 bytes from 3; a block that claims more per byte lies.
+/// Upper bound on the expansion ratio. Snappy yields at most 64 bytes from 3, so a block that
+/// declares more is invalid.
 const EXPANSION_MAX: usize = 64;
 
 pub(super) fn compress(
@@ -65,7 +68,7 @@ pub(super) fn decompress(records: &[u8], max: usize) -> Result<Vec<u8>, Error> {
     Ok(out)
 }
 
-/// Appends one block, decompressed.
+/// Decompresses one block and appends it to `out`.
 fn append(block: &[u8], max: usize, out: &mut Vec<u8>) -> Result<(), Error> {
     let refused = |error: snap::Error| Compression::Snappy.error(error);
     let claimed = snap::raw::decompress_len(block).map_err(refused)?;
@@ -74,7 +77,7 @@ fn append(block: &[u8], max: usize, out: &mut Vec<u8>) -> Result<(), Error> {
     bounded(end, max)?;
     if claimed > block.len().saturating_mul(EXPANSION_MAX) {
         return Err(Compression::Snappy.error(format_args!(
-            "a block of {} bytes claims to expand to {claimed}",
+            "block of {} bytes declares an impossible decompressed size of {claimed} bytes",
             block.len()
         )));
     }

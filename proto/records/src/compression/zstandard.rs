@@ -1,5 +1,5 @@
-//! Zstandard. A single frame that tells its size is decompressed at once, anything else as a
-//! stream.
+//! Zstandard. A single frame that declares its content size is decompressed in one call; any other
+//! input is streamed.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use super::{Compression, bounded};
 use crate::{Error, Limits};
 
 const LEVEL: i32 = 3;
-/// First and smallest growth of a buffer whose final size is unknown.
+/// Initial size and minimum growth of an output buffer whose final size is unknown.
 const STEP_BYTES: usize = 16 << 10;
 
 pub(super) fn compress(
@@ -58,7 +58,7 @@ fn stream(context: &mut DCtx<'static>, records: &[u8], limits: &Limits) -> Resul
     loop {
         let length = out.len();
         bounded(length, max)?;
-        // One byte of room more than the limit tells a batch that is too large from one that fits.
+        // Reserve one byte past the limit to distinguish an oversized batch from an exact fit.
         let room_max = max.saturating_add(1).saturating_sub(length);
         out.reserve(length.max(STEP_BYTES).min(room_max));
         let before = input.pos();
@@ -70,7 +70,7 @@ fn stream(context: &mut DCtx<'static>, records: &[u8], limits: &Limits) -> Resul
             return Ok(out);
         }
         if input.pos() == before && out.len() == length {
-            return Err(Compression::Zstd.error("the frame is cut off"));
+            return Err(Compression::Zstd.error("truncated frame"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Limits: on what is built, on what is parsed, and on what a batch expands to.
+//! Tests of the limits on building, parsing and decompressing a batch.
 
 use super::{Plain, TIME, batch_of, compressible, parse, resealed};
 use crate::{Batch, BatchBuilder, Compression, Error, Limits, validate_records};
@@ -56,7 +56,7 @@ fn a_batch_that_is_too_large_stays_in_the_builder() {
     assert_eq!(builder.len(), 5);
     let batch = builder.finish(Compression::Zstd, None).unwrap();
     assert_eq!(Batch::parse(batch.clone().into_bytes(), &limits).unwrap(), batch);
-    assert!(builder.finish(Compression::Zstd, None).is_err(), "it is empty");
+    assert!(builder.finish(Compression::Zstd, None).is_err(), "the builder should be empty");
 }
 
 #[test]
@@ -104,13 +104,13 @@ fn claims_are_not_believed() {
         });
         validate_records(&parse(bytes).unwrap(), &Limits::default()).unwrap_err()
     };
-    // A snappy block that claims 2^28 bytes, and one that claims 32 MiB in five bytes.
+    // A snappy block that declares 2^28 bytes, and a five-byte block that declares 32 MiB.
     assert_eq!(limit_of(with(2, &[0x80, 0x80, 0x80, 0x80, 0x01, 0])), "decompressed_bytes_max");
     assert!(matches!(with(2, &[0x80, 0x80, 0x80, 0x10, 0]), Error::Codec { .. }));
-    // A zstd frame of one segment that claims 2^32 bytes.
+    // A single-segment zstd frame that declares 2^32 bytes.
     let claim = [0x28, 0xb5, 0x2f, 0xfd, 0xe0, 0, 0, 0, 0, 1, 0, 0, 0, 0x01, 0, 0];
     assert_eq!(limit_of(with(4, &claim)), "decompressed_bytes_max");
-    // Cut off, or nothing at all.
+    // Empty input is an error for every codec.
     for bits in 1..=4 {
         assert!(matches!(with(bits, &[]), Error::Codec { .. } | Error::Record { .. }), "{bits}");
     }

@@ -1,4 +1,4 @@
-//! Round trips, positions, and what a batch shares.
+//! Tests of round trips, offset patching and zero-copy decoding.
 
 use super::{Plain, Random, TIME, batch_of, compressible, parse, plain_records, resealed};
 use crate::{
@@ -106,7 +106,7 @@ fn a_position_is_patched_outside_of_the_checksum() {
     assert_eq!((moved.header().base_offset, moved.header().leader_epoch), (1_000, 7));
     assert_eq!((moved.header().last_offset(), moved.header().next_offset()), (1_004, 1_005));
     assert_eq!(moved.header().crc, batch.header().crc);
-    assert_eq!(batch.bytes(), &shared, "the shared bytes are as they were");
+    assert_eq!(batch.bytes(), &shared, "the shared bytes must be unchanged");
     let offsets: Vec<_> =
         moved.records(&Limits::default()).unwrap().map(|record| record.unwrap().offset).collect();
     assert_eq!(offsets, [1_000, 1_001, 1_002, 1_003, 1_004]);

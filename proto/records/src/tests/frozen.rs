@@ -1,5 +1,5 @@
-//! Batches that an independent encoder wrote (four records, one per codec), as hex. They have to
-//! decode to the same records for ever.
+//! Hex dumps of one batch per codec, each with four records, written by an independent encoder.
+//! They must always decode to the same records.
 
 pub(super) const NONE: &str = "\
     0000000000000000000001c00000000002658e91890000000000030000018bcfe568000000018bcfe56805000000\

@@ -1,4 +1,4 @@
-//! Known bytes, known hashes.
+//! Tests against known encodings and hashes.
 
 use super::{Plain, TIME, frozen, parse, plain_records};
 use crate::{
@@ -69,7 +69,7 @@ fn the_builder_writes_the_frozen_bytes() {
     let producer = Producer { id: 7, epoch: 3, base_sequence: 11 };
     let batch = builder.finish(Compression::None, Some(producer)).unwrap();
     let mut frozen = unhex(frozen::NONE).to_vec();
-    // The other encoder leaves the leader epoch at 0, which is outside of the checksum.
+    // The independent encoder writes leader epoch 0; the checksum does not cover this field.
     frozen[12..16].copy_from_slice(&(-1_i32).to_be_bytes());
     assert_eq!(batch.bytes(), &frozen);
     assert_eq!(batch.header().producer, Some(producer));

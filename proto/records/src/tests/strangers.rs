@@ -1,4 +1,4 @@
-//! Bytes from a stranger: each fault gets its own error, and nothing panics.
+//! Tests with untrusted input: each defect has its own error, and nothing panics.
 
 use super::{Plain, Random, batch_of, compressible, parse, resealed};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 
-/// Everything that can be done with bytes, for the sake of not panicking.
+/// Runs every operation on `bytes` to check that none panics.
 fn exercise(bytes: Bytes, limits: &Limits) {
     let _ = BatchHeader::peek(&bytes);
     let _ = Batches::with_cut_end(bytes.clone(), *limits).count();
@@ -105,7 +105,7 @@ fn every_cut_is_noticed() {
     }
 }
 
-/// One field of the header changed, with a checksum that fits, and what the error says.
+/// Changes one header field at a time, fixes the checksum, and checks the error message.
 #[test]
 fn each_field_of_the_header_is_checked() {
     let batch = batch_of(&compressible(3), Compression::None, None);
@@ -149,7 +149,7 @@ fn the_checksum_is_checked() {
     assert!(matches!(error, Error::Checksum { .. }) && error.is_corruption());
 }
 
-/// Records changed behind a sound header, and what the error says.
+/// Corrupts the records behind a valid header and checks the error message.
 #[test]
 fn each_field_of_a_record_is_checked() {
     let batch = batch_of(&compressible(2), Compression::None, None);
@@ -161,7 +161,11 @@ fn each_field_of_a_record_is_checked() {
         (66, &[0x03], "record 0 of the batch: record key is -2"),
         (66, &[0x7e], "record 0 of the batch: "),
         (57, &[0, 0, 0, 1], "records: "),
-        (57, &[0, 0, 0, 3], "record 2 of the batch: record length: needs 1 bytes, 0 are left"),
+        (
+            57,
+            &[0, 0, 0, 3],
+            "record 2 of the batch: truncated record length: expected 1 bytes, found 0",
+        ),
     ] {
         let bytes = resealed(&batch, |bytes| {
             bytes[at..at + value.len()].copy_from_slice(value);

@@ -1,13 +1,13 @@
-//! The first thing that anybody wants of a log.
+//! Durability: acknowledged records are never lost.
 
 use super::views::{broken, name, record, sent};
 use super::{Check, Evidence, Violation};
 
-/// The check.
+/// Checks that the final log contains every acknowledged record.
 pub const ACKNOWLEDGED_NOT_LOST: Check = Check {
     name: "acknowledged_not_lost",
-    promise: "a record that was acknowledged is there, at the offset that was acknowledged, until \
-              retention or a client removes it",
+    promise: "an acknowledged record stays at its acknowledged offset until retention or a client \
+              deletes it",
     run,
 };
 
@@ -27,8 +27,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         });
         if !is_it {
             let text = format!(
-                "{} was acknowledged at {when} ms at offset {offset} of {}; in the end {found:?} \
-                 is there (log start {}, high watermark {})",
+                "{} was acknowledged at {when} ms at offset {offset} of {}, but the final log has \
+                 {found:?} at that offset (log start {}, high watermark {})",
                 record(sent.record),
                 name(sent.at),
                 log.log_start,

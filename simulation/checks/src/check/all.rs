@@ -1,5 +1,5 @@
-//! All checks, in the order in which they are run: what lies deepest comes first, since it
-//! explains what is found above it.
+//! All checks in execution order. Lower layers come first, because a violation there explains
+//! violations in the layers above.
 
 use super::acknowledged_not_lost::ACKNOWLEDGED_NOT_LOST;
 use super::attempts_exact::{ATTEMPTS_EXACT, NO_MORE_THAN_ASKED};
@@ -47,7 +47,7 @@ use super::unknown_resolved::UNKNOWN_RESOLVED;
 use super::watermark_monotonic::WATERMARK_MONOTONIC;
 use super::{Check, Evidence, Violation};
 
-/// All checks.
+/// All checks, in execution order.
 pub const ALL: &[&Check] = &[
     &ONE_CLUSTER,
     &ONE_LEADER_PER_TERM,
@@ -100,7 +100,7 @@ pub const ALL: &[&Check] = &[
     &LIVENESS,
 ];
 
-/// The first promise that was broken, if one was.
+/// Runs the checks in order and returns the first violation, if any.
 #[must_use]
 pub fn first_violation(evidence: &Evidence) -> Option<Violation> {
     ALL.iter().find_map(|check| (check.run)(evidence).err())

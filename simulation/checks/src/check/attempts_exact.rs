@@ -1,4 +1,4 @@
-//! What nobody was given is no attempt; and nobody is given more than was asked for.
+//! Delivery attempts are counted exactly, and consumers receive no more messages than they request.
 
 use std::collections::BTreeMap;
 
@@ -7,24 +7,23 @@ use super::{Check, Evidence, Violation};
 use crate::history::{Answer, Call, DeadLetter, Ms, Op, RecordName};
 use crate::names::{BULKY, LEASE_MS};
 
-/// The check.
+/// Checks that only actual deliveries count as attempts.
 pub const ATTEMPTS_EXACT: Check = Check {
     name: "attempts_exact",
-    promise: "a message counts as delivered when it was handed on, and no more often: what is \
-              leased and given back because nobody got it is no attempt, and brings no message to \
-              the dead-letter queue",
+    promise: "only a delivery to a consumer counts as an attempt: a message that is leased but \
+              returned undelivered uses no attempt and is not dead-lettered for it",
     run: attempts,
 };
 
-/// The check.
+/// Checks that a receive respects its message limit.
 pub const NO_MORE_THAN_ASKED: Check = Check {
     name: "no_more_than_asked",
-    promise: "a receive gives no more messages than were asked for, and a stream no more than it \
-              was allowed",
+    promise: "a receive returns no more messages than requested, and a stream no more than its \
+              credit",
     run: asked,
 };
 
-/// A node may not know for so long that a client has gone.
+/// Maximum time that a node may take to detect a disconnected client.
 const GONE_MS: Ms = 10_000;
 
 fn asked(evidence: &Evidence) -> Result<(), Violation> {
@@ -33,24 +32,26 @@ fn asked(evidence: &Evidence) -> Result<(), Violation> {
         let Some((_, Answer::Received(deliveries))) = op.answer() else { continue };
         if deliveries.len() > *max as usize {
             let count = deliveries.len();
-            let text = format!("{count} messages of {queue} came, and {max} were asked for");
+            let text =
+                format!("received {count} messages from {queue}, but requested at most {max}");
             return Err(broken(NO_MORE_THAN_ASKED.name, text, &[op.id]));
         }
     }
     Ok(())
 }
 
-/// A moment at which it is known how often a message was delivered.
+/// A message's delivery count at a known point in time.
 struct Known<'e> {
     op: &'e Op,
     count: u32,
-    /// By the clock of the shard.
+    /// Time of the observation, by the shard's clock.
     at_ms: i64,
 }
 
-/// Attempts that nobody saw: the answer was lost on its way. Each of them has either lasted until
-/// its lease had ended, by the clock of the shard; or it was given back with a stream that ended
-/// without all of it having been read, which is an operation that nobody knows the end of.
+/// Returns the maximum number of attempts between two observations that no client saw because the
+/// response was lost. Each such attempt either lasted until its lease expired, by the shard's
+/// clock, or was released when a partly read stream closed, which is recorded as an operation with
+/// an unknown outcome.
 fn unseen_max(evidence: &Evidence, from: &Known<'_>, to: &Known<'_>) -> u64 {
     let lease_ms = i64::try_from(LEASE_MS).expect("small");
     let leases = u64::try_from((to.at_ms - from.at_ms) / lease_ms).unwrap_or(0);
@@ -102,8 +103,8 @@ fn attempts(evidence: &Evidence) -> Result<(), Violation> {
             let most = unseen_max(evidence, &known, &next);
             if unseen > most {
                 let text = format!(
-                    "{id} of {queue} had {} attempts by {} and {} by {}, of which nobody saw \
-                     {unseen}; {most} may have got lost",
+                    "{id} of {queue} had {} attempts at time {} and {} at time {}; no client saw \
+                     {unseen} of them, but at most {most} responses can have been lost",
                     known.count, known.at_ms, next.count, next.at_ms
                 );
                 return Err(broken(ATTEMPTS_EXACT.name, text, &[known.op.id, next.op.id]));
@@ -135,18 +136,22 @@ mod tests {
         sample.receive(BULKY, &[(0, "1-0", 4, 20 + LEASE)]);
         assert_eq!(attempts(&sample.0), Ok(()));
         sample.receive(BULKY, &[(0, "1-0", 6, 19 + 2 * LEASE)]);
-        assert!(said(&sample).contains("nobody saw 1; 0 may have got lost"), "{}", said(&sample));
+        assert!(said(&sample).contains("saw 1 of them, but at most 0"), "{}", said(&sample));
         sample.receive("jobs", &[(1, "2-0", 7, 0)]);
         let mut sample = Sample::new();
         sample.receive("jobs", &[(1, "2-0", 7, 0)]);
-        assert_eq!(attempts(&sample.0), Ok(()), "clients are not so careful there");
+        assert_eq!(attempts(&sample.0), Ok(()), "only the bulky queue is checked");
     }
 
     #[test]
     fn the_first_delivery_is_number_one() {
         let mut sample = Sample::new();
         sample.receive(BULKY, &[(0, "1-0", 2, 10)]);
-        assert!(said(&sample).contains("had 0 attempts by 0 and 2 by 10"), "{}", said(&sample));
+        assert!(
+            said(&sample).contains("had 0 attempts at time 0 and 2 at time 10"),
+            "{}",
+            said(&sample)
+        );
     }
 
     #[test]
@@ -155,14 +160,14 @@ mod tests {
         let call = Call::Receive { queue: BULKY.to_owned(), max: 5 };
         sample.op(call, Answer::Received(Vec::new()));
         sample.receive(BULKY, &[(0, "1-0", 2, 10)]);
-        assert!(said(&sample).contains("nobody saw 1; 0 may have got lost"));
-        let lost = Outcome::Unknown("it is gone".to_owned());
+        assert!(said(&sample).contains("saw 1 of them, but at most 0"));
+        let lost = Outcome::Unknown("connection lost".to_owned());
         sample.0.history.ops[0].returned = Some((5, lost));
         assert_eq!(attempts(&sample.0), Ok(()));
         sample.0.history.ops[1].invoked = 5 + GONE_MS;
         assert_eq!(attempts(&sample.0), Ok(()));
         sample.0.history.ops[1].invoked += 1;
-        assert!(said(&sample).contains("nobody saw 1; 0 may have got lost"));
+        assert!(said(&sample).contains("saw 1 of them, but at most 0"));
     }
 
     #[test]
@@ -172,7 +177,11 @@ mod tests {
         sample.receive_dead(BULKY_DEAD, (0, "3-0"), (BULKY, 1, 60));
         assert_eq!(attempts(&sample.0), Ok(()));
         sample.receive_dead(BULKY_DEAD, (0, "3-0"), (BULKY, 4, 60));
-        assert!(said(&sample).contains("had 1 attempts by 10 and 4 by 60"), "{}", said(&sample));
+        assert!(
+            said(&sample).contains("had 1 attempts at time 10 and 4 at time 60"),
+            "{}",
+            said(&sample)
+        );
     }
 
     #[test]
@@ -184,6 +193,6 @@ mod tests {
         let messages: Vec<_> = (0..6).map(|number| (number, "1-0", 1, 10)).collect();
         sample.receive(BULKY, &messages);
         let said = asked(&sample.0).unwrap_err().text;
-        assert_eq!(said, "6 messages of bulky came, and 5 were asked for");
+        assert_eq!(said, "received 6 messages from bulky, but requested at most 5");
     }
 }

@@ -1,4 +1,4 @@
-//! Topics, as clients see them: as if there were one catalog in one place.
+//! Topic administration is linearizable: clients see a single, consistent catalog.
 
 mod topic;
 
@@ -9,16 +9,16 @@ use super::{Check, Evidence, Violation};
 use crate::history::linearizable::{Entry, Stuck, Verdict, check};
 use crate::history::{Answer, Call, Op, Outcome};
 
-/// The check.
+/// Checks the history of each topic name for linearizability.
 pub const CATALOG_LINEARIZABLE: Check = Check {
     name: "catalog_linearizable",
-    promise: "creating, changing, describing and deleting topics is linearizable, and no id is \
-              given out twice",
+    promise: "creating, altering, describing and deleting topics is linearizable, and no topic id \
+              is reused",
     run,
 };
 
-/// For each topic. A history that needs more is not decided, and is reported: a check that gives up
-/// in silence would pass everything. No seed has needed it so far.
+/// Maximum number of search states per topic. A history that needs more is reported as a violation,
+/// because a check that gives up silently would pass everything.
 const MAX_STATES: usize = 2_000_000;
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
@@ -38,7 +38,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             Verdict::Linearizable => {}
             Verdict::Undecided => {
                 let text = format!(
-                    "topic {name}: {} operations could not be decided in {MAX_STATES} states",
+                    "topic {name}: the linearizability search over {} operations exceeded \
+                     {MAX_STATES} states",
                     of.len()
                 );
                 return Err(violation(text, &of));
@@ -46,8 +47,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             Verdict::Broken(Stuck { state, next }) => {
                 let next: Vec<&Op> = next.into_iter().map(|place| of[place]).collect();
                 let text = format!(
-                    "topic {name}: no order of its operations explains the answers. The best one \
-                     ends with {state}, where none of these fits: {}",
+                    "topic {name}: no order of its operations explains the responses. The longest \
+                     valid order ends with {state}, where none of these is possible: {}",
                     next.iter().map(|op| describe(op)).collect::<Vec<_>>().join("; ")
                 );
                 return Err(violation(text, &next));
@@ -57,7 +58,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The topic that it is about, and the settings that it chooses.
+/// Returns the topic that a call refers to, and the settings that the call sets.
 fn subject(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
     match call {
         Call::CreateTopic { topic, settings, .. } | Call::AlterTopic { topic, settings } => {
@@ -89,21 +90,21 @@ fn subject(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
     }
 }
 
-/// Names are checked one by one, so that this is not seen there.
+/// Checks that no two topic names share an id, which the search per name cannot detect.
 fn ids_have_one_name(by_name: &BTreeMap<&str, Vec<&Op>>) -> Result<(), Violation> {
     let mut names: BTreeMap<u64, (&str, &Op)> = BTreeMap::new();
     for (name, op) in by_name.iter().flat_map(|(name, ops)| ops.iter().map(|op| (*name, *op))) {
         let Some((_, Answer::Topic { id, .. })) = op.answer() else { continue };
         let (first, there) = *names.entry(*id).or_insert((name, op));
         if first != name {
-            let text = format!("topics {first} and {name} have both the id {id}");
+            let text = format!("topics {first} and {name} both have id {id}");
             return Err(violation(text, &[there, op]));
         }
     }
     Ok(())
 }
 
-/// What the operation says of the topic; `None`: nothing.
+/// Converts an operation into a model entry; `None` if it reveals nothing about the topic.
 fn entry<'a>(op: &'a Op, all: &[&Op]) -> Option<Entry<Did<'a>>> {
     let (returned, answer) = match &op.returned {
         Some((at, Outcome::Ok(answer))) => (Some(*at), Some(answer)),
@@ -123,8 +124,8 @@ fn entry<'a>(op: &'a Op, all: &[&Op]) -> Option<Entry<Did<'a>>> {
     Some(Entry { op: did, invoked: op.invoked, returned })
 }
 
-/// Whether another deletion may have taken effect during this one. Both look the topic up before
-/// they delete it, and both may then say that it is done.
+/// Whether another deletion may have taken effect during this one. Both look up the topic before
+/// deleting it, so both may succeed.
 fn another_deletes(op: &Op, all: &[&Op]) -> bool {
     let end = |op: &Op| op.answer().map_or(u64::MAX, |(at, _)| at);
     all.iter().any(|other| {
@@ -141,7 +142,7 @@ fn describe(op: &Op) -> String {
         Some((at, outcome)) => {
             format!("{} ({} to {at} ms) {:?}: {outcome:?}", op.id.0, op.invoked, op.call)
         }
-        None => format!("{} ({} ms, no answer) {:?}", op.id.0, op.invoked, op.call),
+        None => format!("{} ({} ms, no response) {:?}", op.id.0, op.invoked, op.call),
     }
 }
 

@@ -1,11 +1,11 @@
-//! Histories of one topic, good and bad.
+//! Tests with linearizable and non-linearizable histories of one topic.
 
 use std::collections::BTreeMap;
 
 use super::*;
 use crate::history::{ClientId, OpId, Recorder, Refusal};
 
-/// Times, call, and outcome.
+/// Invocation time, return time, call and outcome.
 type Line = (u64, u64, Call, Option<Outcome>);
 
 fn find(lines: Vec<Line>) -> Result<(), Vec<u64>> {

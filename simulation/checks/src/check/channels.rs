@@ -1,4 +1,4 @@
-//! What a channel of AMQP promises: confirms, requeues, and the flag `redelivered`.
+//! The guarantees of AMQP channels: publisher confirms, requeuing and the `redelivered` flag.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,18 +6,19 @@ use super::queues::broken;
 use super::{Check, Evidence, Violation};
 use crate::history::{AmqpCall, Call, Op, RecordName};
 
-/// The check.
+/// Checks that no confirmed or delivered AMQP message disappears unacknowledged.
 pub const CONFIRMED_UNTIL_ACKED: Check = Check {
     name: "confirmed_until_acked",
-    promise: "a message that was confirmed or delivered over AMQP comes again until a consumer \
-              acknowledges it, whatever becomes of channels and connections",
+    promise: "a message that was confirmed or delivered over AMQP is redelivered until a consumer \
+              acknowledges it, even if channels and connections fail",
     run: until_acked,
 };
 
-/// The check.
+/// Checks that AMQP redeliveries have the `redelivered` flag.
 pub const REDELIVERED_SAYS_SO: Check = Check {
     name: "redelivered_says_so",
-    promise: "AMQP delivers only what was published, and at most once without the flag redelivered",
+    promise: "AMQP delivers only published messages, and each at most once without the redelivered \
+              flag",
     run: says_so,
 };
 
@@ -32,7 +33,7 @@ fn shown(message: RecordName) -> String {
     format!("c{}#{}", message.client, message.number)
 }
 
-/// A run ends with an empty queue.
+/// Every run ends with an empty queue, so each stored message must have been acknowledged.
 fn until_acked(evidence: &Evidence) -> Result<(), Violation> {
     let (mut stored, mut acked) = (BTreeMap::new(), BTreeSet::new());
     for (op, call) in calls(evidence) {
@@ -45,12 +46,12 @@ fn until_acked(evidence: &Evidence) -> Result<(), Violation> {
     let Some((message, op)) = stored.iter().find(|(message, _)| !acked.contains(message)) else {
         return Ok(());
     };
-    let text = format!("{} is gone, and nobody has acknowledged it", shown(*message));
+    let text = format!("{} disappeared without being acknowledged", shown(*message));
     Err(broken(CONFIRMED_UNTIL_ACKED.name, text, &[*op]))
 }
 
-/// The delivery without the flag need not be the first one to arrive: connections overtake each
-/// other.
+/// The delivery without the flag need not arrive first, because deliveries on different connections
+/// can be reordered.
 fn says_so(evidence: &Evidence) -> Result<(), Violation> {
     let (mut published, mut fresh) = (BTreeSet::new(), BTreeMap::new());
     for (op, call) in calls(evidence) {
@@ -59,11 +60,12 @@ fn says_so(evidence: &Evidence) -> Result<(), Violation> {
         }
         let AmqpCall::Deliver { message, redelivered } = call else { continue };
         let Some(message) = message.filter(|message| published.contains(message)) else {
-            let text = "a message was delivered that nobody has published".to_owned();
+            let text = "a message was delivered that was never published".to_owned();
             return Err(broken(REDELIVERED_SAYS_SO.name, text, &[op.id]));
         };
         if !redelivered && let Some(first) = fresh.insert(message, op.id) {
-            let text = format!("{} was delivered twice as a new message", shown(message));
+            let text =
+                format!("{} was delivered twice without the redelivered flag", shown(message));
             return Err(broken(REDELIVERED_SAYS_SO.name, text, &[first, op.id]));
         }
     }

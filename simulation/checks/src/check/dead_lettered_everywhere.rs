@@ -1,4 +1,4 @@
-//! What is dead-lettered through an exchange is in all of the queues that it leads to, or in none.
+//! A message that is dead-lettered through an exchange reaches all bound queues or none.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,11 @@ use super::{Check, Evidence, Violation};
 use crate::history::{Action, OpId, RecordName};
 use crate::names::{FAILED, FAILING};
 
-/// The check.
+/// Checks dead-lettering through an exchange.
 pub const DEAD_LETTERED_EVERYWHERE: Check = Check {
     name: "dead_lettered_everywhere",
     promise: "a message that is dead-lettered through an exchange is delivered in every queue that \
-              it leads to; one that was acknowledged is in none of them",
+              the exchange routes it to; an acknowledged message is in none of them",
     run,
 };
 
@@ -30,7 +30,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         let missing = dead[here].iter().find(|(message, _)| !dead[there].contains_key(message));
         if let Some((message, op)) = missing {
             let text = format!(
-                "{message:?} was delivered in {}, and never in {}",
+                "{message:?} was delivered in {}, but never in {}",
                 FAILED[here], FAILED[there]
             );
             return Err(broken(DEAD_LETTERED_EVERYWHERE.name, text, &[*op]));
@@ -46,7 +46,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         for message in messages.filter_map(|got| got.delivery.message) {
             if let Some(again) = dead[0].get(&message) {
                 let text = format!(
-                    "{message:?} was acknowledged in {FAILING}, delivery {number}, and \
+                    "{message:?} was acknowledged in {FAILING} (delivery {number}), but also \
                      dead-lettered"
                 );
                 return Err(broken(DEAD_LETTERED_EVERYWHERE.name, text, &[op.id, *again]));
@@ -66,13 +66,13 @@ mod tests {
         let mut sample = Sample::new();
         sample.receive("failed-b", &[(0, "3-0", 1, 0)]);
         let said = run(&sample.0).unwrap_err().text;
-        assert!(said.contains("in failed-b, and never in failed-a"), "{said}");
+        assert!(said.contains("in failed-b, but never in failed-a"), "{said}");
         sample.receive("failed-a", &[(0, "4-0", 1, 0)]);
         assert_eq!(run(&sample.0), Ok(()));
         sample.receive(FAILING, &[(0, "5-0", 1, 0)]);
         sample.settle(FAILING, "5-0", 1, Action::Fail, 0);
         assert_eq!(run(&sample.0), Ok(()));
         sample.settle(FAILING, "5-0", 1, Action::Acknowledge, 0);
-        assert!(run(&sample.0).unwrap_err().text.contains("and dead-lettered"));
+        assert!(run(&sample.0).unwrap_err().text.contains("but also dead-lettered"));
     }
 }

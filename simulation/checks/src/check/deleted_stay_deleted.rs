@@ -1,12 +1,12 @@
-//! What was deleted doesn't come back.
+//! Deleted records never reappear.
 
 use super::views::{bounds, broken, floors, name, reads};
 use super::{Check, Evidence, Violation};
 
-/// The check.
+/// Checks that no fetch returns records below an earlier reported log start.
 pub const DELETED_STAY_DELETED: Check = Check {
     name: "deleted_stay_deleted",
-    promise: "a record below a log start that was told is never read again",
+    promise: "once a log start offset has been reported, no record below it is read again",
     run,
 };
 
@@ -22,7 +22,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             && (first.offset < start || read.log_start < start)
         {
             let text = format!(
-                "offset {} of {} was read, though the log start was {start} before",
+                "offset {} of {} was read, although the log start was {start} earlier",
                 first.offset,
                 name(read.at)
             );

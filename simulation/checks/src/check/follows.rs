@@ -1,4 +1,5 @@
-//! What consumers of the durable subscription were given, and what has moved its position besides.
+//! The history of the durable subscription: deliveries to its consumers, commits and position
+//! resets.
 
 use std::collections::BTreeMap;
 
@@ -6,29 +7,29 @@ use super::Evidence;
 use crate::history::{Answer, Call, ClientId, Ms, Op, Part, RecordName, Reset, Seen};
 use crate::names::FOLLOWED;
 
-/// A node that was asked to open a subscription from its end looks for that end for so long at
-/// most after nobody waits for it any more.
+/// Maximum time for which a node may still resolve a reset to the latest offset after the client
+/// has abandoned the request.
 const LATE_MS: Ms = 15_000;
 
-/// Records that were given to a consumer.
+/// Records that the subscription delivered to a consumer.
 pub(super) struct Follow<'e> {
     pub(super) op: &'e Op,
     pub(super) returned: Ms,
     pub(super) at: &'e Part,
     pub(super) records: &'e [Seen],
-    /// When its consumer began to open the subscription.
+    /// Time at which the consumer started to open the subscription.
     pub(super) opened: Ms,
 }
 
-/// What was committed when a consumer closed.
+/// The positions that a consumer committed when it closed the subscription.
 pub(super) struct Closed<'e> {
     pub(super) returned: Ms,
     pub(super) positions: &'e [(Part, u64)],
-    /// How that consumer had opened the subscription.
+    /// The operation with which this consumer opened the subscription.
     opening: Option<&'e Op>,
 }
 
-/// All that was given, in the order in which it came, and all that was committed.
+/// Returns all deliveries in order of arrival, and all commits.
 pub(super) fn follows(evidence: &Evidence) -> (Vec<Follow<'_>>, Vec<Closed<'_>>) {
     let mut openings: BTreeMap<ClientId, &Op> = BTreeMap::new();
     let (mut follows, mut closed) = (Vec::new(), Vec::new());
@@ -52,10 +53,10 @@ pub(super) fn follows(evidence: &Evidence) -> (Vec<Follow<'_>>, Vec<Closed<'_>>)
     (follows, closed)
 }
 
-/// Openings that move the position of the subscription.
+/// The subscribe operations that reset the subscription's position.
 pub(super) struct Resets<'e> {
     all: Vec<(&'e Op, Reset)>,
-    /// When each record that is stored was sent, by partition and offset.
+    /// Send time of each stored record, by partition and offset.
     sent: BTreeMap<(u32, u64), Ms>,
 }
 
@@ -67,7 +68,8 @@ impl<'e> Resets<'e> {
             if let Call::Produce { record, .. } = &op.call {
                 names.insert(*record, op.invoked);
             }
-            // One that is refused may have got so far, at a node that was asked before.
+            // Rejected calls count too: an earlier attempt on another node may have applied the
+            // reset.
             if let Call::Subscribe { reset: Some(reset) } = &op.call {
                 all.push((op, *reset));
             }
@@ -82,8 +84,8 @@ impl<'e> Resets<'e> {
         Self { all, sent }
     }
 
-    /// Whether a record may have been passed over by a time: a consumer began at the end, and the
-    /// record may have been before that.
+    /// Whether a record may have been skipped by time `by`, because a consumer reset the
+    /// subscription to the latest offset and the record may have been stored before that reset.
     pub(super) fn may_skip(&self, partition: u32, offset: u64, by: Ms) -> bool {
         let sent = self.sent.get(&(partition, offset)).copied().unwrap_or(0);
         self.all.iter().any(|(op, reset)| {
@@ -96,8 +98,9 @@ impl<'e> Resets<'e> {
         })
     }
 
-    /// Whether what a consumer has committed when it closed may have been taken back by a time.
-    /// What it commits after the reset of another one is not noted; its own was over before.
+    /// Whether a reset may have undone, by time `by`, the commit that a consumer made when it
+    /// closed. A commit that follows another consumer's reset is not stored; the consumer's own
+    /// reset was complete before its commit.
     pub(super) fn may_repeat(&self, closed: &Closed<'_>, by: Ms) -> bool {
         let opened = closed.opening.map_or(0, |opening| opening.invoked);
         self.all.iter().any(|(op, _)| {

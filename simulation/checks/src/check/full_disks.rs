@@ -1,12 +1,12 @@
-//! A full disk ends no node, and its leaderships are transferred.
+//! A node survives a full disk and transfers its leaderships.
 
 use super::{Check, Evidence, Violation};
 
-/// The check.
+/// Reports the full-disk incidents that were recorded during the run.
 pub const FULL_DISKS: Check = Check {
     name: "full_disks",
-    promise: "a node with a full disk goes on, and its leaderships are transferred to nodes with \
-              space",
+    promise: "a node with a full disk keeps running, and its leaderships are transferred to nodes \
+              with free space",
     run,
 };
 

@@ -1,4 +1,4 @@
-//! Partitions go from one member to the next one in order.
+//! A partition is revoked from one group member before it is assigned to the next.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use super::views::{broken, name};
 use super::{Check, Evidence, Violation};
 use crate::history::Part;
 
-/// The check.
+/// Checks the handover of partitions between group members.
 pub const GROUP_HANDS_OVER: Check = Check {
     name: "group_hands_over",
-    promise: "a member of a consumer group gets a partition only when the one who had it before \
-              has given it up, or is a member no more",
+    promise: "a partition is assigned to a consumer group member only after its previous owner has \
+              released it or is no longer a member",
     run,
 };
 
-/// Whoever commits is a member. If it does so when somebody else has already heard that one of its
-/// partitions is theirs, and it had not given that one up, the partition had two readers.
+/// An accepted commit proves that its sender is still a member. If one of its partitions had
+/// already been assigned to another member without being released, that partition had two owners.
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let all = memberships(evidence);
     let mut tenures: BTreeMap<(&str, &Part), Vec<(&Membership<'_>, &Tenure<'_>)>> = BTreeMap::new();
@@ -32,11 +32,12 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 let still = |commit: &&Commit<'_>| commit.op.invoked > next.begun;
                 let Some(commit) = holder.commits.iter().find(still) else { continue };
                 let text = format!(
-                    "{} of group {group} was told in epoch {} to read {}, which {} had since epoch \
-                     {}, hadn't given up, and committed {} of {} at {} ms",
+                    "{} of group {group} was assigned {} in epoch {}, which {} had owned since \
+                     epoch {} and not released; that owner still committed offset {} of {} at {} \
+                     ms",
                     next.member,
-                    next.epoch,
                     name(at),
+                    next.epoch,
                     held.member,
                     held.epoch,
                     commit.offset,
@@ -51,7 +52,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Another member has got it later, and this one had not given it up by then.
+/// Whether `next` assigned the partition to another member in a later epoch, before `held` was
+/// released.
 fn is_followed(held: &Tenure<'_>, next: &Tenure<'_>) -> bool {
     next.member != held.member && next.epoch > held.epoch && next.begun < held.ended
 }
@@ -66,9 +68,14 @@ mod tests {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None), (1, None)]);
         sample.join(2, 2, &[(0, None)]);
-        assert_eq!(run(&sample.0), Ok(()), "the first one may be a member no more");
+        assert_eq!(run(&sample.0), Ok(()), "the first owner may no longer be a member");
         sample.commit(1, 1, 5);
-        assert!(run(&sample.0).unwrap_err().text.contains("m2 of group readers was told in epoch"));
+        assert!(
+            run(&sample.0)
+                .unwrap_err()
+                .text
+                .contains("m2 of group readers was assigned shared.a/0")
+        );
     }
 
     #[test]

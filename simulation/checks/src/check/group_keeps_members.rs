@@ -1,14 +1,14 @@
-//! Nobody is thrown out who does what a member has to do.
+//! A group member that follows the protocol is never evicted.
 
 use super::memberships::{Lost, memberships};
 use super::views::broken;
 use super::{Check, Evidence, Violation};
 
-/// The check.
+/// Checks that members are evicted only for a reason.
 pub const GROUP_KEEPS_MEMBERS: Check = Check {
     name: "group_keeps_members",
-    promise: "a member of a consumer group that was heard within its session, and has given up \
-              what it had to, is still one, whichever node coordinates by now",
+    promise: "a consumer group member that is active within its session timeout and releases \
+              revoked partitions stays a member, even if the coordinator changes",
     run,
 };
 
@@ -17,8 +17,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         let Some(Lost { op, at, is_excused: false }) = membership.lost else { continue };
         if at < membership.heard + membership.session_ms {
             let text = format!(
-                "client {} was no member of group {} any more at {at} ms, and was heard at {} ms \
-                 or later, with a session of {} ms",
+                "client {} had been evicted from group {} by {at} ms, although it was active at {} \
+                 ms or later and its session timeout is {} ms",
                 op.client.0, membership.group, membership.heard, membership.session_ms
             );
             return Err(broken(GROUP_KEEPS_MEMBERS.name, text, at, &[op]));
@@ -38,10 +38,10 @@ mod tests {
         sample.join(1, 1, &[(0, None)]);
         sample.commit(1, 0, 3);
         sample.lose(1);
-        assert!(run(&sample.0).unwrap_err().text.contains("heard at 10 ms or later"));
+        assert!(run(&sample.0).unwrap_err().text.contains("active at 10 ms or later"));
         let lost = &mut sample.0.history.ops[2];
         lost.returned = lost.returned.take().map(|(_, outcome)| (10 + SESSION_MS, outcome));
-        assert_eq!(run(&sample.0), Ok(()), "it was silent for too long");
+        assert_eq!(run(&sample.0), Ok(()), "the session had expired");
     }
 
     #[test]

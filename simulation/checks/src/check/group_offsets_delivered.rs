@@ -1,13 +1,14 @@
-//! Nothing counts as read that wasn't.
+//! A group's committed offset covers only records that were delivered to the group.
 
 use super::memberships::{by_group, delivered, looked, memberships};
 use super::views::{broken, name};
 use super::{Check, Evidence, Violation};
 
-/// The check.
+/// Checks committed offsets against delivered records.
 pub const GROUP_OFFSETS_DELIVERED: Check = Check {
     name: "group_offsets_delivered",
-    promise: "the committed offset of a consumer group is never ahead of what was delivered to it",
+    promise: "the committed offset of a consumer group is never ahead of the records delivered to \
+              the group",
     run,
 };
 
@@ -28,7 +29,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             let most = most.map_or(0, |(most, _)| most);
             if offset > most {
                 let text = format!(
-                    "group {group} had come to {offset} in {}, and was given what is below {most}",
+                    "group {group} has committed offset {offset} in {}, but only received records \
+                     below {most}",
                     name(at)
                 );
                 return Err(broken(GROUP_OFFSETS_DELIVERED.name, text, when, &[op]));
@@ -55,11 +57,11 @@ mod tests {
         let found = run(&sample.0).unwrap_err().text;
         assert_eq!(
             found,
-            "group readers had come to 6 in shared.a/0, and was given what is below 5"
+            "group readers has committed offset 6 in shared.a/0, but only received records below 5"
         );
         sample.0.history.ops.pop();
         sample.join(3, 3, &[(1, Some(1))]);
-        assert!(run(&sample.0).unwrap_err().text.contains("come to 1 in shared.a/1"));
+        assert!(run(&sample.0).unwrap_err().text.contains("offset 1 in shared.a/1"));
     }
 
     #[test]

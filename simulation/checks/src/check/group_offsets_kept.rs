@@ -1,4 +1,4 @@
-//! What a group has committed stays committed.
+//! A group's committed offsets are never lost.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use super::views::{broken, floors, name};
 use super::{Check, Evidence, Violation};
 use crate::history::{Op, Part};
 
-/// The check.
+/// Checks that committed offsets never decrease.
 pub const GROUP_OFFSETS_KEPT: Check = Check {
     name: "group_offsets_kept",
-    promise: "the committed offset of a consumer group never goes back by itself: whoever gets a \
-              partition begins where those before have come to, and whoever asks hears no less \
-              than was committed or told before",
+    promise: "the committed offset of a consumer group never decreases by itself: a partition's \
+              new owner starts at the offset that earlier owners committed, and a query returns no \
+              less than was committed or returned before",
     run,
 };
 
@@ -33,8 +33,10 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 let Some((least, before)) = floor.filter(|(least, _)| offset < least) else {
                     continue;
                 };
-                let text =
-                    format!("group {group} had come to {least} in {}, then to {offset}", name(at));
+                let text = format!(
+                    "the offset of group {group} in {} went back from {least} to {offset}",
+                    name(at)
+                );
                 let ops = [before, looked.op];
                 return Err(broken(GROUP_OFFSETS_KEPT.name, text, looked.returned, &ops));
             }
@@ -43,9 +45,10 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// By epochs and not by time: an answer may be read long after it came.
+/// Checks that a new owner starts no earlier than the previous commits. Compares epochs, not times,
+/// because a client may read a response long after it arrived.
 fn begins_where_others_ended(group: &str, members: &[&Membership<'_>]) -> Result<(), Violation> {
-    // By partition and epoch: the largest offset that was committed.
+    // The highest committed offset, by partition and epoch.
     let mut committed: BTreeMap<&Part, BTreeMap<i32, (u64, &Op)>> = BTreeMap::new();
     for commit in members.iter().flat_map(|membership| &membership.commits) {
         let by_epoch = committed.entry(commit.at).or_default();
@@ -60,8 +63,8 @@ fn begins_where_others_ended(group: &str, members: &[&Membership<'_>]) -> Result
         let Some((most, op)) = before.max_by_key(|(offset, _)| *offset) else { continue };
         if tenure.offset.unwrap_or(0) < most {
             let text = format!(
-                "{} of group {group} got {} in epoch {} and was told to begin at {:?}; {most} was \
-                 committed before",
+                "{} of group {group} was assigned {} in epoch {} with start offset {:?}, but \
+                 {most} was committed earlier",
                 tenure.member,
                 name(tenure.at),
                 tenure.epoch,
@@ -87,10 +90,10 @@ mod tests {
         sample.join(2, 2, &[(0, Some(7))]);
         assert_eq!(run(&sample.0), Ok(()));
         sample.join(3, 3, &[(0, Some(6))]);
-        assert!(run(&sample.0).unwrap_err().text.contains("begin at Some(6); 7 was committed"));
+        assert!(run(&sample.0).unwrap_err().text.contains("offset Some(6), but 7 was committed"));
         sample.0.history.ops.pop();
         sample.join(3, 3, &[(0, None)]);
-        assert!(run(&sample.0).unwrap_err().text.contains("begin at None; 7 was committed"));
+        assert!(run(&sample.0).unwrap_err().text.contains("offset None, but 7 was committed"));
     }
 
     #[test]
@@ -111,11 +114,9 @@ mod tests {
         sample.look(0, 9);
         assert_eq!(run(&sample.0), Ok(()));
         sample.look(0, 8);
-        assert!(
-            run(&sample.0).unwrap_err().text.contains("had come to 9 in shared.a/0, then to 8")
-        );
+        assert!(run(&sample.0).unwrap_err().text.contains("in shared.a/0 went back from 9 to 8"));
         sample.0.history.ops.truncate(2);
         sample.look(1, 7);
-        assert_eq!(run(&sample.0), Ok(()), "a node that is new may not know all topics yet");
+        assert_eq!(run(&sample.0), Ok(()), "a new node may not have all topics yet");
     }
 }

@@ -1,4 +1,4 @@
-//! A partition is one member's own.
+//! Within a group epoch, a partition has at most one owner.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use super::views::{broken, name};
 use super::{Check, Evidence, Violation};
 use crate::history::{Op, Part};
 
-/// The check.
+/// Checks that the assignments of one epoch do not overlap.
 pub const GROUP_ONE_OWNER: Check = Check {
     name: "group_one_owner",
-    promise: "in an epoch of a consumer group, no two members are told to read the same partition",
+    promise: "within one epoch of a consumer group, no partition is assigned to two members",
     run,
 };
 
@@ -25,7 +25,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 if other != told.member {
                     let (group, epoch) = (membership.group, told.epoch);
                     let text = format!(
-                        "{} is read by {other} and by {} in epoch {epoch} of group {group}",
+                        "{} is assigned to both {other} and {} in epoch {epoch} of group {group}",
                         name(at),
                         told.member
                     );
@@ -51,6 +51,6 @@ mod tests {
         assert_eq!(run(&sample.0), Ok(()));
         sample.hear(2, 2, &[(0, None), (1, None)]);
         let found = run(&sample.0).unwrap_err().text;
-        assert_eq!(found, "shared.a/0 is read by m1 and by m2 in epoch 2 of group readers");
+        assert_eq!(found, "shared.a/0 is assigned to both m1 and m2 in epoch 2 of group readers");
     }
 }

@@ -1,4 +1,4 @@
-//! A group whose members commit what they have processed misses nothing.
+//! A group whose members commit only processed records misses no record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,11 @@ use super::{Check, Evidence, Violation};
 use crate::history::{Answer, Part};
 use crate::names::SHARED;
 
-/// The check.
+/// Checks at-least-once delivery to consumer groups.
 pub const GROUP_READS_ALL: Check = Check {
     name: "group_reads_all",
-    promise: "every record of its topics is delivered to a consumer group at least once, whatever \
-              becomes of its members, if they commit what they have read and no more",
+    promise: "a consumer group receives every record of its topics at least once, even if members \
+              fail, provided that they commit only records that they have read",
     run,
 };
 
@@ -31,7 +31,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 let given = given.get(&at);
                 let is_given = |offset| given.is_some_and(|given| given.contains(&offset));
                 if let Some(missed) = log.records.iter().find(|record| !is_given(record.offset)) {
-                    let text = format!("group {group} was never given {missed:?} of {}", name(&at));
+                    let text = format!("group {group} never received {missed:?} of {}", name(&at));
                     let check = GROUP_READS_ALL.name.to_owned();
                     let (ops, nodes) = (Vec::new(), Vec::new());
                     return Err(Violation { check, text, at: None, ops, nodes });
@@ -51,7 +51,7 @@ mod tests {
     fn what_no_member_was_given_is_found() {
         let mut sample = Sample::default();
         sample.log(2, 9);
-        assert_eq!(run(&sample.0), Ok(()), "there is no group");
+        assert_eq!(run(&sample.0), Ok(()), "no group exists yet");
         sample.join(1, 1, &[(0, None)]);
         sample.fetch(1, 0, 2, 5);
         sample.join(2, 2, &[(0, Some(4))]);

@@ -1,5 +1,4 @@
-//! Histories of consumer groups made by hand, for the tests of their checks: one topic, and
-//! operations one after the other.
+//! A test fixture that builds consumer group histories: one topic, sequential operations.
 
 use super::{Evidence, FinalLog};
 use crate::history::{
@@ -44,17 +43,17 @@ impl Sample {
         self.op(client, call, Answer::Group(GroupAnswer::Assigned(told)));
     }
 
-    /// A client joins, and is told what to read.
+    /// Adds a join that returns the given assignment.
     pub(super) fn join(&mut self, client: u32, epoch: i32, has: &[(u32, Option<u64>)]) {
         self.told(client, GroupCall::Join { session_ms: SESSION_MS }, epoch, has);
     }
 
-    /// It has something else to read.
+    /// Adds an assignment update on the member's stream.
     pub(super) fn hear(&mut self, client: u32, epoch: i32, has: &[(u32, Option<u64>)]) {
         self.told(client, GroupCall::Hear, epoch, has);
     }
 
-    /// It hears that it is no member.
+    /// Adds a notification that the member was evicted.
     pub(super) fn lose(&mut self, client: u32) {
         let call = Call::Group { group: GROUPS[0].to_owned(), call: GroupCall::Hear };
         let refusal = Refusal { kind: "NOT_FOUND".to_owned(), text: String::new() };
@@ -70,13 +69,13 @@ impl Sample {
         self.op(client, call, Answer::Group(GroupAnswer::Committed { refused: Vec::new() }));
     }
 
-    /// Somebody looks how far the group has come.
+    /// Adds a query of the group's committed offset.
     pub(super) fn look(&mut self, partition: u32, offset: u64) {
         let answer = GroupAnswer::Offsets(vec![(part(partition), offset)]);
         self.op(99, GroupCall::Describe, Answer::Group(answer));
     }
 
-    /// A client reads the records from one offset to another one.
+    /// Adds a fetch of the offsets `from..next`.
     pub(super) fn fetch(&mut self, client: u32, partition: u32, from: u64, next: u64) {
         let records = (from..next).map(seen).collect();
         let answer = Answer::Fetched { records, high_watermark: next, log_start: 0, next };
@@ -84,7 +83,7 @@ impl Sample {
         self.add(client, call, Outcome::Ok(answer));
     }
 
-    /// In the end, partition 0 has the records between these offsets.
+    /// Sets the final log of partition 0 to the offsets `log_start..high_watermark`.
     pub(super) fn log(&mut self, log_start: u64, high_watermark: u64) {
         let records = (log_start..high_watermark).map(seen).collect();
         let log = FinalLog { log_start, high_watermark, records };

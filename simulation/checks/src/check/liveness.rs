@@ -1,13 +1,13 @@
-//! Once faults are over, everything works again, and nobody waits for ever.
+//! After the faults end, the cluster recovers and every operation completes.
 
 use super::{Check, Evidence, Violation};
 use crate::history::OpId;
 
-/// The check.
+/// Checks that the cluster and its clients recover in time.
 pub const LIVENESS: Check = Check {
     name: "liveness",
-    promise: "within a bound after the last fault every shard is led and every replica has caught \
-              up, and within another one every operation has ended",
+    promise: "within a time limit after the last fault, every shard has a leader and every replica \
+              has caught up; within a further limit, every operation completes",
     run,
 };
 
@@ -15,7 +15,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let end = &evidence.end;
     let Some(whole_at) = end.whole_at else {
         let text = format!(
-            "{} ms after the last fault (at {} ms) the cluster isn't whole: {}",
+            "the cluster has not recovered {} ms after the last fault (at {} ms): {}",
             end.heal_bound_ms,
             end.calm_since,
             end.not_whole.join("; ")
@@ -29,10 +29,10 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     }
     let text = if end.unfinished.is_empty() {
         let open: Vec<_> = open.iter().map(|op| op.0.to_string()).collect();
-        format!("operations never ended: {}", open.join(", "))
+        format!("operations never completed: {}", open.join(", "))
     } else {
         format!(
-            "{} ms after the cluster was whole (at {whole_at} ms) clients still wait: {}",
+            "clients are still blocked {} ms after the cluster recovered (at {whole_at} ms): {}",
             end.client_bound_ms,
             end.unfinished.join("; ")
         )

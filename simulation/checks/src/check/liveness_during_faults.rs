@@ -1,40 +1,41 @@
-//! While a sound majority is connected, the cluster takes writes and restores its redundancy,
-//! during the fault and under load. Only a scripted scenario knows that interval exactly.
+//! While a healthy majority is connected, the cluster accepts writes and restores its redundancy,
+//! even during a fault and under load. Only a scripted scenario knows this interval exactly.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Check, Evidence, Violation};
 use crate::history::{Call, ClientId, Ms};
 
-/// The check.
+/// Checks write availability and recovery time in a scripted scenario.
 pub const LIVENESS_DURING_FAULTS: Check = Check {
     name: "liveness_during_faults",
-    promise: "while a sound majority is connected, writes through each sound node succeed within \
-              a bound, and an impaired replica is whole again within a bound while writes continue",
+    promise: "while a healthy majority is connected, writes through each healthy node succeed \
+              within a time limit, and an impaired replica recovers within a time limit while \
+              writes continue",
     run,
 };
 
-/// The course of one scenario, with its bounds.
+/// The timeline and time limits of one scripted scenario.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScenarioRecord {
     /// Name of the scenario.
     pub name: String,
-    /// The client that writes continuously. Its producer session is the node that it writes
-    /// through.
+    /// The client that writes continuously. Its producer session number is the id of the node that
+    /// it writes through.
     pub writer: u32,
-    /// Nodes that were sound and connected to a majority during the whole interval.
+    /// Nodes that were healthy and connected to a majority during the whole interval.
     pub sound_nodes: Vec<u32>,
-    /// Start of the interval: the fault began.
+    /// Start of the interval: the time at which the fault began.
     pub from: Ms,
-    /// End of the interval: the cluster was whole, or its time for that was up.
+    /// End of the interval: the time at which the cluster recovered or the recovery timed out.
     pub until: Ms,
-    /// The longest allowed time without an acknowledged write through a sound node.
+    /// The longest allowed time without an acknowledged write through a healthy node.
     pub write_bound_ms: u64,
-    /// From then on, nothing prevented the recovery.
+    /// The time from which nothing prevented the recovery.
     pub recovery_from: Ms,
-    /// The longest allowed recovery.
+    /// The longest allowed recovery time.
     pub recovery_bound_ms: u64,
-    /// Why the cluster was not whole at `until`; empty if it was.
+    /// The reasons why the cluster had not recovered at `until`; empty if it had.
     pub not_whole: Vec<String>,
     /// Set if the scenario did not have its intended effect, so that passing would prove nothing.
     pub not_exercised: Option<String>,
@@ -51,29 +52,30 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     for &node in &scenario.sound_nodes {
         if let Some((begin, end)) = write_gap(evidence, scenario, node) {
             let text = format!(
-                "no write through n{node} was acknowledged from {begin} ms to {end} ms; the \
-                 bound is {write_bound_ms} ms"
+                "no write through n{node} was acknowledged from {begin} ms to {end} ms; the limit \
+                 is {write_bound_ms} ms"
             );
             return fail(text, begin + write_bound_ms, vec![node]);
         }
     }
     if !scenario.not_whole.is_empty() || until > recovery_from + scenario.recovery_bound_ms {
         let text = format!(
-            "the cluster was not whole within {} ms after {recovery_from} ms: {}",
+            "the cluster did not recover within {} ms after {recovery_from} ms: {}",
             scenario.recovery_bound_ms,
             scenario.not_whole.join("; ")
         );
         return fail(text, until, Vec::new());
     }
     let is_too_short = scenario.sound_nodes.is_empty() || until <= from + write_bound_ms;
-    let too_short = is_too_short.then_some("no node was observed for longer than the write bound");
+    let too_short =
+        is_too_short.then_some("no node was observed for longer than the write time limit");
     match scenario.not_exercised.as_deref().or(too_short) {
         Some(why) => fail(format!("the scenario was not exercised: {why}"), until, Vec::new()),
         None => Ok(()),
     }
 }
 
-/// The first period in the interval that has no acknowledgement and exceeds the bound.
+/// Returns the first period without an acknowledged write that exceeds the time limit.
 fn write_gap(evidence: &Evidence, scenario: &ScenarioRecord, node: u32) -> Option<(Ms, Ms)> {
     let writes = evidence.history.ops.iter().filter(|op| {
         op.client == ClientId(scenario.writer)

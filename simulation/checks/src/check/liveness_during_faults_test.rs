@@ -1,11 +1,12 @@
-//! Scenarios that the check accepts, and each way in which one fails.
+//! Tests with scenarios that pass the check, and one for each way to fail it.
 
 use super::*;
 use crate::history::{Answer, Op, OpId, Outcome, Part, Producer, RecordName};
 
 const WRITER: u32 = 1;
 
-/// Node 1 is sound from 100 to 400 ms, and acknowledges writes at these times.
+/// Builds evidence in which node 1 is healthy from 100 to 400 ms and acknowledges writes at the
+/// given times.
 fn evidence(acknowledged: &[Ms]) -> Evidence {
     let scenario = ScenarioRecord {
         name: "leader-stall".to_owned(),
@@ -35,7 +36,7 @@ fn evidence(acknowledged: &[Ms]) -> Evidence {
     evidence
 }
 
-/// The violation of a passing run after one change.
+/// Applies one change to a passing run and returns the resulting violation.
 fn violation_after(change: impl FnOnce(&mut ScenarioRecord, &mut Op)) -> Violation {
     let mut evidence = evidence(&[200, 300]);
     change(evidence.scenario.as_mut().unwrap(), &mut evidence.history.ops[0]);
@@ -76,7 +77,7 @@ fn an_unfinished_or_late_recovery_is_found() {
     let found = violation_after(|scenario, _| scenario.not_whole.push("n3 lags".to_owned()));
     assert!(found.text.contains("n3 lags"), "{}", found.text);
     let found = violation_after(|scenario, _| scenario.recovery_from = 349);
-    assert!(found.text.contains("not whole within 50 ms"), "{}", found.text);
+    assert!(found.text.contains("not recover within 50 ms"), "{}", found.text);
 }
 
 #[test]

@@ -1,14 +1,14 @@
-//! The logs on the disks: what is committed is the same everywhere.
+//! Raft's log matching property: committed entries are identical on every replica's disk.
 
 use std::collections::BTreeMap;
 
 use super::{Check, Evidence, LogEntry, Replica, Violation};
 
-/// The check.
+/// Compares the stored logs of each shard's replicas.
 pub const LOG_MATCHING: Check = Check {
     name: "log_matching",
-    promise: "replicas of a shard have the same entry wherever both have applied it, and entries \
-              of the same index and term are the same everywhere",
+    promise: "two replicas of a shard have the same entry at every index that both have applied, \
+              and entries with the same index and term are identical on all replicas",
     run,
 };
 
@@ -23,14 +23,14 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             let place = (replica.shard, entry.index, entry.term);
             let there = *proposed.entry(place).or_insert(here);
             if there.1.digest != entry.digest {
-                return Err(violation("of the same term differ", there, here));
+                return Err(violation("have the same term but differ", there, here));
             }
             if entry.index > replica.applied {
                 continue;
             }
             let there = *committed.entry((replica.shard, entry.index)).or_insert(here);
             if there.1 != *entry {
-                return Err(violation("that both have applied differ", there, here));
+                return Err(violation("are both applied but differ", there, here));
             }
         }
     }
@@ -49,7 +49,7 @@ fn violation(what: &str, there: Found<'_>, here: Found<'_>) -> Violation {
     Violation {
         check: LOG_MATCHING.name.to_owned(),
         text: format!(
-            "shard {}: entries {} {what}: {}; {}",
+            "shard {}: the entries at index {} {what}: {}; {}",
             here.0.shard,
             here.1.index,
             describe(there),
@@ -93,7 +93,7 @@ mod tests {
         let replicas = vec![replica(1, 3, &[(3, 1, 30)]), replica(2, 3, &[(3, 2, 30)])];
         let found = run(&evidence(replicas)).unwrap_err();
         assert_eq!(found.nodes, [1, 2]);
-        assert!(found.text.contains("that both have applied differ"), "{}", found.text);
+        assert!(found.text.contains("are both applied but differ"), "{}", found.text);
     }
 
     #[test]

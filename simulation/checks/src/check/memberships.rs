@@ -1,4 +1,4 @@
-//! What members of consumer groups had, as they saw it themselves.
+//! Consumer group memberships and partition ownership, reconstructed from each member's history.
 
 use std::collections::BTreeMap;
 
@@ -6,61 +6,63 @@ use super::Evidence;
 use super::views::{Floors, floors};
 use crate::history::{Answer, Assignment, Call, ClientId, GroupAnswer, GroupCall, Ms, Op, Part};
 
-/// A client in a group, from the moment at which it joined. Connections may follow each other.
+/// One client's membership in a group, starting at its join. May span several connections.
 pub(super) struct Membership<'e> {
     pub(super) group: &'e str,
     pub(super) session_ms: Ms,
-    /// All that it was told to read.
+    /// All assignments that the member received.
     pub(super) told: Vec<(&'e Op, &'e Assignment)>,
     pub(super) tenures: Vec<Tenure<'e>>,
-    /// Those that were accepted.
+    /// The accepted commits.
     pub(super) commits: Vec<Commit<'e>>,
-    /// When it asked last what a coordinator answered, so that it was heard at that time or later.
+    /// Invocation time of the last request that a coordinator accepted. The session was renewed at
+    /// this time or later.
     pub(super) heard: Ms,
-    /// It was told that it isn't a member.
+    /// Set if the client was notified that it is no longer a member.
     pub(super) lost: Option<Lost<'e>>,
-    /// What it has read.
+    /// The member's fetch operations.
     reads: Vec<&'e Op>,
-    /// It has tried to go on over a connection that may still take the place of the next one.
+    /// Whether a resume with an unknown outcome may still displace the member's next connection.
     competes: bool,
 }
 
-/// A member has a partition, from the answer that said so until it gave it up.
+/// A member's ownership of a partition, from its assignment until its release.
 pub(super) struct Tenure<'e> {
     pub(super) at: &'e Part,
-    /// The answer, when it came, and with which epoch.
+    /// The operation that returned the assignment; `begun` is its return time.
     pub(super) op: &'e Op,
     pub(super) begun: Ms,
     pub(super) epoch: i32,
     pub(super) member: &'e str,
-    /// Where the group had come to.
+    /// The group's committed offset at the time of the assignment.
     pub(super) offset: Option<u64>,
-    /// It was told to give it up.
+    /// Whether the coordinator has revoked the partition.
     is_taken: bool,
-    /// When it said that it had.
+    /// Time at which the member released the partition; `Ms::MAX` if it has not.
     pub(super) ended: Ms,
 }
 
-/// An offset that was committed.
+/// A committed offset.
 #[derive(Clone, Copy)]
 pub(super) struct Commit<'e> {
     pub(super) op: &'e Op,
     pub(super) returned: Ms,
     pub(super) at: &'e Part,
     pub(super) offset: u64,
-    /// Of the tenure that it belongs to.
+    /// Epoch in which the member was assigned the partition.
     pub(super) epoch: i32,
 }
 
-/// See [`Membership::lost`].
+/// A notification that a client is no longer a group member.
 pub(super) struct Lost<'e> {
     pub(super) op: &'e Op,
     pub(super) at: Ms,
-    /// It had to give something up, and hadn't; or another connection of its own has come later.
+    /// Whether the eviction was justified: the member had not released a revoked partition, or one
+    /// of its own connections may have displaced this one.
     pub(super) is_excused: bool,
 }
 
-/// All of them.
+/// Reconstructs all memberships of a run.
 pub(super) fn memberships(evidence: &Evidence) -> Vec<Membership<'_>> {
     let mut all: Vec<Membership<'_>> = Vec::new();
     let mut last: BTreeMap<ClientId, usize> = BTreeMap::new();
@@ -160,7 +162,7 @@ impl<'e> Membership<'e> {
         }
     }
 
-    /// What it was given: partitions and the operations that read them.
+    /// Returns the member's fetch operations with their partitions.
     pub(super) fn reads(&self) -> impl Iterator<Item = (&'e Part, &'e Op)> {
         self.reads.iter().filter_map(|op| {
             let Call::Fetch { at, .. } = &op.call else { return None };
@@ -169,7 +171,7 @@ impl<'e> Membership<'e> {
     }
 }
 
-/// By group.
+/// Groups the memberships by group name.
 pub(super) fn by_group<'e>(
     all: &'e [Membership<'e>],
 ) -> BTreeMap<&'e str, Vec<&'e Membership<'e>>> {
@@ -180,7 +182,7 @@ pub(super) fn by_group<'e>(
     groups
 }
 
-/// How far each partition was delivered to some members, and when.
+/// Returns, per partition, the highest offset delivered to any of `members` over time.
 pub(super) fn delivered<'e>(members: &[&Membership<'e>]) -> Floors<'e> {
     floors(members.iter().flat_map(|membership| membership.reads()).filter_map(|(at, op)| {
         let Some((returned, Answer::Fetched { next, .. })) = op.answer() else { return None };
@@ -188,14 +190,14 @@ pub(super) fn delivered<'e>(members: &[&Membership<'e>]) -> Floors<'e> {
     }))
 }
 
-/// An answer that says where a group has come to.
+/// A response that lists a group's committed offsets.
 pub(super) struct Looked<'e> {
     pub(super) op: &'e Op,
     pub(super) returned: Ms,
     pub(super) offsets: &'e [(Part, u64)],
 }
 
-/// All answers that say where a group has come to.
+/// Returns all responses that list the committed offsets of one group.
 pub(super) fn looked<'e>(evidence: &'e Evidence, of: &str) -> Vec<Looked<'e>> {
     let answers = evidence.history.ops.iter().filter_map(|op| match (&op.call, op.answer()) {
         (

@@ -1,9 +1,10 @@
 //! Conservation: each acknowledged message is accounted for at the end of the run.
 //!
-//! An operation with an unknown outcome may take effect at any later time. It excuses the messages
-//! that it may have removed. After such a send, only the lower bound of a queue's contents holds.
+//! An operation with an unknown outcome may take effect at any later time, so the messages that it
+//! may have removed are allowed to be missing. After a send with an unknown outcome, only the lower
+//! bound on a queue's contents holds.
 //!
-//! No message may be listed twice: clients never repeat a send, nodes repeat only writes that they
+//! No message may be listed twice: clients never retry a send, nodes retry only writes that they
 //! deduplicate, and the move to a dead-letter queue happens exactly once.
 
 mod model;
@@ -15,34 +16,34 @@ use super::queues::broken;
 use super::{Check, Evidence, Violation};
 use crate::history::{Answer, Call, LedgerCall, Limit, Ms, Op, Outcome, RecordName};
 
-/// The check.
+/// Checks that every acknowledged message is accounted for.
 pub const MESSAGES_CONSERVED: Check = Check {
     name: "messages_conserved",
-    promise: "every acknowledged message is waiting once, settled with its own receipt and gone, \
-              dead-lettered once, or dropped by a rule that also drops it when messages are sent \
-              one by one",
+    promise: "every acknowledged message is either still queued once, settled with its own receipt \
+              and removed, dead-lettered once, or dropped by a limit that would also drop it if \
+              messages were sent one at a time",
     run,
 };
 
-/// The account of one queue or topic.
+/// The expected and actual contents of one queue or topic.
 #[derive(Default)]
 struct Account<'e> {
     dead_letter: Option<&'e str>,
     limit: Option<Limit>,
-    /// The messages that must be waiting, while the leases are known.
+    /// Lower bound: the messages that must be queued. `None` once a lease is unknown.
     fewest: Option<Model>,
-    /// The messages that may be waiting, while all outcomes are known.
+    /// Upper bound: the messages that may be queued. `None` once an outcome is unknown.
     most: Option<Model>,
     acknowledged: Vec<(RecordName, &'e Op)>,
-    /// Certainly acknowledged by a consumer, with the operation.
+    /// Messages that a consumer definitely acknowledged, with the operation.
     settled: BTreeMap<RecordName, &'e Op>,
-    /// Possibly acknowledged by a consumer.
+    /// Messages that a consumer may have acknowledged.
     maybe_settled: BTreeSet<RecordName>,
-    /// Certainly rejected by a consumer.
+    /// Messages that a consumer definitely rejected.
     rejected: BTreeSet<RecordName>,
-    /// Possibly deleted.
+    /// Whether the queue may have been deleted.
     deleted: bool,
-    /// The contents at the end.
+    /// The contents at the end of the run.
     listed: BTreeSet<RecordName>,
 }
 
@@ -55,7 +56,7 @@ struct Ledger<'e> {
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     if evidence.end.whole_at.is_none() || !evidence.end.unfinished.is_empty() {
-        // Nothing was listed; the liveness check says why.
+        // The final listing did not run; the liveness check reports why.
         return Ok(());
     }
     let mut ledger = Ledger::default();
@@ -75,7 +76,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         for (message, op) in &account.settled {
             if account.listed.contains(message) || is_dead(message) {
                 let RecordName { client, number } = message;
-                let text = format!("c{client}#{number} was settled in {name}, and is still listed");
+                let text = format!("c{client}#{number} was settled in {name}, but is still listed");
                 return Err(broken(MESSAGES_CONSERVED.name, text, &[op.id]));
             }
         }
@@ -175,7 +176,8 @@ impl<'e> Account<'e> {
                 if refusal.kind == "THROTTLED" && self.most.is_some() =>
             {
                 let text = format!(
-                    "{queue} refused {} messages that it takes one by one: {}",
+                    "{queue} rejected a batch of {} messages that it would accept one at a time: \
+                     {}",
                     messages.len(),
                     refusal.text
                 );
@@ -206,14 +208,14 @@ impl<'e> Account<'e> {
                 return;
             }
         }
-        // A node that repeats a settlement at a new leader may be told that the lease has ended.
+        // A node that retries a settlement on a new leader may get a lease-expired result.
         if !reject && op.may_be_done() {
             self.maybe_settled.extend(messages);
         }
         self.forget_models();
     }
 
-    /// The reason why a message is not accounted for.
+    /// Returns the reason why a message is not accounted for, if any.
     fn problem(&self, message: RecordName, is_dead: bool) -> Option<String> {
         if self.settled.contains_key(&message) || self.maybe_settled.contains(&message) {
             return None;
@@ -221,18 +223,23 @@ impl<'e> Account<'e> {
         let is_waiting = self.listed.contains(&message);
         let is_rejected = self.rejected.contains(&message);
         if is_waiting && is_rejected {
-            return Some("was rejected and still waits".to_owned());
+            return Some("was rejected but is still queued".to_owned());
         }
         // After an unknown outcome, a message may move between the listings of the two queues.
         if is_waiting && is_dead && self.most.is_some() {
-            return Some("is both waiting and dead-lettered".to_owned());
+            return Some("is both queued and dead-lettered".to_owned());
         }
         if let Some(limit) = self.limit {
             if !is_waiting && self.fewest.as_ref().is_some_and(|model| model.keeps(message)) {
-                return Some(format!("was removed; sent one by one, it stays within {limit:?}"));
+                return Some(format!(
+                    "was removed, but {limit:?} would keep it if messages were sent one at a time"
+                ));
             }
             if is_waiting && self.most.as_ref().is_some_and(|model| !model.keeps(message)) {
-                return Some(format!("still waits; sent one by one, {limit:?} removes it"));
+                return Some(format!(
+                    "is still queued, but {limit:?} would remove it if messages were sent one at a \
+                     time"
+                ));
             }
         }
         let may_be_dropped = self.limit.is_some() && self.dead_letter.is_none();
@@ -240,9 +247,9 @@ impl<'e> Account<'e> {
             return None;
         }
         Some(match self.dead_letter {
-            Some(queue) if is_rejected => format!("was rejected and never reached {queue}"),
-            Some(queue) => format!("is neither there, nor settled, nor in {queue}"),
-            None => "is neither there nor settled".to_owned(),
+            Some(queue) if is_rejected => format!("was rejected but never reached {queue}"),
+            Some(queue) => format!("is neither queued, nor settled, nor in {queue}"),
+            None => "is neither queued nor settled".to_owned(),
         })
     }
 }

@@ -83,7 +83,7 @@ fn a_limit_removes_the_same_messages_as_one_by_one() {
     let sent = || Script::new(Some(Limit::Length(3)), None).send(0..3).send(3..5);
     sent().list(QUEUE, 2..5).passes();
     sent().list(QUEUE, 3..5).fails("was removed");
-    sent().list(QUEUE, 1..5).fails("still waits");
+    sent().list(QUEUE, 1..5).fails("is still queued");
     sent().settle(2..3, false).send(5..6).list(QUEUE, 3..6).passes();
     sent().send(5..9).unknown().list(QUEUE, 6..9).passes();
 }
@@ -94,7 +94,7 @@ fn a_byte_limit_allows_for_framing() {
     sent().list(QUEUE, 1..5).passes();
     sent().list(QUEUE, 2..5).passes();
     sent().list(QUEUE, 4..5).fails("was removed");
-    sent().list(QUEUE, 0..5).fails("still waits");
+    sent().list(QUEUE, 0..5).fails("is still queued");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_batch_is_not_refused_for_its_size() {
     let refused =
         |kind: &str| Script::new(Some(Limit::Bytes(4_000)), None).send(0..9).refused(kind);
     refused("UNAVAILABLE").passes();
-    refused("THROTTLED").fails("refused 9 messages");
+    refused("THROTTLED").fails("rejected a batch of 9 messages");
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn deleting_a_queue_drops_its_messages_but_not_its_dead_letters() {
     let delete = || LedgerCall::Delete { queue: QUEUE.into() };
     rejected().done(delete()).list(DEAD, 0..2).passes();
     rejected().unknown().done(delete()).list(DEAD, 0..0).passes();
-    rejected().done(delete()).list(DEAD, 0..1).fails("was rejected and never reached");
+    rejected().done(delete()).list(DEAD, 0..1).fails("was rejected but never reached");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn a_refused_send_keeps_both_bounds() {
     let refused = || sent().send(4..6).refused("UNAVAILABLE");
     refused().list(QUEUE, 1..4).passes();
     refused().list(QUEUE, 2..4).fails("was removed");
-    refused().list(QUEUE, 0..4).fails("still waits");
+    refused().list(QUEUE, 0..4).fails("is still queued");
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn an_unknown_send_excuses_only_the_room_that_it_needs() {
         sent().list(QUEUE, 1..4).passes();
         sent().list(QUEUE, 2..4).passes();
         sent().list(QUEUE, 3..4).fails("was removed");
-        // It may be stored after later sends.
+        // The message with the unknown outcome may be stored after later sends.
         sent().send(4..7).list(QUEUE, 5..7).passes();
         sent().send(4..7).list(QUEUE, 6..7).fails("was removed");
     }
@@ -184,7 +184,7 @@ fn no_message_is_listed_twice() {
         let twice = Answer::Messages(vec![name(1), name(2), name(1)]);
         sent().op(LedgerCall::List { name: queue.into() }, twice).fails("more than once");
     }
-    sent().list(QUEUE, 1..3).list(DEAD, 0..2).fails("both waiting and dead-lettered");
+    sent().list(QUEUE, 1..3).list(DEAD, 0..2).fails("both queued and dead-lettered");
     sent().send(3..4).unknown().list(QUEUE, 1..3).list(DEAD, 0..2).passes();
 }
 
@@ -194,7 +194,7 @@ fn a_certain_settlement_removes_its_message() {
     sent().settle(0..1, false).list(QUEUE, 0..2).fails("is still listed");
     sent().settle(0..1, false).list(QUEUE, 1..2).list(DEAD, 0..1).fails("is still listed");
     sent().unknown().settle(0..1, false).list(QUEUE, 0..2).fails("is still listed");
-    sent().settle(0..1, true).list(QUEUE, 0..2).fails("was rejected and still waits");
+    sent().settle(0..1, true).list(QUEUE, 0..2).fails("was rejected but is still queued");
     sent().settle(0..1, false).unknown().list(QUEUE, 0..2).passes();
     let call = LedgerCall::Settle { queue: QUEUE.into(), messages: names(0..2), reject: false };
     sent().op(call, Answer::Messages(names(0..1))).list(QUEUE, 1..2).passes();

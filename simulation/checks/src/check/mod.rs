@@ -1,7 +1,7 @@
-//! The promises, one file for each: what must be true of every run, whatever goes wrong in it.
+//! The guarantees that must hold in every run despite any faults, about one file per guarantee.
 //!
-//! A check is a pure function of the [`Evidence`]. It says the sentence that it holds us to, and
-//! finds the first place where the sentence isn't true.
+//! A check is a pure function of the [`Evidence`]. It states a guarantee and returns its first
+//! violation.
 
 mod acknowledged_not_lost;
 mod all;
@@ -63,176 +63,176 @@ pub use self::liveness_during_faults::{LIVENESS_DURING_FAULTS, ScenarioRecord};
 pub use self::one_cluster::{ONE_CLUSTER, Observation};
 use crate::history::{History, Ms, OpId, Part, Seen};
 
-/// What a partition had in the end, as a client reads it after everything is healed.
+/// The final contents of a partition, as read by a client after the cluster has recovered.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalLog {
-    /// The first offset that is there.
+    /// The log start offset.
     pub log_start: u64,
-    /// One after the last.
+    /// The offset after the last record.
     pub high_watermark: u64,
-    /// Everything between, in the order in which it was read.
+    /// The records from the log start to the high watermark, in the order in which they were read.
     pub records: Vec<Seen>,
 }
 
-/// Something that a replica did.
+/// An event inside a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Deed {
-    /// It began to lead.
+    /// The replica became leader.
     Leads {
-        /// In this term.
+        /// The term of its leadership.
         term: u64,
     },
-    /// It applied an entry.
+    /// The replica applied a log entry.
     Applied {
-        /// The entry.
+        /// The log index of the entry.
         index: u64,
-        /// The term in which it was proposed.
+        /// The term in which the entry was proposed.
         term: u64,
-        /// Digest of what the entry says, payloads included.
+        /// Digest of the entry's contents, including payloads.
         entry: u64,
-        /// Digest of the replies.
+        /// Digest of the state machine's replies.
         replies: u64,
     },
-    /// It took a snapshot over.
+    /// The replica installed a snapshot.
     Installed {
-        /// The entry that it applies next; the first is 0.
+        /// Index of the next entry to apply, counted from 0.
         next: u64,
     },
-    /// It read its state from the disk: its node has started.
+    /// The replica loaded its state from disk at node startup.
     Opened {
-        /// The entry that it applies next; the first is 0.
+        /// Index of the next entry to apply, counted from 0.
         next: u64,
     },
 }
 
-/// Something that a replica did, with its time and place.
+/// A replica event with its time and origin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
-    /// When.
+    /// Time of the event.
     pub at: Ms,
-    /// On which node.
+    /// The node that hosts the replica.
     pub node: u32,
-    /// Of which shard.
+    /// The replica's shard.
     pub shard: u32,
-    /// Which replica; its number is used for one life of one disk.
+    /// The replica id; a node with a new disk gets new ids.
     pub replica: u64,
-    /// What.
+    /// The event.
     pub deed: Deed,
 }
 
 /// One entry of a replica's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEntry {
-    /// Its place.
+    /// The log index.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The term in which the entry was proposed.
     pub term: u64,
-    /// Digest of what it says, payloads included.
+    /// Digest of the entry's contents, including payloads.
     pub digest: u64,
 }
 
-/// What a replica had on its disk at one moment.
+/// A replica's on-disk state at one point in time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// When.
+    /// Time of the inspection.
     pub at: Ms,
-    /// On which node.
+    /// The node that hosts the replica.
     pub node: u32,
-    /// Of which shard.
+    /// The replica's shard.
     pub shard: u32,
-    /// Which replica.
+    /// The replica id.
     pub replica: u64,
-    /// The last entry that it had applied.
+    /// Index of the last applied entry.
     pub applied: u64,
-    /// Digest of its whole state, payloads included: equal for equal states, wherever each node
-    /// keeps them.
+    /// Digest of the whole state, including payloads. Independent of where each node stores the
+    /// payloads.
     pub state: u64,
-    /// Its log, from the first entry that is there; entries that are applied are committed.
+    /// The log, from the first retained entry. Applied entries are committed.
     pub log: Vec<LogEntry>,
 }
 
-/// How a run ended.
+/// The results of a run's recovery phase.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct End {
-    /// When the last fault was over and everything was repaired.
+    /// Time at which the last fault ended and everything was repaired.
     pub calm_since: Ms,
-    /// When the cluster was whole: every shard led, every replica of it caught up. `None`: not
-    /// within the bound.
+    /// Time at which the cluster had recovered: every shard had a leader and every replica had
+    /// caught up. `None` if it did not recover within `heal_bound_ms`.
     pub whole_at: Option<Ms>,
-    /// Which bound.
+    /// Time limit for the cluster's recovery.
     pub heal_bound_ms: u64,
-    /// What wasn't whole, for people.
+    /// Human-readable reasons why the cluster had not recovered.
     pub not_whole: Vec<String>,
-    /// Clients that had not finished within `client_bound_ms` after that, with what they waited
-    /// for.
+    /// Clients that had not finished `client_bound_ms` after the recovery, each with the operation
+    /// that blocked it.
     pub unfinished: Vec<String>,
-    /// How long clients had.
+    /// Time limit for clients to finish after the recovery.
     pub client_bound_ms: u64,
-    /// Wrong behaviour of nodes with full disks.
+    /// Incorrect behavior of nodes with full disks.
     pub full_disks: Vec<Incident>,
 }
 
-/// A broken promise that was noticed during the run.
+/// A violation that was detected while the run was in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
-    /// When.
+    /// Time of the incident.
     pub at: Ms,
-    /// Of which node.
+    /// The affected node.
     pub node: u32,
-    /// What.
+    /// A description of the incident.
     pub text: String,
 }
 
-/// Everything that is known of a run.
+/// All data recorded about a run; the input of every check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// The true time at which the run began, milliseconds since 1970.
+    /// Start of the run by the simulation's reference clock, in ms since the Unix epoch.
     pub begun_ms: i64,
-    /// What clients saw.
+    /// The operations of all clients.
     pub history: History,
-    /// What clients read in the end, of the partitions of topics that still exist.
+    /// The final contents of every topic that still exists, by topic and partition.
     pub logs: BTreeMap<String, BTreeMap<u32, FinalLog>>,
-    /// What replicas did, in the order of time.
+    /// Replica events in chronological order.
     pub probes: Vec<Probe>,
-    /// Replicas at moments during the run (without their logs), and all of them in the end.
+    /// Replica states sampled during the run (without logs), and those of all replicas at the end.
     pub replicas: Vec<Replica>,
-    /// Observations about the identity of the cluster, in the order of time.
+    /// Observations about the identity of the cluster, in chronological order.
     pub observations: Vec<(Ms, Observation)>,
-    /// The scenario of a run of the profile `liveness`.
+    /// The scripted scenario, if the run used the `liveness` profile.
     pub scenario: Option<ScenarioRecord>,
-    /// How it ended.
+    /// The results of the recovery phase.
     pub end: End,
 }
 
 impl Evidence {
-    /// The final log of a partition.
+    /// Returns the final log of a partition.
     #[must_use]
     pub fn log(&self, part: &Part) -> Option<&FinalLog> {
         self.logs.get(&part.topic)?.get(&part.partition)
     }
 }
 
-/// A promise that was broken.
+/// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
     /// The name of the check.
     pub check: String,
-    /// What was found, with offsets, names and times.
+    /// A description of the violation, with offsets, names and times.
     pub text: String,
-    /// When it showed, if that is known.
+    /// Time at which the violation became visible, if known.
     pub at: Option<Ms>,
-    /// The operations concerned.
+    /// The operations involved.
     pub ops: Vec<OpId>,
-    /// The nodes concerned.
+    /// The nodes involved.
     pub nodes: Vec<u32>,
 }
 
-/// A check.
+/// A named guarantee and the function that verifies it.
 pub struct Check {
-    /// Its name, as in reports.
+    /// The name used in reports and on the command line.
     pub name: &'static str,
-    /// The sentence that it holds us to.
+    /// The guarantee, as one sentence.
     pub promise: &'static str,
-    /// Finds the first place where it isn't true.
+    /// Returns the first violation of the guarantee, if any.
     pub run: fn(&Evidence) -> Result<(), Violation>,
 }

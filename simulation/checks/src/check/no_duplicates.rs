@@ -1,4 +1,4 @@
-//! Records are sent again when nobody answers; they are stored once all the same.
+//! Idempotence: a record that is retried after a lost response is stored only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +6,10 @@ use super::views::{broken, logs, name, reads, record, sent};
 use super::{Check, Evidence, Violation};
 use crate::history::{Part, RecordName};
 
-/// The check.
+/// Checks that each record of an idempotent producer has only one offset.
 pub const NO_DUPLICATES: Check = Check {
     name: "no_duplicates",
-    promise: "a record of an idempotent producer is stored once, however often it is sent",
+    promise: "a record of an idempotent producer is stored once, however often it is retried",
     run,
 };
 
@@ -26,7 +26,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         }
         let (name, first_name) = (name(part), name(&first.0));
         let text = format!(
-            "{} is at offset {offset} of {name}, and at offset {} of {first_name}",
+            "{} is both at offset {offset} of {name} and at offset {} of {first_name}",
             record(found),
             first.1
         );

@@ -1,4 +1,4 @@
-//! Nothing is there that nobody has sent.
+//! Every record that is read was sent by a client.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,11 @@ use super::views::{Sent, broken, logs, name, reads, sent};
 use super::{Check, Evidence, Violation};
 use crate::history::{Part, RecordName, Seen};
 
-/// The check.
+/// Checks that every record that is read matches a produce request.
 pub const NO_PHANTOM: Check = Check {
     name: "no_phantom",
-    promise: "what is read was sent, to this partition, with these bytes, and was not refused",
+    promise: "every record that is read was sent to the same partition with the same bytes, and \
+              was not rejected",
     run,
 };
 
@@ -19,14 +20,16 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let look = |part: &Part, seen: &Seen, at, ops: &[_]| {
         let found = seen.record.and_then(|record| all.get(&record));
         let why = match found {
-            None => "nobody has sent it",
-            Some(sent) if sent.at != part => "it was sent to another partition",
-            Some(sent) if sent.checksum != seen.checksum => "it was sent with other bytes",
-            Some(sent) if sent.op.invoked > at => "it was sent later",
-            Some(sent) if !sent.op.may_be_done() => "it was refused",
+            None => "no client sent this record",
+            Some(sent) if sent.at != part => "the record was sent to another partition",
+            Some(sent) if sent.checksum != seen.checksum => {
+                "the record was sent with different bytes"
+            }
+            Some(sent) if sent.op.invoked > at => "the record was sent only after this read",
+            Some(sent) if !sent.op.may_be_done() => "the record was rejected",
             Some(_) => return Ok(()),
         };
-        let text = format!("{} has {seen:?}: {why}", name(part));
+        let text = format!("{} contains {seen:?}: {why}", name(part));
         Err(broken(NO_PHANTOM.name, text, at, ops))
     };
     for (part, log) in logs(evidence) {
@@ -55,8 +58,8 @@ mod tests {
         let mut other = sample.evidence.clone();
         let refusal = Refusal { kind: "THROTTLED".to_owned(), text: String::new() };
         other.history.ops[0].returned = Some((9, Outcome::Refused(refusal)));
-        assert!(run(&other).unwrap_err().text.contains("refused"));
+        assert!(run(&other).unwrap_err().text.contains("rejected"));
         sample.fetch(1, 2, &[8]);
-        assert!(run(&sample.evidence).unwrap_err().text.contains("nobody"));
+        assert!(run(&sample.evidence).unwrap_err().text.contains("no client sent"));
     }
 }

@@ -1,18 +1,19 @@
-//! What has a time comes, ends or goes when that has truly come, and not when some clock says so.
+//! Retention, leases and delays follow the true time, not one node's wrong clock.
 
 use super::queues::{broken, received};
 use super::{Check, Evidence, Violation};
 use crate::history::Call;
 
-/// The check.
+/// Checks that a wrong clock makes nothing expire early.
 pub const NOT_BEFORE_ITS_TIME: Check = Check {
     name: "not_before_its_time",
-    promise: "while most clocks are right, no record is removed before retention or a client says \
-              so, and the time by which leases end and delays are over isn't ahead",
+    promise: "while a majority of clocks is correct, no record is deleted except by retention or a \
+              client, and the clock that expires leases and delays is not ahead",
     run,
 };
 
-/// The time of a cluster may be ahead by so much: clocks that differ by less agree.
+/// Maximum time by which the cluster's clock may be ahead; clocks that differ by less count as
+/// agreeing.
 const AHEAD_MS_MAX: i64 = 1_000;
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
@@ -24,7 +25,10 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             let granted_ms = got.delivery.granted_ms;
             if granted_ms > now_ms.saturating_add(AHEAD_MS_MAX) {
                 let ahead = granted_ms - now_ms;
-                let text = format!("{id} of {queue} was leased {ahead} ms after it was received");
+                let text = format!(
+                    "{id} of {queue} was leased {ahead} ms after it was received: the shard's \
+                     clock is ahead"
+                );
                 return Err(broken(NOT_BEFORE_ITS_TIME.name, text, &[got.op.id]));
             }
         }
@@ -32,7 +36,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// By default, records are kept for much longer than any run.
+/// Checks that no log start advanced without a request. The default retention is much longer than
+/// any run.
 fn kept(evidence: &Evidence) -> Result<(), Violation> {
     for (topic, partitions) in &evidence.logs {
         let shortened = evidence.history.ops.iter().any(|op| {
@@ -42,8 +47,8 @@ fn kept(evidence: &Evidence) -> Result<(), Violation> {
         for (partition, log) in partitions.iter().filter(|_| !shortened) {
             if log.log_start > 0 {
                 let text = format!(
-                    "{topic}/{partition} begins at {}: nobody has asked for that, and its records \
-                     are kept for a week",
+                    "{topic}/{partition} starts at offset {}, although no client deleted records \
+                     and the retention is one week",
                     log.log_start
                 );
                 return Err(broken(NOT_BEFORE_ITS_TIME.name, text, &[]));
@@ -60,7 +65,7 @@ mod tests {
     use super::*;
 
     fn text(found: Result<(), Violation>) -> String {
-        found.expect_err("the promise is broken").text
+        found.expect_err("the check reports a violation").text
     }
 
     #[test]
@@ -69,7 +74,7 @@ mod tests {
         sample.log(0, 4, &[0, 1, 2, 3]);
         assert_eq!(run(&sample.evidence), Ok(()));
         sample.log(2, 4, &[2, 3]);
-        assert!(text(run(&sample.evidence)).contains("t/0 begins at 2"));
+        assert!(text(run(&sample.evidence)).contains("t/0 starts at offset 2"));
         sample.delete(2);
         assert_eq!(run(&sample.evidence), Ok(()));
     }
@@ -77,7 +82,7 @@ mod tests {
     fn nothing_is_leased_in_the_future() {
         let mut sample = Queues::new();
         sample.0.begun_ms = 1_000_000;
-        // It is received after 5 ms.
+        // The receive returns at 5 ms.
         sample.receive("jobs", &[(0, "1-0", 1, 1_000_005 + AHEAD_MS_MAX)]);
         assert_eq!(run(&sample.0), Ok(()));
         sample.receive("jobs", &[(1, "1-1", 1, 1_600_000)]);

@@ -1,13 +1,13 @@
-//! What was read once is there for good.
+//! Consumers read only committed records.
 
 use super::views::{broken, name, reads};
 use super::{Check, Evidence, Violation};
 
-/// The check.
+/// Checks reads against the high watermark and the final log.
 pub const NOTHING_UNCOMMITTED_READ: Check = Check {
     name: "nothing_uncommitted_read",
-    promise: "nothing is read at or above the high watermark, and nothing that is not there in the \
-              end, unless retention or a client has removed it",
+    promise: "no record is read at or above the high watermark, and every record that is read is \
+              in the final log unless retention or a client deleted it",
     run,
 };
 
@@ -17,7 +17,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             let offset = seen.offset;
             if offset >= read.high_watermark {
                 let text = format!(
-                    "offset {offset} of {} was read, the high watermark was {}",
+                    "offset {offset} of {} was read while the high watermark was {}",
                     name(read.at),
                     read.high_watermark
                 );
@@ -27,7 +27,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             let Some(log) = evidence.log(read.at) else { continue };
             if offset >= log.log_start && offset >= log.high_watermark {
                 let text = format!(
-                    "offset {offset} of {} was read; in the end the high watermark is {}",
+                    "offset {offset} of {} was read, but the final high watermark is {}",
                     name(read.at),
                     log.high_watermark
                 );
@@ -51,7 +51,7 @@ mod tests {
         sample.log(0, 2, &[0, 1]);
         assert_eq!(run(&sample.evidence), Ok(()));
         sample.log(0, 1, &[0]);
-        assert!(run(&sample.evidence).unwrap_err().text.contains("in the end"));
+        assert!(run(&sample.evidence).unwrap_err().text.contains("final high watermark"));
         sample.log(2, 2, &[]);
         assert_eq!(run(&sample.evidence), Ok(()));
         sample.fetch(0, 1, &[0, 1]);

@@ -1,23 +1,24 @@
-//! No offset is left out, and none is out of order.
+//! Offsets are consecutive: no gaps and no reordering.
 
 use super::views::{broken, logs, name, reads};
 use super::{Check, Evidence, Violation};
 use crate::history::Seen;
 
-/// The check.
+/// Checks the offsets in final logs and fetch responses for gaps.
 pub const OFFSETS_DENSE: Check = Check {
     name: "offsets_dense",
-    promise: "a partition has every offset from its log start to its high watermark once; a read \
-              begins where it was told to and leaves nothing out",
+    promise: "a partition has each offset from its log start to its high watermark exactly once; a \
+              read starts at the requested offset and has no gaps",
     run,
 };
 
-/// The offset after the last of these records, if they begin at `from` without a hole.
+/// Returns the offset after the last record, or an error unless the offsets are consecutive and
+/// start at `from`.
 fn end(from: u64, records: &[Seen]) -> Result<u64, String> {
     let mut expected = from;
     for seen in records {
         if seen.offset != expected {
-            return Err(format!("offset {} follows, {expected} was expected", seen.offset));
+            return Err(format!("found offset {}, expected {expected}", seen.offset));
         }
         expected += 1;
     }
@@ -29,7 +30,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         let found = end(log.log_start, &log.records);
         if found != Ok(log.high_watermark) {
             let text = format!(
-                "{} from {} to {} was read as {found:?}",
+                "{} should span offsets {} to {}, but the end of its records is {found:?}",
                 name(&part),
                 log.log_start,
                 log.high_watermark
@@ -41,7 +42,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         let found = end(read.from, read.records);
         if found != Ok(read.next) {
             let text = format!(
-                "a read of {} from {} says that {} is next; its records end as {found:?}",
+                "a read of {} from offset {} reported next offset {}, but the end of its records \
+                 is {found:?}",
                 name(read.at),
                 read.from,
                 read.next
@@ -68,6 +70,6 @@ mod tests {
         assert!(run(&sample.evidence).is_err());
         sample.log(5, 8, &[0, 1, 2]);
         sample.evidence.logs.get_mut("t").unwrap().get_mut(&0).unwrap().records[1].offset = 7;
-        assert!(run(&sample.evidence).unwrap_err().text.contains("offset 7 follows"));
+        assert!(run(&sample.evidence).unwrap_err().text.contains("found offset 7"));
     }
 }

@@ -1,31 +1,32 @@
-//! A queue with a single active consumer has one at a time.
+//! A queue with a single active consumer delivers to one consumer at a time.
 
 use super::queues::{broken, received, settlements};
 use super::{Check, Deed, Evidence, Violation};
 use crate::history::{Action, Answer, ClientId, Ms, OpId};
 use crate::names::SINGLE;
 
-/// The check.
+/// Checks that leases of different consumers do not overlap on such a queue.
 pub const ONE_ACTIVE_CONSUMER: Check = Check {
     name: "one_active_consumer",
-    promise: "while the leader stays the same, a queue with a single active consumer gives nothing \
-              to another one as long as one holds a message",
+    promise: "while the leader is unchanged, a queue with a single active consumer delivers \
+              nothing to another consumer as long as the active one has a leased message",
     run,
 };
 
-/// A leader may serve so long before it is known to lead.
+/// Maximum time that a leader may serve requests before its probe is recorded.
 const LEADS_LATE_MS: Ms = 2_000;
 
-/// A lease that a client knew of.
+/// A lease that a client received.
 struct Lease<'e> {
     client: ClientId,
     id: &'e str,
     op: OpId,
-    /// By the clocks of clients: from when until when it was held for sure.
+    /// Client times: the lease was definitely in effect from `returned` to `settled`, unless it
+    /// expired.
     invoked: Ms,
     returned: Ms,
     settled: Ms,
-    /// By the clock of the shard.
+    /// Start and expiry of the lease, by the shard's clock.
     granted_ms: i64,
     until_ms: i64,
 }
@@ -65,13 +66,14 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         for held in leases[..place].iter().filter(|held| held.client != next.client) {
             let holds = next.granted_ms < held.until_ms && next.returned < held.settled;
             let (from, to) = (held.invoked.min(next.invoked), next.returned + LEADS_LATE_MS);
-            // Which shard it is on is not known to clients.
+            // Clients do not know the queue's shard, so a leader change on any shard counts.
             let another_leads = evidence.probes.iter().any(|probe| {
                 matches!(probe.deed, Deed::Leads { .. }) && (from..=to).contains(&probe.at)
             });
             if holds && !another_leads {
                 let text = format!(
-                    "c{} had {} of {SINGLE} until {} by the shard's clock, and c{} got {} at {}",
+                    "c{} had leased {} of {SINGLE} until {} by the shard's clock, but c{} received \
+                     {} at {}",
                     held.client.0, held.id, held.until_ms, next.client.0, next.id, next.granted_ms
                 );
                 return Err(broken(ONE_ACTIVE_CONSUMER.name, text, &[held.op, next.op]));
@@ -97,16 +99,16 @@ mod tests {
     #[test]
     fn two_that_hold_messages_are_noticed() {
         let mut sample = two();
-        assert_eq!(run(&sample.0), Ok(()), "they are one");
+        assert_eq!(run(&sample.0), Ok(()), "both leases belong to one client");
         sample.0.history.ops[1].client = ClientId(2);
         let said = run(&sample.0).unwrap_err().text;
         assert_eq!(
             said,
-            "c1 had 1-0 of single until 100 by the shard's clock, and c2 got 1-1 at 50"
+            "c1 had leased 1-0 of single until 100 by the shard's clock, but c2 received 1-1 at 50"
         );
         let probe = Probe { at: 12, node: 1, shard: 1, replica: 1, deed: Deed::Leads { term: 2 } };
         sample.0.probes.push(probe);
-        assert_eq!(run(&sample.0), Ok(()), "another leader doesn't know");
+        assert_eq!(run(&sample.0), Ok(()), "a new leader does not know the active consumer");
     }
 
     #[test]

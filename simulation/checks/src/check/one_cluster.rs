@@ -1,15 +1,15 @@
-//! An empty disk neither founds a second cluster nor votes in the first one.
+//! A node with an empty disk neither bootstraps a second cluster nor votes in the existing one.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Check, Evidence, Violation};
 use crate::history::Ms;
 
-/// The check.
+/// Checks that all nodes report one cluster id and that empty nodes elect no leader.
 pub const ONE_CLUSTER: Check = Check {
     name: "one_cluster",
-    promise: "a node with an empty disk founds no second cluster and does not vote: no leader is \
-              elected while most disks are empty",
+    promise: "a node with an empty disk does not bootstrap a second cluster and does not vote: no \
+              leader is elected while a majority of disks is empty",
     run,
 };
 
@@ -18,16 +18,16 @@ pub const ONE_CLUSTER: Check = Check {
 pub enum Observation {
     /// A node reports the id of its cluster.
     Member {
-        /// The node.
+        /// The reporting node.
         node: u32,
-        /// The id.
+        /// The cluster id.
         cluster: String,
     },
-    /// A node leads a shard although most of the shard's voters have lost their disks.
+    /// A node leads a shard although a majority of the shard's voters have lost their disks.
     LeaderWithoutQuorum {
-        /// The node.
+        /// The leader.
         node: u32,
-        /// The shard.
+        /// The shard that the node leads.
         shard: u32,
     },
 }
@@ -39,12 +39,15 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             Observation::Member { node, cluster } => {
                 let (founder, id) = *first.get_or_insert((*node, cluster));
                 if id != cluster {
-                    let text = format!("n{node} serves cluster {cluster}; n{founder} was in {id}");
+                    let text =
+                        format!("n{node} reports cluster {cluster}, but n{founder} reported {id}");
                     return Err(violation(text, *at, *node));
                 }
             }
             Observation::LeaderWithoutQuorum { node, shard } => {
-                let text = format!("n{node} leads shard {shard} by the votes of empty disks");
+                let text = format!(
+                    "n{node} was elected leader of shard {shard} by nodes with empty disks"
+                );
                 return Err(violation(text, *at, *node));
             }
         }
@@ -73,7 +76,7 @@ mod tests {
     fn a_second_cluster_is_found() {
         assert_eq!(check(vec![member(1, "a"), member(2, "a")]), Ok(()));
         let found = check(vec![member(1, "a"), member(2, "a"), member(1, "b")]).unwrap_err();
-        assert_eq!(found.text, "n1 serves cluster b; n1 was in a");
+        assert_eq!(found.text, "n1 reports cluster b, but n1 reported a");
     }
 
     #[test]

@@ -1,13 +1,13 @@
-//! Elections: nobody leads beside another.
+//! Raft's election safety: at most one leader per term.
 
 use std::collections::BTreeMap;
 
 use super::{Check, Deed, Evidence, Probe, Violation};
 
-/// The check.
+/// Checks that no two replicas of a shard lead in the same term.
 pub const ONE_LEADER_PER_TERM: Check = Check {
     name: "one_leader_per_term",
-    promise: "in each term of a shard no more than one replica leads",
+    promise: "a shard has at most one leader in each term",
     run,
 };
 
@@ -20,8 +20,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             return Err(Violation {
                 check: ONE_LEADER_PER_TERM.name.to_owned(),
                 text: format!(
-                    "shard {}, term {term}: replica {} on node {} leads since {} ms, and replica \
-                     {} on node {} since {} ms",
+                    "shard {} has two leaders in term {term}: replica {} on node {} since {} ms, \
+                     and replica {} on node {} since {} ms",
                     probe.shard,
                     first.replica,
                     first.node,

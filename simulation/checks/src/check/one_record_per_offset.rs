@@ -1,4 +1,4 @@
-//! What an offset names never changes.
+//! The record at an offset never changes.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use super::views::{broken, logs, name, reads, record, sent};
 use super::{Check, Evidence, Violation};
 use crate::history::{Part, Seen};
 
-/// The check.
+/// Checks that all reads and acknowledgements agree on the record at each offset.
 pub const ONE_RECORD_PER_OFFSET: Check = Check {
     name: "one_record_per_offset",
-    promise: "an offset of a partition names one record for ever, whoever reads it, from whichever \
-              replica",
+    promise: "an offset of a partition always refers to the same record, for every client and on \
+              every replica",
     run,
 };
 
@@ -22,7 +22,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         if first == seen {
             return Ok(());
         }
-        let text = format!("offset {offset} of {} was {first:?}, and {seen:?}", name(part));
+        let text =
+            format!("offset {offset} of {} was read both as {first:?} and as {seen:?}", name(part));
         Err(broken(ONE_RECORD_PER_OFFSET.name, text, at, ops))
     };
     for (part, log) in logs(evidence) {
@@ -36,7 +37,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         let Some(seen) = known.get(&(sent.at.clone(), offset)) else { continue };
         if seen.record != Some(sent.record) {
             let text = format!(
-                "{} was acknowledged at offset {offset} of {}, where {seen:?} was read",
+                "{} was acknowledged at offset {offset} of {}, but {seen:?} was read at that \
+                 offset",
                 record(sent.record),
                 name(sent.at)
             );

@@ -1,15 +1,15 @@
-//! The order in which a producer sends is the order in which its records are stored.
+//! Records are stored in the order in which their producer sent them.
 
 use std::collections::BTreeMap;
 
 use super::views::{broken, floors, logs, name, record, sent};
 use super::{Check, Evidence, Violation};
 
-/// The check.
+/// Checks the order of records per producer session and across acknowledgements.
 pub const PRODUCER_ORDER: Check = Check {
     name: "producer_order",
-    promise: "records of an idempotent producer are in the order in which it sent them; what was \
-              acknowledged before something else was sent lies before it",
+    promise: "the records of an idempotent producer are stored in send order; a record that was \
+              acknowledged before another was sent has a lower offset",
     run,
 };
 
@@ -30,7 +30,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 && before.number >= found.number
             {
                 let text = format!(
-                    "{} is at offset {} of {}, after {} at {offset}",
+                    "{} is at offset {} of {}, after the later {} at offset {offset}",
                     record(found),
                     seen.offset,
                     name(&part),
@@ -52,7 +52,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             && earlier >= offset
         {
             let text = format!(
-                "{} was sent at {} ms and is at offset {offset} of {}, though offset {earlier} \
+                "{} was sent at {} ms and is at offset {offset} of {}, although offset {earlier} \
                  had been acknowledged before",
                 record(sent.record),
                 sent.op.invoked,

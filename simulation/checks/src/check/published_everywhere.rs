@@ -1,4 +1,4 @@
-//! A publish that was confirmed is in all of its queues.
+//! A confirmed publish reaches all of its target queues.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +8,17 @@ use super::{Check, Evidence, Violation};
 use crate::history::{Answer, Call, RecordName};
 use crate::names::{FAILED, FAILING};
 
-/// The check.
+/// Checks that confirmed messages are delivered in every target queue.
 pub const PUBLISHED_EVERYWHERE: Check = Check {
     name: "published_everywhere",
-    promise: "a message whose publication was confirmed is delivered in every queue that its \
-              exchange leads it to, by the bindings that are there at that time",
+    promise: "a message whose publish was confirmed is delivered in every queue that its exchange \
+              routes it to, according to the bindings at that time",
     run,
 };
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     if evidence.end.whole_at.is_none() {
-        // Nothing was drained; the liveness check says why.
+        // The queues were not drained; the liveness check reports why.
         return Ok(());
     }
     let mut seen: BTreeSet<(&str, RecordName)> = BTreeSet::new();
@@ -26,7 +26,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         seen.extend(deliveries.iter().filter_map(|got| Some((queue, got.delivery.message?))));
     }
     let is_in = |queue: &str, message: RecordName| {
-        // Whoever had it may not have got the answer, until it went away.
+        // The message may have been dead-lettered after deliveries whose responses were all lost.
         let moved = queue == FAILING && seen.contains(&(FAILED[0], message));
         moved || seen.contains(&(queue, message))
     };
@@ -45,13 +45,16 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 break;
             }
         }
-        let what = format!("{message:?}, published to {exchange} with the key {key}");
+        let what = format!("{message:?}, published to {exchange} with key {key}");
         if !is_said {
-            let text = format!("{what}, is in {queues} queues, it is said; it goes to {ways:?}");
+            let text = format!(
+                "{what}, was confirmed for {queues} queues, but its possible routes are {ways:?}"
+            );
             return Err(broken(PUBLISHED_EVERYWHERE.name, text, &[op.id]));
         }
         if let Some(queue) = missing {
-            let text = format!("{what}, was never delivered in {queue}; it goes to {ways:?}");
+            let text =
+                format!("{what}, was never delivered in {queue}; its possible routes are {ways:?}");
             return Err(broken(PUBLISHED_EVERYWHERE.name, text, &[op.id]));
         }
     }
@@ -75,15 +78,15 @@ mod tests {
         assert_eq!(run(&sample.0), Ok(()));
         sample.publish("by-topic", "a.b", 1, 1);
         let said = run(&sample.0).unwrap_err().text;
-        assert!(said.contains("is in 1 queues, it is said"), "{said}");
+        assert!(said.contains("was confirmed for 1 queues"), "{said}");
     }
 
     #[test]
     fn one_of_the_possible_ways_has_to_be_whole() {
         let mut sample = Sample::new();
         sample.publish("by-topic", "moving.3.b", 0, 2);
-        // It may have been bound or not, but there was no binding.
-        assert!(run(&sample.0).unwrap_err().text.contains("is in 2 queues, it is said"));
+        // The key matches a temporary binding, but that binding was never created.
+        assert!(run(&sample.0).unwrap_err().text.contains("was confirmed for 2 queues"));
         let (exchange, key) = ("by-topic".to_owned(), "moving.3.#".to_owned());
         let binding = Bound { exchange, key, queue: "routed-c".to_owned() };
         sample.op(Call::Bind { binding }, Answer::Done);

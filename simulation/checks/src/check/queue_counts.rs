@@ -1,4 +1,4 @@
-//! What queues say about themselves.
+//! Checks of the counters that queues report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,18 +10,18 @@ use crate::names::{
     SPILLING,
 };
 
-/// The check.
+/// Checks the reported length of queues that have a length limit.
 pub const LENGTH_RESPECTED: Check = Check {
     name: "length_respected",
-    promise: "a queue never has more messages than it may have",
+    promise: "a queue never has more messages than its length limit",
     run: length,
 };
 
-/// The check.
+/// Checks each queue's final counters against the clients' operations.
 pub const COUNTS_EXACT: Check = Check {
     name: "counts_exact",
-    promise: "a queue counts what was sent, delivered, acknowledged and moved, each once, through \
-              all failures",
+    promise: "a queue counts each sent, delivered, acknowledged and moved message exactly once, \
+              despite any faults",
     run: exact,
 };
 
@@ -42,42 +42,43 @@ fn length(evidence: &Evidence) -> Result<(), Violation> {
     for (op, queue, counts) in counted(evidence) {
         let messages = match queue {
             NARROW => counts.waiting + counts.leased,
-            // What consumers have can't be moved away for others.
+            // Leased messages cannot be dead-lettered on overflow, so they do not count.
             SPILLING => counts.waiting,
             _ => continue,
         };
         if messages > LENGTH_MAX {
-            let text = format!("{queue} may have {LENGTH_MAX} messages, and has {messages}");
+            let text = format!("{queue} has {messages} messages, but its limit is {LENGTH_MAX}");
             return Err(broken(LENGTH_RESPECTED.name, text, &[op.id]));
         }
     }
     Ok(())
 }
 
-/// What clients know of a queue.
+/// The activity on one queue, as observed by clients.
 #[derive(Default)]
 struct Known<'e> {
     sent: BTreeSet<&'e str>,
-    /// Messages whose publication was confirmed.
+    /// Messages whose publish was confirmed.
     published: BTreeSet<RecordName>,
-    /// Calls that may have stored a message.
+    /// Number of calls that may have stored a message.
     sends: u64,
-    /// Their messages, of those that were sent to the queue itself.
+    /// Messages that may have been stored by a direct send (not through an exchange).
     begun: BTreeSet<RecordName>,
-    /// What each message said last about how often it was delivered.
+    /// The highest delivery number seen, by message id.
     deliveries: BTreeMap<&'e str, u32>,
     acknowledged: BTreeSet<(&'e str, u32)>,
-    /// Calls that may have acknowledged one.
+    /// Number of calls that may have acknowledged a message.
     acknowledgements: u64,
-    /// How often those were delivered that have come elsewhere as dead letters. Of two copies
-    /// each says the same.
+    /// Delivery counts of the messages that were dead-lettered from this queue. All copies of a
+    /// dead letter report the same count.
     dead: BTreeMap<RecordName, u32>,
 }
 
 impl Known<'_> {
-    /// How many deliveries there were. A message that is acknowledged was not delivered again, so
-    /// the last delivery that anybody knows of is its last one; one that is moved says how many it
-    /// had. `None`: something else has become of some, and what is known is the least.
+    /// Returns a lower bound on the number of deliveries, and the exact number if it is known. An
+    /// acknowledged message is not redelivered, so its last observed delivery is its last one; a
+    /// dead letter reports its own count. The exact number is `None` if some messages are not
+    /// accounted for.
     fn delivered(&self, counts: &Counts) -> (u64, Option<u64>) {
         let known: u64 = self.deliveries.values().map(|number| u64::from(*number)).sum();
         if counts.moved == 0 {
@@ -101,8 +102,8 @@ fn known(evidence: &Evidence) -> BTreeMap<&str, Known<'_>> {
         let answer = op.answer().map(|(_, answer)| answer);
         if let Call::Send { queue, message, .. } = &op.call {
             let known = all.entry(queue).or_default();
-            // A node that lost the first leader's answer repeats a send at the next leader, which
-            // then finds the duplicate of this same call.
+            // A node that lost the first leader's response retries the send on the next leader,
+            // which then reports a duplicate of this same call.
             let is_duplicate = matches!(answer, Some(Answer::Sent { duplicate: true, .. }));
             let is_repeated = is_duplicate && known.begun.contains(message);
             if op.may_be_done() && !is_repeated {
@@ -161,7 +162,7 @@ fn exact(evidence: &Evidence) -> Result<(), Violation> {
         let Counts { waiting, leased, moving, sent, delivered, acknowledged, dropped, moved } =
             *counts;
         if waiting + leased + moving > 0 {
-            // It could not be emptied; the liveness check says why.
+            // The queue could not be drained; the liveness check reports why.
             continue;
         }
         let seen = known.get(queue).unwrap_or(&none);
@@ -183,12 +184,12 @@ fn exact(evidence: &Evidence) -> Result<(), Violation> {
             ("delivered", delivered, deliveries.0, deliveries.1.unwrap_or(u64::MAX)),
             ("acknowledged", acknowledged, acked.0, acked.1),
             ("dropped", dropped, 0, 0),
-            ("acknowledged, or moved elsewhere", acknowledged + moved, sent, sent),
+            ("acknowledged or moved", acknowledged + moved, sent, sent),
         ];
         for (what, count, least, most) in rows {
             if !(least..=most).contains(&count) {
                 let text = format!(
-                    "{queue} is empty and says that {count} messages were {what}; it must be \
+                    "{queue} is empty and reports that {count} messages were {what}, expected \
                      {least} to {most}: {counts:?}"
                 );
                 return Err(broken(COUNTS_EXACT.name, text, &[*op]));
@@ -225,7 +226,7 @@ mod tests {
         let leased = Counts { leased: 1, ..full };
         assert_eq!(length(&evidence(SPILLING, leased)), Ok(()));
         let said = length(&evidence(NARROW, leased)).unwrap_err().text;
-        assert_eq!(said, "narrow may have 6 messages, and has 7");
+        assert_eq!(said, "narrow has 7 messages, but its limit is 6");
     }
 
     #[test]
@@ -237,11 +238,15 @@ mod tests {
             known(&sample.0).get("jobs").map(|known| known.delivered(counts))
         };
         let acked = Counts { acknowledged: 2, ..Counts::default() };
-        assert_eq!(known(&sample, &acked), Some((4, Some(4))), "one of them nobody has seen");
+        assert_eq!(known(&sample, &acked), Some((4, Some(4))), "one delivery was not observed");
         let more = Counts { acknowledged: 3, ..Counts::default() };
-        assert_eq!(known(&sample, &more), Some((4, None)), "one was never seen");
+        assert_eq!(known(&sample, &more), Some((4, None)), "one message was never observed");
         let moved = Counts { acknowledged: 1, moved: 1, ..Counts::default() };
-        assert_eq!(known(&sample, &moved), Some((4, None)), "nobody knows which");
+        assert_eq!(
+            known(&sample, &moved),
+            Some((4, None)),
+            "the moved message is not identified yet"
+        );
         sample.settle("jobs", "1-1", 1, Action::Acknowledge, 0);
         sample.receive_dead(DEAD, (0, "2-0"), ("jobs", 5, 9_000));
         assert_eq!(known(&sample, &moved), Some((4, Some(6))));
@@ -289,7 +294,7 @@ mod tests {
         assert_eq!(count(&sample, 2), Ok(()));
         for delivered in [1, 3] {
             let said = count(&sample, delivered).unwrap_err().text;
-            assert!(said.contains("delivered; it must be 2 to 2"), "{said}");
+            assert!(said.contains("delivered, expected 2 to 2"), "{said}");
         }
     }
 
@@ -297,11 +302,11 @@ mod tests {
     fn a_message_that_was_sent_and_is_nowhere_is_noticed() {
         let counts = Counts { sent: 3, acknowledged: 3, ..Counts::default() };
         let said = exact(&evidence("jobs", counts)).unwrap_err().text;
-        assert!(said.contains("3 messages were sent; it must be 0 to 0"), "{said}");
+        assert!(said.contains("3 messages were sent, expected 0 to 0"), "{said}");
         let said = exact(&evidence(DEAD, counts)).unwrap_err().text;
-        assert!(said.contains("must be 0 to 0"), "{said}");
+        assert!(said.contains("expected 0 to 0"), "{said}");
         assert_eq!(exact(&evidence("jobs", Counts::default())), Ok(()));
         let busy = Counts { waiting: 1, ..counts };
-        assert_eq!(exact(&evidence("jobs", busy)), Ok(()), "it wasn't emptied");
+        assert_eq!(exact(&evidence("jobs", busy)), Ok(()), "the queue was not drained");
     }
 }

@@ -1,5 +1,5 @@
-//! What queues promise: each message to one consumer at a time, again until it is settled, and
-//! never afterwards.
+//! The basic queue guarantees: a message is leased to one consumer at a time, redelivered until it
+//! is settled, and never delivered afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,53 +10,53 @@ use crate::names::{
     LATER_MS, ORDERED, SPILLING,
 };
 
-/// The check.
+/// Checks that every acknowledged send is delivered.
 pub const MESSAGES_NOT_LOST: Check = Check {
     name: "messages_not_lost",
-    promise: "a message whose sending was acknowledged is delivered, in its queue or in the \
-              dead-letter queue, until it is settled",
+    promise: "a message whose send was acknowledged is delivered, in its queue or its dead-letter \
+              queue, until it is settled",
     run: not_lost,
 };
 
-/// The check.
+/// Checks that acknowledged messages are not redelivered.
 pub const SETTLED_STAYS_SETTLED: Check = Check {
     name: "settled_stays_settled",
     promise: "a message that was acknowledged under a valid lease is never delivered again",
     run: settled,
 };
 
-/// The check.
+/// Checks that a message's leases do not overlap and have distinct delivery numbers.
 pub const ONE_LEASE_AT_A_TIME: Check = Check {
     name: "one_lease_at_a_time",
     promise: "at most one consumer holds a valid lease on a message, and deliveries are counted",
     run: one_lease,
 };
 
-/// The check.
+/// Checks deduplication of sends and of moves to the dead-letter queue.
 pub const SENT_ONCE: Check = Check {
     name: "sent_once",
-    promise: "a message that is sent again under its deduplication id is stored once, and moved to \
-              the dead-letter queue once",
+    promise: "a message that is resent with the same deduplication id is stored once, and \
+              dead-lettered at most once",
     run: once,
 };
 
-/// The check.
+/// Checks the delivery order within FIFO groups.
 pub const GROUPS_IN_ORDER: Check = Check {
     name: "groups_in_order",
-    promise: "messages of a FIFO group are delivered in the order in which they were stored, the \
-              next one when the one before is settled",
+    promise: "messages of a FIFO group are delivered in the order in which they were stored, each \
+              only after the previous one is settled",
     run: in_order,
 };
 
-/// The check.
+/// Checks delays and the limit on delivery attempts.
 pub const NEVER_EARLY: Check = Check {
     name: "never_early",
-    promise: "a delayed message is not delivered before its time, and no message more often than \
-              its queue allows",
+    promise: "a scheduled message is not delivered before its delay has elapsed, and no message is \
+              delivered more often than its queue allows",
     run: early,
 };
 
-/// A message in its queue.
+/// Queue name and message id.
 pub(super) type Place<'e> = (&'e str, &'e str);
 
 pub(super) struct Got<'e> {
@@ -80,7 +80,7 @@ pub(super) fn received(evidence: &Evidence) -> BTreeMap<Place<'_>, Vec<Got<'_>>>
     all
 }
 
-/// What was asked for each delivery.
+/// Returns the settle operations for each message and delivery number.
 pub(super) fn settlements(evidence: &Evidence) -> BTreeMap<(Place<'_>, u32), Vec<(&Op, Action)>> {
     let mut all: BTreeMap<(Place<'_>, u32), Vec<(&Op, Action)>> = BTreeMap::new();
     for op in &evidence.history.ops {
@@ -102,7 +102,7 @@ pub(super) fn is_done(op: &Op) -> bool {
 
 fn not_lost(evidence: &Evidence) -> Result<(), Violation> {
     if evidence.end.whole_at.is_none() {
-        // Nothing was drained; the liveness check says why.
+        // The queues were not drained; the liveness check reports why.
         return Ok(());
     }
     let all = received(evidence);
@@ -118,7 +118,8 @@ fn not_lost(evidence: &Evidence) -> Result<(), Violation> {
             || (queue == AGAIN && seen.contains(&(AGAIN_DEAD, *message)))
             || (queue == BULKY && seen.contains(&(BULKY_DEAD, *message)));
         if !there {
-            let text = format!("{message:?} is {message_id} of {queue}, and was never delivered");
+            let text =
+                format!("{message:?} was stored as {message_id} in {queue}, but never delivered");
             return Err(broken(MESSAGES_NOT_LOST.name, text, &[op.id]));
         }
     }
@@ -135,7 +136,7 @@ fn settled(evidence: &Evidence) -> Result<(), Violation> {
         let again = again.filter(|got| got.delivery.number > number);
         if let Some(again) = again {
             let text = format!(
-                "{} of {} was acknowledged after delivery {number}, and delivered again: {:?}",
+                "{} of {} was acknowledged after delivery {number}, but delivered again: {:?}",
                 place.1, place.0, again.delivery
             );
             return Err(broken(SETTLED_STAYS_SETTLED.name, text, &[op.id, again.op.id]));
@@ -160,7 +161,7 @@ fn one_lease(evidence: &Evidence) -> Result<(), Violation> {
                 if asked.iter().any(is_returned) {
                     continue;
                 }
-                let text = format!("{place:?}: two deliveries are number {}", after.number);
+                let text = format!("{place:?}: two deliveries have number {}", after.number);
                 return Err(broken(ONE_LEASE_AT_A_TIME.name, text, &ops));
             }
             let given_back = asked.iter().any(|(op, action)| {
@@ -175,7 +176,7 @@ fn one_lease(evidence: &Evidence) -> Result<(), Violation> {
                 .fold(before.until_ms, i64::max);
             if !given_back && after.granted_ms < until_ms {
                 let text = format!(
-                    "{place:?}: delivery {} was leased until {until_ms}, and delivery {} began at \
+                    "{place:?}: delivery {} was leased until {until_ms}, but delivery {} began at \
                      {}",
                     before.number, after.number, after.granted_ms
                 );
@@ -186,10 +187,11 @@ fn one_lease(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The ids of a message in a queue, with when each was stored by the shard's clock, if it is known.
+/// The ids under which one message was stored in a queue, each with its store time by the shard's
+/// clock, if known.
 type Ids<'e> = BTreeMap<&'e str, (Option<i64>, OpId)>;
 
-/// How long ids are remembered, by the shard's clock.
+/// The deduplication window, by the shard's clock.
 const WINDOW_MS: i64 = 300_000;
 
 fn once(evidence: &Evidence) -> Result<(), Violation> {
@@ -211,13 +213,13 @@ fn once(evidence: &Evidence) -> Result<(), Violation> {
             _ => {}
         }
     }
-    // What is redriven has a new id each time: that has a check of its own.
+    // A redriven message gets a new id each time; `redriven_once` checks those queues.
     ids.retain(|(queue, _), _| *queue != AGAIN && *queue != AGAIN_DEAD);
     for ((queue, message), known) in &ids {
         let mut stored: Vec<(i64, &str, OpId)> =
             known.iter().map(|(id, (at, op))| (at.unwrap_or(0), *id, *op)).collect();
         stored.sort_unstable();
-        // What was stored twice, because its window was over, is moved twice.
+        // A message stored twice because its deduplication window expired is dead-lettered twice.
         let twice = |from: &str| ids.get(&(from, *message)).is_some_and(|known| known.len() > 1);
         for pair in stored.windows(2) {
             let [(first_ms, first, first_op), (second_ms, second, second_op)] = pair else {
@@ -227,8 +229,8 @@ fn once(evidence: &Evidence) -> Result<(), Violation> {
             let moved_twice = *queue == DEAD && (twice(FRAGILE) || twice(SPILLING));
             if !over && !moved_twice {
                 let text = format!(
-                    "{message:?} is {first} of {queue}, stored at {first_ms}, and {second}, stored \
-                     at {second_ms}"
+                    "{message:?} was stored twice: as {first} in {queue} at {first_ms}, and as \
+                     {second} at {second_ms}"
                 );
                 return Err(broken(SENT_ONCE.name, text, &[*first_op, *second_op]));
             }
@@ -237,7 +239,7 @@ fn once(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Where a message is in its queue: ids are given out in order.
+/// Extracts the offset from a message id; offsets increase in store order.
 fn offset(message_id: &str) -> u64 {
     let last = message_id.rsplit('-').next().unwrap_or_default();
     u64::from_str_radix(last, 16).unwrap_or(0)
@@ -252,7 +254,7 @@ fn in_order(evidence: &Evidence) -> Result<(), Violation> {
             groups.insert(*message, *group);
         }
     }
-    // Per group, by offset: when a message was delivered first and last, and in which answers.
+    // The deliveries of each message, by FIFO group and offset.
     let mut delivered: BTreeMap<u64, BTreeMap<u64, Vec<Got<'_>>>> = BTreeMap::new();
     for ((queue, id), deliveries) in received(evidence) {
         let message = deliveries.first().and_then(|got| got.delivery.message);
@@ -273,13 +275,14 @@ fn in_order(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// A delivery comes after the last one of an earlier message of its group, or together with one:
-/// those of one answer may be settled in any order, but each comes again only in its turn.
+/// Checks that a delivery follows the last delivery of an earlier message in its group, or is in
+/// the same batch as one of them. Messages of one response may be settled in any order, but
+/// redeliveries must be in order.
 fn after(before: &[Got<'_>], got: &Got<'_>) -> Result<(), Violation> {
     let is_with = |one: &Got<'_>| {
         one.op.id == got.op.id || one.delivery.granted_ms == got.delivery.granted_ms
     };
-    let last = before.last().expect("it was delivered");
+    let last = before.last().expect("only delivered messages are listed");
     if before.iter().any(is_with) || last.delivery.granted_ms < got.delivery.granted_ms {
         return Ok(());
     }
@@ -303,7 +306,7 @@ fn early(evidence: &Evidence) -> Result<(), Violation> {
             let own = delivery.message.and_then(|message| delays.get(&(queue, message)));
             let delay_ms = if queue == LATER { LATER_MS } else { own.map_or(0, |ms| (*ms).into()) };
             if delivery.granted_ms < delivery.sent_ms + delay_ms {
-                let text = format!("{id} of {queue} came early: {delivery:?}");
+                let text = format!("{id} of {queue} was delivered early: {delivery:?}");
                 return Err(broken(NEVER_EARLY.name, text, &[got.op.id]));
             }
             let attempts_max = match queue {

@@ -55,7 +55,8 @@ impl Sample {
         self.op(call, Answer::Received(deliveries.collect()));
     }
 
-    /// A dead letter: its id, from where it comes, and when and after how many deliveries.
+    /// Adds the delivery of a dead letter with the given id, source queue, delivery count and
+    /// dead-letter time.
     pub(in super::super) fn receive_dead(
         &mut self,
         queue: &str,
@@ -63,7 +64,7 @@ impl Sample {
         (from, deliveries, failed_ms): (&str, u32, i64),
     ) {
         self.receive(queue, &[(message, id, 1, failed_ms)]);
-        let last = self.0.history.ops.last_mut().expect("it was just added");
+        let last = self.0.history.ops.last_mut().expect("an operation was just added");
         if let Some((_, Outcome::Ok(Answer::Received(received)))) = &mut last.returned {
             let from = from.to_owned();
             received[0].dead = Some(DeadLetter { from, deliveries, failed_ms });
@@ -97,9 +98,9 @@ fn a_message_that_never_comes_is_lost() {
     let mut sample = Sample::new();
     sample.send("jobs", 0, "1-0", None);
     sample.send(FRAGILE, 1, "2-0", None);
-    assert!(text(not_lost(&sample.0)).contains("1-0 of jobs"));
+    assert!(text(not_lost(&sample.0)).contains("1-0 in jobs"));
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
-    assert!(text(not_lost(&sample.0)).contains("2-0 of fragile"));
+    assert!(text(not_lost(&sample.0)).contains("2-0 in fragile"));
     sample.receive(DEAD, &[(1, "3-0", 1, 0)]);
     assert_eq!(not_lost(&sample.0), Ok(()));
 }
@@ -125,12 +126,12 @@ fn leases_do_not_overlap() {
     sample.settle("jobs", "1-0", 1, Action::Fail, 0);
     assert_eq!(one_lease(&sample.0), Ok(()));
     sample.receive("jobs", &[(0, "1-0", 2, 300)]);
-    assert!(text(one_lease(&sample.0)).contains("two deliveries are number 2"));
-    // Nobody knows of a delivery, and the one after it is too early as well.
+    assert!(text(one_lease(&sample.0)).contains("two deliveries have number 2"));
+    // Delivery 2 was never observed, and delivery 3 still starts before the first lease expires.
     let mut sample = Sample::new();
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
     sample.receive("jobs", &[(0, "1-0", 3, 99)]);
-    assert!(text(one_lease(&sample.0)).contains("until 100, and delivery 3 began at 99"));
+    assert!(text(one_lease(&sample.0)).contains("until 100, but delivery 3 began at 99"));
 }
 
 #[test]
@@ -139,7 +140,7 @@ fn only_a_returned_delivery_is_not_counted() {
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
     sample.settle("jobs", "1-0", 1, Action::Fail, 0);
     sample.receive("jobs", &[(0, "1-0", 1, 50)]);
-    assert!(text(one_lease(&sample.0)).contains("two deliveries are number 1"));
+    assert!(text(one_lease(&sample.0)).contains("two deliveries have number 1"));
     sample.settle("jobs", "1-0", 1, Action::Return, 0);
     assert_eq!(one_lease(&sample.0), Ok(()));
 }
@@ -152,7 +153,7 @@ fn a_message_has_one_id() {
     sample.receive(DEAD, &[(0, "3-0", 1, 0)]);
     assert_eq!(once(&sample.0), Ok(()));
     sample.receive(DEAD, &[(0, "3-1", 1, 0)]);
-    assert!(text(once(&sample.0)).contains("is 3-0 of dead"));
+    assert!(text(once(&sample.0)).contains("as 3-0 in dead"));
 }
 
 #[test]
@@ -162,7 +163,7 @@ fn groups_are_in_order() {
         sample.send(ORDERED, number, &format!("5-{number}"), Some(7));
     }
     sample.receive(ORDERED, &[(0, "5-0", 1, 0), (1, "5-1", 1, 0)]);
-    // They came together: the first may come again after the second.
+    // Both were delivered in one batch, so the first may be redelivered after the second.
     sample.receive(ORDERED, &[(0, "5-0", 2, 200)]);
     assert_eq!(in_order(&sample.0), Ok(()));
     sample.receive(ORDERED, &[(2, "5-2", 1, 150)]);
@@ -198,8 +199,8 @@ fn nothing_is_early_or_too_often() {
     sample.receive(JOBS, &[(0, "1-0", 1, 50)]);
     assert_eq!(early(&sample.0), Ok(()));
     sample.receive(JOBS, &[(0, "1-0", 2, 49)]);
-    assert!(text(early(&sample.0)).contains("came early"));
+    assert!(text(early(&sample.0)).contains("delivered early"));
     let mut sample = Sample::new();
     sample.receive(LATER, &[(0, "4-0", 1, LATER_MS - 1)]);
-    assert!(text(early(&sample.0)).contains("came early"));
+    assert!(text(early(&sample.0)).contains("delivered early"));
 }

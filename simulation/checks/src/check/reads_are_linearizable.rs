@@ -1,13 +1,13 @@
-//! Whoever reads after something was acknowledged finds it, whoever he asks.
+//! A read sees every write that was acknowledged before it started, on any node.
 
 use super::views::{Bound, bounds, broken, floors, name, sent};
 use super::{Check, Evidence, Violation};
 
-/// The check.
+/// Checks the high watermark and log start of each read against earlier operations.
 pub const READS_ARE_LINEARIZABLE: Check = Check {
     name: "reads_are_linearizable",
-    promise: "a read that begins after a write was acknowledged, or after another read has ended, \
-              sees at least as much",
+    promise: "a read that starts after a write was acknowledged, or after another read completed, \
+              sees a state that is at least as recent",
     run,
 };
 
@@ -25,8 +25,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let all = || bounds(evidence);
     let wrong = |bound: Bound<'_>, what: &str, value: u64, known: u64, op| {
         let text = format!(
-            "a read of {} that began at {} ms saw the {what} {value}; {known} was known since an \
-             operation that had ended before",
+            "a read of {} that started at {} ms saw {what} {value}, but an earlier operation had \
+             already shown {known}",
             name(bound.at),
             bound.op.invoked
         );
@@ -65,6 +65,11 @@ mod tests {
         sample.produce(2, 2);
         sample.other_client();
         sample.latest(2);
-        assert!(run(&sample.evidence).unwrap_err().text.contains("watermark 2; 3 was known"));
+        assert!(
+            run(&sample.evidence)
+                .unwrap_err()
+                .text
+                .contains("watermark 2, but an earlier operation had already shown 3")
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Messages that die and come back, as often as it may be, are one message all the time.
+//! A message is neither lost nor duplicated, however often it is dead-lettered and redriven.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,20 +7,20 @@ use super::{Check, Evidence, Violation};
 use crate::history::{Action, OpId, RecordName};
 use crate::names::{AGAIN, AGAIN_DEAD};
 
-/// The check.
+/// Checks that a redriven message is acknowledged under exactly one id.
 pub const REDRIVEN_ONCE: Check = Check {
     name: "redriven_once",
-    promise: "a message that is dead-lettered and redriven is acknowledged in one place in the \
-              end: \
-              it is neither lost nor doubled on the way",
+    promise: "a message that is dead-lettered and redriven is eventually acknowledged in exactly \
+              one queue: it is neither lost nor duplicated",
     run,
 };
 
 #[derive(Default)]
 struct Ends<'e> {
-    /// Its ids, with where one was delivered.
+    /// The message's queue and id pairs, each with an operation that delivered it.
     ids: BTreeMap<(&'e str, &'e str), OpId>,
-    /// Those under which it was acknowledged, and those under which it may have been.
+    /// The ids under which the message was definitely acknowledged; `maybe` adds the uncertain
+    /// ones.
     acknowledged: BTreeMap<(&'e str, &'e str), OpId>,
     maybe: BTreeSet<(&'e str, &'e str)>,
 }
@@ -54,12 +54,15 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     for (message, ends) in messages {
         let ops: Vec<OpId> = ends.acknowledged.values().copied().collect();
         if ops.len() > 1 {
-            let text = format!("{message:?} was acknowledged as {:?}", ends.acknowledged.keys());
+            let text = format!(
+                "{message:?} was acknowledged more than once, as {:?}",
+                ends.acknowledged.keys()
+            );
             return Err(broken(REDRIVEN_ONCE.name, text, &ops));
         }
         if ends.maybe.is_empty() {
             let text = format!(
-                "{message:?} was delivered as {:?}, was never acknowledged, and is gone",
+                "{message:?} was delivered as {:?} and disappeared without being acknowledged",
                 ends.ids.keys()
             );
             let ops: Vec<OpId> = ends.ids.values().copied().collect();
@@ -79,12 +82,14 @@ mod tests {
         let mut sample = Sample::new();
         sample.receive(AGAIN, &[(0, "1-0", 1, 0)]);
         sample.settle(AGAIN, "1-0", 1, Action::Reject, 0);
-        assert!(run(&sample.0).unwrap_err().text.contains("and is gone"));
+        assert!(
+            run(&sample.0).unwrap_err().text.contains("disappeared without being acknowledged")
+        );
         sample.receive(AGAIN, &[(0, "1-5", 1, 200)]);
         sample.settle(AGAIN, "1-5", 1, Action::Acknowledge, 0);
         assert_eq!(run(&sample.0), Ok(()));
         sample.receive(AGAIN_DEAD, &[(0, "2-0", 1, 300)]);
         sample.settle(AGAIN_DEAD, "2-0", 1, Action::Acknowledge, 0);
-        assert!(run(&sample.0).unwrap_err().text.contains("was acknowledged as"));
+        assert!(run(&sample.0).unwrap_err().text.contains("was acknowledged more than once"));
     }
 }

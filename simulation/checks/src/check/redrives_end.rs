@@ -1,26 +1,25 @@
-//! Redrives come to their end.
+//! Redrives complete successfully.
 
 use super::queues::broken;
 use super::{Check, Evidence, Violation};
 use crate::history::{Answer, Call};
 
-/// The check.
+/// Checks that no redrive fails or strands messages.
 pub const REDRIVES_END: Check = Check {
     name: "redrives_end",
-    promise: "a redrive whose queues are there ends by itself, does not fail, and leaves no \
-              message \
-              behind because nobody knows where it came from",
+    promise: "a redrive whose queues exist completes without failing, and leaves no message behind \
+              for lack of a known source queue",
     run,
 };
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     for op in &evidence.history.ops {
         let Call::ListRedrives { queue } = &op.call else { continue };
-        // That they end is what clients wait for: if they don't, the liveness check says so.
+        // Clients wait for redrives to complete, so the liveness check reports one that does not.
         let Some((_, Answer::Redrives { failed, stranded, .. })) = op.answer() else { continue };
         if failed + stranded > 0 {
             let text =
-                format!("of {queue}, {failed} redrives failed, {stranded} messages were stranded");
+                format!("{queue}: {failed} redrives failed, {stranded} messages were stranded");
             return Err(broken(REDRIVES_END.name, text, &[op.id]));
         }
     }

@@ -1,4 +1,4 @@
-//! Nothing is in a queue that it isn't routed to.
+//! A message reaches only the queues that it is routed to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,23 +9,23 @@ use crate::history::{Call, OpId, RecordName};
 use crate::names::{FAILED, FAILING, ROUTED, SPARED};
 use crate::routes::route;
 
-/// The check.
+/// Checks every delivery in a bound queue against the possible routes.
 pub const ROUTED_AS_BOUND: Check = Check {
     name: "routed_as_bound",
-    promise: "nothing is delivered in a queue that its exchange does not lead it to, by the \
-              bindings that are there at that time; where one of several is chosen, it is always \
-              the same",
+    promise: "a message is delivered only in queues that its exchange routes it to, according to \
+              the bindings at that time; a consistent-hash exchange always chooses the same queue \
+              for a key",
     run,
 };
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let routes = Routes::of(evidence);
     let mut published: BTreeMap<RecordName, (BTreeSet<&str>, OpId)> = BTreeMap::new();
-    // By exchange and key: where one of several queues is chosen.
+    // Exchange and routing key of the messages for which one of several queues is chosen.
     let mut chosen: BTreeMap<RecordName, (&str, &str)> = BTreeMap::new();
     for op in &evidence.history.ops {
         if let Call::Publish { exchange, key, message, .. } = &op.call {
-            // It may have been tried several times, and bindings have changed meanwhile.
+            // The publish may have been retried, with different bindings at each attempt.
             let (led_to, _) = published.entry(*message).or_insert((BTreeSet::new(), op.id));
             led_to.extend(routes.outcomes(op).into_iter().flatten());
             if !route(exchange, key).one.is_empty() {
@@ -52,12 +52,14 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                     if *home == queue {
                         continue;
                     }
-                    let text = format!("{key:?} leads to {queue}, and has led to {home}");
+                    let text = format!("{key:?} was routed to {queue}, but earlier to {home}");
                     return Err(broken(ROUTED_AS_BOUND.name, text, &[*first, got.op.id]));
                 }
                 None => (BTreeSet::new(), None),
             };
-            let text = format!("{id} of {queue} is {message:?}, which goes to {led_to:?}");
+            let text = format!(
+                "{id} of {queue} is {message:?}, which should only be routed to {led_to:?}"
+            );
             let ops: Vec<OpId> = op.into_iter().chain([got.op.id]).collect();
             return Err(broken(ROUTED_AS_BOUND.name, text, &ops));
         }
@@ -98,7 +100,7 @@ mod tests {
         assert_eq!(run(&sample.0), Ok(()));
         sample.receive("routed-b", &[(1, "2-1", 1, 0)]);
         let said = run(&sample.0).unwrap_err().text;
-        assert!(said.ends_with("leads to routed-b, and has led to routed-a"), "{said}");
+        assert!(said.ends_with("was routed to routed-b, but earlier to routed-a"), "{said}");
     }
 
     #[test]
@@ -114,9 +116,9 @@ mod tests {
             sample.0.probes.push(Probe { at, node: 1, shard: 0, replica: 1, deed });
         }
         sample.receive("routed-b", &[(0, "2-0", 1, 0)]);
-        assert_eq!(run(&sample.0), Ok(()), "any node may have been asked");
+        assert_eq!(run(&sample.0), Ok(()), "any node may have handled the publish");
         let Call::Publish { through, .. } = &mut sample.0.history.ops[2].call else {
-            unreachable!("it was published third");
+            unreachable!("the third operation is the publish");
         };
         *through = Some(1);
         let said = run(&sample.0).unwrap_err().text;

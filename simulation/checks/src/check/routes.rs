@@ -1,7 +1,7 @@
-//! Where a publication may have gone, by the bindings that there may have been when it was routed.
+//! The possible routes of a publish, given the bindings that may have existed when it was routed.
 //!
-//! A binding counts on every node once it is acknowledged. Its removal counts on every node that
-//! has applied it, which is known from their probes.
+//! A binding is in effect on every node once it is acknowledged. Its deletion is in effect on each
+//! node that has applied it, which the node's probes show.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +9,22 @@ use super::{Deed, Evidence};
 use crate::history::{Bound, Call, Ms, Op, Outcome};
 use crate::routes::{Moving, Route, route};
 
-/// The shard of the catalog.
+/// The catalog's shard id.
 const CATALOG: u32 = 0;
 
-/// Queues that a message went to together.
+/// The target queues of one possible route.
 pub(super) type Queues = Vec<&'static str>;
 
-/// See the module.
+/// The binding changes of a run, and each node's progress in applying the catalog's log.
 pub(super) struct Routes<'e> {
     changes: BTreeMap<&'e Bound, Changes<'e>>,
-    /// What each node had applied of the catalog, in the order of time: one more than the index.
+    /// Per node, in chronological order: time, and index of the next catalog entry to apply.
     applied: BTreeMap<u32, Vec<(Ms, u64)>>,
-    /// What any of them had.
+    /// The maximum of `applied` over all nodes, in chronological order.
     newest: Vec<(Ms, u64)>,
 }
 
-/// What was done to a binding: each once, if at all.
+/// The creation and deletion of one binding; each happens at most once.
 #[derive(Default)]
 struct Changes<'e> {
     bind: Option<&'e Op>,
@@ -60,7 +60,7 @@ impl<'e> Routes<'e> {
         Self { changes, applied, newest }
     }
 
-    /// The possible ways of a publication: it went one of them, if it was stored.
+    /// Returns the possible routes of a publish. A stored message took exactly one of them.
     pub(super) fn outcomes(&self, op: &Op) -> Vec<Queues> {
         let Call::Publish { exchange, key, through, .. } = &op.call else { return Vec::new() };
         let Route { all, one, moving } = route(exchange, key);
@@ -80,14 +80,15 @@ impl<'e> Routes<'e> {
         }
     }
 
-    /// Whether a binding may have been there, and may not have been, when a message was routed.
+    /// Returns whether a binding may have existed, and whether it may have been absent, when a
+    /// message was routed.
     fn may_be(&self, binding: &Bound, op: &Op, through: Option<u32>) -> (bool, bool) {
         let none = Changes::default();
         let Changes { bind, unbind } = self.changes.get(binding).unwrap_or(&none);
         let began = |change: &Option<&Op>| match (change, &op.returned) {
             (None, _) => false,
             (Some(change), _) if !change.may_be_done() => false,
-            // What isn't answered may be routed at any time.
+            // A publish without a response may be routed at any later time.
             (Some(change), Some((returned, Outcome::Ok(_)))) => change.invoked <= *returned,
             (Some(_), _) => true,
         };
@@ -101,7 +102,8 @@ impl<'e> Routes<'e> {
         (may_be_bound, may_be_unbound)
     }
 
-    /// Whether a node had applied, before one time, all that any had at another.
+    /// Whether `node` had applied, before time `before`, every catalog entry that any node had
+    /// applied at time `at`.
     fn knows(&self, node: Option<u32>, before: Ms, at: Ms) -> bool {
         let newest = self.newest.iter().rev().find(|(when, _)| *when <= at);
         let applied = node.and_then(|node| self.applied.get(&node));
@@ -120,7 +122,7 @@ mod tests {
     use super::*;
     use crate::history::Answer;
 
-    /// A node has applied an entry at a time.
+    /// Records that a node applied a catalog entry at the given time.
     fn apply(evidence: &mut Evidence, node: u32, at: Ms, index: u64) {
         let deed = Deed::Applied { index, term: 1, entry: 0, replies: 0 };
         evidence.probes.push(Probe { at, node, shard: CATALOG, replica: 1, deed });
@@ -131,8 +133,8 @@ mod tests {
         Bound { exchange, key, queue: "routed-b".to_owned() }
     }
 
-    /// A binding was made from 0 to 5, and taken back from 20 to 25; node 1 applied it at 2 and at
-    /// 22. Publications are at 10, 30, 40 and so on.
+    /// Builds a history with a bind from 0 to 5 ms and an unbind from 20 to 25 ms, which node 1
+    /// applies at 2 and 22 ms. Publishes start at 10 and 30 ms.
     fn sample() -> Sample {
         let mut sample = Sample::new();
         sample.op(Call::Bind { binding: bound() }, Answer::Done);
@@ -148,7 +150,7 @@ mod tests {
         sample.publish("by-key", "moving-3", 0, 1);
         let Some(Op { call: Call::Publish { through, .. }, .. }) = sample.0.history.ops.last_mut()
         else {
-            unreachable!("it was just added");
+            unreachable!("a publish was just added");
         };
         *through = Some(1);
     }
@@ -164,7 +166,7 @@ mod tests {
         assert_eq!(ways(&sample, 3), [["spared"]]);
         let before = Op { invoked: 0, ..sample.0.history.ops[1].clone() };
         let either = Routes::of(&sample.0).outcomes(&before);
-        assert_eq!(either, [["routed-b"], ["spared"]], "both were under way");
+        assert_eq!(either, [["routed-b"], ["spared"]], "the bind and the publish were concurrent");
     }
 
     #[test]

@@ -1,14 +1,14 @@
-//! What replicas applied: the same entries, in order, with the same results.
+//! State machine safety: replicas apply the same entries in the same order, with the same results.
 
 use std::collections::BTreeMap;
 
 use super::{Check, Deed, Evidence, Probe, Violation};
 
-/// The check.
+/// Compares the entries that each shard's replicas applied.
 pub const SAME_ENTRIES_APPLIED: Check = Check {
     name: "same_entries_applied",
-    promise: "every replica of a shard applies the same entry at an index, with the same replies, \
-              however often, and leaves out none",
+    promise: "every replica of a shard applies the same entry at each index, with the same replies \
+              even when it reapplies the entry, and skips none",
     run,
 };
 
@@ -43,8 +43,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 fn out_of_order(probe: &Probe, next: u64, index: u64) -> Violation {
     let Probe { at, node, shard, replica, .. } = probe;
     let text = format!(
-        "shard {shard}: replica {replica} on node {node} was to apply entry {next} and applied \
-         entry {index} at {at} ms"
+        "shard {shard}: replica {replica} on node {node} should have applied entry {next}, but \
+         applied entry {index} at {at} ms"
     );
     violation(text, *at, vec![*node])
 }
@@ -58,7 +58,7 @@ fn differ(index: u64, there: (&Probe, Applied), here: (&Probe, Applied)) -> Viol
         )
     };
     let text = format!(
-        "shard {}: what was applied as entry {index} differs: {}; {}",
+        "shard {}: applied entry {index} differs: {}; {}",
         here.0.shard,
         describe(there),
         describe(here)
@@ -114,7 +114,11 @@ mod tests {
         for index in [1, 3] {
             let probes = vec![applied(1, 1, 1), applied(1, index, index)];
             let found = run(&evidence(probes)).unwrap_err();
-            assert!(found.text.contains("was to apply entry 2 and applied"), "{}", found.text);
+            assert!(
+                found.text.contains("should have applied entry 2, but applied"),
+                "{}",
+                found.text
+            );
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Replicas are copies: the state is decided by the log.
+//! State machines are deterministic: the log alone determines a replica's state.
 
 use std::collections::BTreeMap;
 
 use super::{Check, Evidence, Replica, Violation};
 
-/// The check.
+/// Compares the state digests of replicas with the same applied index.
 pub const SAME_STATE_AT_SAME_INDEX: Check = Check {
     name: "same_state_at_same_index",
     promise: "replicas of a shard that have applied the same entries have the same state",

@@ -1,5 +1,4 @@
-//! Evidence made by hand, for the tests of the checks: one partition, operations one after the
-//! other.
+//! A test fixture that builds evidence for the checks: one partition, sequential operations.
 
 use super::{Evidence, FinalLog};
 use crate::history::{Answer, Call, ClientId, Op, OpId, Outcome, Part, Producer, RecordName, Seen};
@@ -35,19 +34,19 @@ impl Sample {
         ops.push(Op { id, client: ClientId(self.client), call, invoked, returned });
     }
 
-    /// What follows is done by another client.
+    /// Attributes the following operations to a new client.
     pub(super) fn other_client(&mut self) {
         self.client += 1;
     }
 
-    /// A record is acknowledged.
+    /// Adds an acknowledged produce.
     pub(super) fn produce(&mut self, number: u64, offset: u64) {
         let producer = Producer { idempotent: true, session: 0 };
         let call = Call::Produce { at: part(), producer, record: name(number), checksum: 7 };
         self.op(call, Answer::Produced { offset: Some(offset) });
     }
 
-    /// Records are read.
+    /// Adds a fetch that returns the records with the given numbers.
     pub(super) fn fetch(&mut self, from: u64, high_watermark: u64, numbers: &[u64]) {
         let records = seen_from(from, numbers);
         let next = from + records.len() as u64;
@@ -55,17 +54,17 @@ impl Sample {
         self.op(Call::Fetch { at: part(), from }, answer);
     }
 
-    /// The high watermark is read.
+    /// Adds a query of the high watermark.
     pub(super) fn latest(&mut self, offset: u64) {
         self.op(Call::Latest { at: part() }, Answer::Offset(offset));
     }
 
-    /// Records are deleted.
+    /// Adds a deletion of the records below `before`.
     pub(super) fn delete(&mut self, before: u64) {
         self.op(Call::DeleteRecords { at: part(), before }, Answer::LogStart(before));
     }
 
-    /// In the end this is there.
+    /// Sets the final log.
     pub(super) fn log(&mut self, log_start: u64, high_watermark: u64, numbers: &[u64]) {
         let log = FinalLog { log_start, high_watermark, records: seen_from(log_start, numbers) };
         self.evidence.logs.entry("t".to_owned()).or_default().insert(0, log);

@@ -1,4 +1,4 @@
-//! A durable subscription gives everything that matches.
+//! A durable subscription delivers every matching record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,11 @@ use super::{Check, Evidence, Violation};
 use crate::history::{Answer, Call, Ms, Part};
 use crate::names::{FOLLOWED, is_wanted};
 
-/// The check.
+/// Checks at-least-once delivery for the durable subscription.
 pub const SUBSCRIPTION_COMPLETE: Check = Check {
     name: "subscription_complete",
-    promise: "every record that a durable subscription wants is given to one of its consumers at \
-              least once, unless one of them began at the end",
+    promise: "every record that matches a durable subscription is delivered to one of its \
+              consumers at least once, unless a reset to the latest offset skipped it",
     run,
 };
 
@@ -34,7 +34,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         for record in log.records.iter().filter(|record| is_wanted(record.offset)) {
             let is_given = given.get(&at).is_some_and(|given| given.contains(&record.offset));
             if !is_given && !resets.may_skip(*partition, record.offset, Ms::MAX) {
-                let text = format!("{record:?} of {FOLLOWED}/{partition} was never given");
+                let text = format!("{record:?} of {FOLLOWED}/{partition} was never delivered");
                 return Err(broken(SUBSCRIPTION_COMPLETE.name, text, &[first.id]));
             }
         }
@@ -56,7 +56,7 @@ mod tests {
         let records = (0..4).map(seen).collect();
         let log = FinalLog { log_start: 0, high_watermark: 4, records };
         sample.0.logs.entry(FOLLOWED.to_owned()).or_default().insert(0, log);
-        assert_eq!(run(&sample.0), Ok(()), "there is no subscription");
+        assert_eq!(run(&sample.0), Ok(()), "no subscription exists yet");
         sample.op(Call::Subscribe { reset: None }, Answer::Done);
         let at = Part { topic: FOLLOWED.to_owned(), partition: 0 };
         sample.op(Call::Follow, Answer::Followed(Some((at.clone(), vec![seen(0)]))));
@@ -80,11 +80,11 @@ mod tests {
         let seen = Seen { offset: 0, record: Some(record), checksum: 1, timestamp_ms: 1 };
         let log = FinalLog { log_start: 0, high_watermark: 1, records: vec![seen] };
         sample.0.logs.entry(FOLLOWED.to_owned()).or_default().insert(0, log);
-        assert!(run(&sample.0).unwrap_err().text.contains("was never given"));
+        assert!(run(&sample.0).unwrap_err().text.contains("was never delivered"));
         sample.0.history.ops[1].invoked = 5;
-        assert_eq!(run(&sample.0), Ok(()), "both were under way");
-        let lost = Outcome::Unknown("it is gone".to_owned());
+        assert_eq!(run(&sample.0), Ok(()), "the reset and the produce were concurrent");
+        let lost = Outcome::Unknown("connection lost".to_owned());
         sample.0.history.ops[0].returned = Some((0, lost));
-        assert_eq!(run(&sample.0), Ok(()), "its node may have looked later");
+        assert_eq!(run(&sample.0), Ok(()), "the node may have resolved the reset later");
     }
 }

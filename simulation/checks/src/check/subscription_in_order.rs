@@ -1,4 +1,4 @@
-//! A durable subscription gives what matches, and nothing else, in order.
+//! A durable subscription delivers only matching records, in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +8,13 @@ use super::{Check, Evidence, Violation};
 use crate::history::{Part, Seen};
 use crate::names::{FOLLOWED, is_wanted};
 
-/// The check.
+/// Checks the content and order of the durable subscription's deliveries.
 pub const SUBSCRIPTION_IN_ORDER: Check = Check {
     name: "subscription_in_order",
-    promise: "a durable subscription gives records that match, as they are stored, each for the \
-              first time when all before it in its partition were given, to whichever consumer, \
-              and to those that come later none that is committed; but for what a reset has \
-              passed over or taken back",
+    promise: "a durable subscription delivers only matching records, unchanged; a record's first \
+              delivery, to any consumer, follows those of all earlier records in its partition; \
+              and later consumers receive no committed record, except where a reset skipped or \
+              rewound records",
     run,
 };
 
@@ -22,7 +22,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let (follows, closed) = follows(evidence);
     let resets = Resets::of(evidence);
     let mut places: BTreeMap<&Part, Place> = BTreeMap::new();
-    // What came in the same millisecond came in any order.
+    // Deliveries within the same millisecond have no known order.
     for together in follows.chunk_by(|one, other| one.returned == other.returned) {
         for follow in together {
             let place = places.entry(follow.at).or_default();
@@ -38,12 +38,12 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// What is known of one partition.
+/// The delivery progress of one partition.
 #[derive(Default)]
 struct Place {
-    /// Everything below it that matches was given, or passed over.
+    /// All matching records below this offset were delivered or skipped.
     next: u64,
-    /// What was given.
+    /// The delivered offsets.
     given: BTreeSet<u64>,
 }
 
@@ -62,33 +62,40 @@ fn given(
     for record in follow.records {
         let offset = record.offset;
         if at.topic != FOLLOWED || !is_wanted(offset) {
-            return Err(format!("{} was given, and does not match", name(at, record)));
+            return Err(format!(
+                "{} was delivered, but does not match the subscription",
+                name(at, record)
+            ));
         }
         if before.is_some_and(|before| offset <= before) {
-            return Err(format!("{} was given after a later one", name(at, record)));
+            return Err(format!("{} was delivered after a later record", name(at, record)));
         }
         before = Some(offset);
         while place.next < offset {
             let next = place.next;
             let is_due = is_wanted(next) && !place.given.contains(&next);
             if is_due && !resets.may_skip(at.partition, next, follow.returned) {
-                return Err(format!("{} was given, and {next} was not", name(at, record)));
+                return Err(format!(
+                    "{} was delivered, but offset {next} was not",
+                    name(at, record)
+                ));
             }
             place.next += 1;
         }
         let stored = evidence.log(at).filter(|log| offset < log.high_watermark);
         let stored = stored.and_then(|log| log.records.iter().find(|one| one.offset == offset));
         if stored.is_some_and(|stored| stored.checksum != record.checksum) {
-            return Err(format!("{} was given, and is stored as {stored:?}", name(at, record)));
+            return Err(format!("{} was delivered, but is stored as {stored:?}", name(at, record)));
         }
         if stored.is_none() && !evidence.logs.is_empty() {
-            return Err(format!("{} was given, and is not stored", name(at, record)));
+            return Err(format!("{} was delivered, but is not stored", name(at, record)));
         }
     }
     Ok(())
 }
 
-/// Whoever opens the subscription when another one has closed it begins behind that one.
+/// Checks that a consumer starts no earlier than the offsets committed by consumers that closed
+/// before it opened.
 fn uncommitted(
     resets: &Resets<'_>,
     follow: &Follow<'_>,
@@ -101,7 +108,7 @@ fn uncommitted(
         let Some((_, committed)) = committed.filter(|(_, to)| first.offset < *to) else { continue };
         if !resets.may_repeat(closed, follow.returned) {
             let what = name(follow.at, first);
-            return Err(format!("{what} was given, below {committed}, committed"));
+            return Err(format!("{what} was delivered, although offset {committed} was committed"));
         }
     }
     Ok(())
@@ -157,8 +164,8 @@ mod tests {
     fn what_is_wrong_is_noticed() {
         assert!(said(&all("log", &[&[0, 1]])).contains("does not match"));
         assert!(said(&all("retained", &[&[0]])).contains("does not match"));
-        assert!(said(&all("log", &[&[0, 2, 0]])).contains("after a later one"));
-        assert!(said(&all("log", &[&[0], &[4]])).contains("was given, and 2 was not"));
+        assert!(said(&all("log", &[&[0, 2, 0]])).contains("after a later record"));
+        assert!(said(&all("log", &[&[0], &[4]])).contains("was delivered, but offset 2 was not"));
     }
 
     #[test]
@@ -166,10 +173,10 @@ mod tests {
         let mut sample = all("log", &[&[0, 2]]);
         close(&mut sample, 3);
         follow(&mut sample, "log", &[2]);
-        assert_eq!(run(&sample.0), Ok(()), "it had begun before");
+        assert_eq!(run(&sample.0), Ok(()), "the consumer opened before the commit");
         subscribe(&mut sample, None);
         follow(&mut sample, "log", &[2]);
-        assert!(said(&sample).contains("below 3, committed"));
+        assert!(said(&sample).contains("although offset 3 was committed"));
         sample.0.history.ops.truncate(4);
         subscribe(&mut sample, Some(Reset::Earliest));
         follow(&mut sample, "log", &[0, 2]);
@@ -177,7 +184,7 @@ mod tests {
         close(&mut sample, 3);
         subscribe(&mut sample, None);
         follow(&mut sample, "log", &[2]);
-        assert!(!said(&sample).is_empty(), "the reset was before");
+        assert!(!said(&sample).is_empty(), "the reset preceded the commit");
     }
 
     #[test]
@@ -190,10 +197,10 @@ mod tests {
             op.client = ClientId(2);
         }
         assert_eq!(run(&sample.0), Ok(()));
-        // It heard of its records later than the other one of those after them.
+        // The first consumer receives offset 0 only after the second has received later offsets.
         sample.0.history.ops[1].returned =
             sample.0.history.ops[1].returned.take().map(|(_, outcome)| (99, outcome));
-        assert!(said(&sample).contains("was given, and 0 was not"));
+        assert!(said(&sample).contains("was delivered, but offset 0 was not"));
     }
 
     #[test]
@@ -203,6 +210,6 @@ mod tests {
         follow(&mut sample, "log", &[6]);
         assert_eq!(run(&sample.0), Ok(()));
         sample.0.history.ops[2].call = Call::Subscribe { reset: None };
-        assert!(said(&sample).contains("was given, and 2 was not"));
+        assert!(said(&sample).contains("was delivered, but offset 2 was not"));
     }
 }

@@ -1,4 +1,4 @@
-//! What nobody has told about was done or was not done, as a whole.
+//! A produce with an unknown outcome takes effect once or not at all.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use super::views::{broken, logs, name, record, sent};
 use super::{Check, Evidence, Violation};
 use crate::history::{Outcome, RecordName};
 
-/// The check.
+/// Checks how often rejected records and records with an unknown outcome are stored.
 pub const UNKNOWN_RESOLVED: Check = Check {
     name: "unknown_resolved",
-    promise: "a record whose fate was unknown is stored once or not at all; one that was refused \
-              is not stored",
+    promise: "a record with an unknown outcome is stored once or not at all; a rejected record is \
+              not stored",
     run,
 };
 
@@ -24,15 +24,20 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     for sent in sent(evidence) {
         let count = counts.get(&sent.record).copied().unwrap_or_default();
         let (when, most, how) = match &sent.op.returned {
-            Some((when, Outcome::Refused(why))) => (*when, 0, format!("was refused: {}", why.text)),
+            Some((when, Outcome::Refused(why))) => {
+                (*when, 0, format!("was rejected: {}", why.text))
+            }
             Some((when, Outcome::Unknown(why))) if sent.producer.idempotent => {
-                (*when, 1, format!("had an unknown fate: {why}"))
+                (*when, 1, format!("had an unknown outcome: {why}"))
             }
             Some((_, Outcome::Unknown(_) | Outcome::Ok(_))) | None => continue,
         };
         if count > most {
-            let text =
-                format!("{} {how}; {} has it {count} times", record(sent.record), name(sent.at));
+            let text = format!(
+                "{} {how}; {} contains it {count} times",
+                record(sent.record),
+                name(sent.at)
+            );
             return Err(broken(UNKNOWN_RESOLVED.name, text, when, &[sent.op]));
         }
     }

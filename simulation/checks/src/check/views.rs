@@ -1,4 +1,4 @@
-//! What several checks look for in the evidence.
+//! Views of the evidence that several checks share.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) struct Sent<'e> {
     pub(super) checksum: u32,
 }
 
-/// All records that clients sent.
+/// Iterates over all records that clients sent.
 pub(super) fn sent(evidence: &Evidence) -> impl Iterator<Item = Sent<'_>> {
     evidence.history.ops.iter().filter_map(|op| {
         let Call::Produce { at, producer, record, checksum } = &op.call else { return None };
@@ -24,7 +24,7 @@ pub(super) fn sent(evidence: &Evidence) -> impl Iterator<Item = Sent<'_>> {
 }
 
 impl Sent<'_> {
-    /// Where it was acknowledged to be, and when.
+    /// Returns the time and offset of the acknowledgement, if it had an offset.
     pub(super) fn acknowledged(&self) -> Option<(Ms, u64)> {
         let (when, Answer::Produced { offset: Some(offset) }) = self.op.answer()? else {
             return None;
@@ -33,7 +33,7 @@ impl Sent<'_> {
     }
 }
 
-/// An answer to a fetch.
+/// A fetch response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Read<'e> {
     pub(super) op: &'e Op,
@@ -46,7 +46,7 @@ pub(super) struct Read<'e> {
     pub(super) next: u64,
 }
 
-/// All answers to fetches.
+/// Iterates over all fetch responses.
 pub(super) fn reads(evidence: &Evidence) -> impl Iterator<Item = Read<'_>> {
     evidence.history.ops.iter().filter_map(|op| match (&op.call, op.answer()) {
         (
@@ -66,7 +66,7 @@ pub(super) fn reads(evidence: &Evidence) -> impl Iterator<Item = Read<'_>> {
     })
 }
 
-/// All final logs.
+/// Iterates over all final logs.
 pub(super) fn logs(evidence: &Evidence) -> impl Iterator<Item = (Part, &FinalLog)> {
     evidence.logs.iter().flat_map(|(topic, partitions)| {
         partitions
@@ -75,7 +75,7 @@ pub(super) fn logs(evidence: &Evidence) -> impl Iterator<Item = (Part, &FinalLog
     })
 }
 
-/// What a client has learnt of a partition's bounds: at least so much, at so late a time.
+/// A partition's log start or high watermark, as reported to a client at time `returned`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bound<'e> {
     pub(super) op: &'e Op,
@@ -85,7 +85,7 @@ pub(super) struct Bound<'e> {
     pub(super) high_watermark: Option<u64>,
 }
 
-/// All that was read of the bounds of partitions.
+/// Iterates over all reported log starts and high watermarks.
 pub(super) fn bounds(evidence: &Evidence) -> impl Iterator<Item = Bound<'_>> {
     evidence.history.ops.iter().filter_map(|op| {
         let (returned, answer) = op.answer()?;
@@ -106,15 +106,15 @@ pub(super) fn bounds(evidence: &Evidence) -> impl Iterator<Item = Bound<'_>> {
     })
 }
 
-/// The largest value that was known before a time.
+/// The running maximum of a value over time.
 #[derive(Debug, Default)]
 pub(super) struct Floor<'e> {
-    /// When it was known, how large it was, by which operation: both grow.
+    /// Time, value and reporting operation of each new maximum; times and values both increase.
     steps: Vec<(Ms, u64, &'e Op)>,
 }
 
 impl<'e> Floor<'e> {
-    /// From values with the times from which they were known.
+    /// Builds the running maximum from reports of time, value and operation.
     pub(super) fn new(mut known: Vec<(Ms, u64, &'e Op)>) -> Self {
         known.sort_by_key(|(at, value, _)| (*at, *value));
         let mut steps: Vec<(Ms, u64, &Op)> = Vec::new();
@@ -126,7 +126,7 @@ impl<'e> Floor<'e> {
         Self { steps }
     }
 
-    /// The largest that was known in an earlier millisecond than this one.
+    /// Returns the largest value reported strictly before `at`, with its operation.
     pub(super) fn before(&self, at: Ms) -> Option<(u64, &'e Op)> {
         let later = self.steps.partition_point(|(known, _, _)| *known < at);
         let (_, value, op) = self.steps.get(later.checked_sub(1)?)?;
@@ -134,10 +134,10 @@ impl<'e> Floor<'e> {
     }
 }
 
-/// Values by partition, as they were known.
+/// A running maximum for each partition.
 pub(super) type Floors<'e> = BTreeMap<&'e Part, Floor<'e>>;
 
-/// Sorts values by partition.
+/// Builds a running maximum for each partition from reported values.
 pub(super) fn floors<'e>(known: impl Iterator<Item = (&'e Part, Ms, u64, &'e Op)>) -> Floors<'e> {
     let mut by_part: BTreeMap<&Part, Vec<(Ms, u64, &Op)>> = BTreeMap::new();
     for (part, at, value, op) in known {
@@ -146,17 +146,17 @@ pub(super) fn floors<'e>(known: impl Iterator<Item = (&'e Part, Ms, u64, &'e Op)
     by_part.into_iter().map(|(part, known)| (part, Floor::new(known))).collect()
 }
 
-/// How a partition is named.
+/// Formats a partition as `topic/partition`.
 pub(super) fn name(part: &Part) -> String {
     format!("{}/{}", part.topic, part.partition)
 }
 
-/// How a record is named.
+/// Formats a record name for a violation message.
 pub(super) fn record(name: RecordName) -> String {
     format!("record {} of client {}", name.number, name.client)
 }
 
-/// A promise was broken.
+/// Builds a violation of `check` that involves the given operations.
 pub(super) fn broken(check: &'static str, text: String, at: Ms, ops: &[&Op]) -> Violation {
     let ops: Vec<OpId> = ops.iter().map(|op| op.id).collect();
     Violation { check: check.to_owned(), text, at: Some(at), ops, nodes: Vec::new() }

@@ -1,4 +1,4 @@
-//! A client never sees a partition shrink.
+//! A client never sees a partition's high watermark or log start decrease.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use super::views::{Bound, Floor, bounds, broken, name};
 use super::{Check, Evidence, Violation};
 use crate::history::{ClientId, Op, Part};
 
-/// The check.
+/// Checks that each client's view of a partition's bounds is monotonic.
 pub const WATERMARK_MONOTONIC: Check = Check {
     name: "watermark_monotonic",
-    promise: "in a client's session, neither the high watermark nor the log start of a partition \
-              ever goes back",
+    promise: "within a client's session, neither the high watermark nor the log start of a \
+              partition ever decreases",
     run,
 };
 

@@ -1,27 +1,27 @@
-//! What clients of AMQP do on their channels.
+//! Operations of AMQP clients on their channels.
 
 use serde::{Deserialize, Serialize};
 
 use super::RecordName;
 
-/// An operation on a channel. Each is answered with [`Answer::Done`](super::Answer::Done).
+/// An operation on an AMQP channel. Its response is always [`Answer::Done`](super::Answer::Done).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AmqpCall {
-    /// Publishes a message, once. It is done when the broker confirms it.
+    /// Publishes a message without retries. Completes when the broker confirms it.
     Publish(RecordName),
-    /// Takes a delivery.
+    /// Receives a delivery.
     Deliver {
-        /// Its name; `None`: it isn't one of ours.
+        /// The message's name; `None` if the body is not from this workload.
         message: Option<RecordName>,
-        /// The broker says that somebody may have had it before.
+        /// The `redelivered` flag: the message may have been delivered before.
         redelivered: bool,
     },
-    /// Sends an acknowledgement. Nothing tells whether it arrives.
+    /// Sends an acknowledgement. AMQP does not confirm that it arrived.
     Ack(RecordName),
 }
 
 impl AmqpCall {
-    /// What kind of operation it is.
+    /// Returns the kind of operation, for reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

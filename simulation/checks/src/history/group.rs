@@ -1,36 +1,36 @@
-//! What members of consumer groups ask and hear.
+//! Requests and responses of consumer group members.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Ms, Part};
 
-/// What a client does as a member of a consumer group.
+/// An operation of a consumer group member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupCall {
-    /// Joins, and has nothing yet.
+    /// Joins the group without any partitions.
     Join {
-        /// It is gone when it is silent for so long.
+        /// Session timeout: the member is evicted after this long without contact.
         session_ms: Ms,
     },
-    /// Goes on over another connection, with what it has.
+    /// Resumes the membership on a new connection, keeping the owned partitions.
     Resume,
-    /// Takes the next message of its stream. Only taken down where that says what to read, or that
-    /// it isn't a member any more.
+    /// Reads the next message of the member's stream. Recorded only if the message is an assignment
+    /// or an eviction.
     Hear,
-    /// Is done with partitions that were taken away from it: from now on others may have them.
+    /// Releases revoked partitions, so that they can be assigned to other members.
     GiveUp(Vec<Part>),
-    /// Notes how far it has come: the next offsets that it wants.
+    /// Commits offsets: the next offset to read in each partition.
     Commit(Vec<(Part, u64)>),
-    /// Leaves, with or without a word, and reads no more.
+    /// Stops reading and leaves the group, with or without notifying the coordinator.
     Leave,
-    /// Asks how far the group has come.
+    /// Queries the group's committed offsets.
     Describe,
-    /// Waits, when all faults are over, until each partition has a reader and is read to its end.
+    /// After the faults end, waits until each partition has an owner and is read to its end.
     Gather,
 }
 
 impl GroupCall {
-    /// What kind of operation it is: `join-group`.
+    /// Returns the kind of operation, such as `join-group`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -46,30 +46,30 @@ impl GroupCall {
     }
 }
 
-/// What came of it.
+/// The response to a [`GroupCall`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupAnswer {
-    /// To [`GroupCall::Join`], [`GroupCall::Resume`] and [`GroupCall::Hear`].
+    /// Response to [`GroupCall::Join`], [`GroupCall::Resume`] and [`GroupCall::Hear`].
     Assigned(Assignment),
-    /// To [`GroupCall::Commit`].
+    /// Response to [`GroupCall::Commit`].
     Committed {
-        /// Where it was refused.
+        /// The partitions whose commit was rejected.
         refused: Vec<Part>,
     },
-    /// To [`GroupCall::Describe`]: where it has committed anything.
+    /// Response to [`GroupCall::Describe`]: the partitions that have a committed offset.
     Offsets(Vec<(Part, u64)>),
-    /// To [`GroupCall::Gather`]: who read each partition when it ended, by the ids of members.
+    /// Response to [`GroupCall::Gather`]: the member ids of each partition's final owners.
     Readers(Vec<(Part, Vec<String>)>),
 }
 
-/// What a member is to read from now on.
+/// The partitions assigned to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// Its id.
+    /// The member id.
     pub member: String,
-    /// The epoch of the group that it has come to.
+    /// The group epoch that the member has reached.
     pub epoch: i32,
-    /// Its partitions, and where the group has come to in those that are new for it; `None`: it has
-    /// committed nothing.
+    /// The member's partitions, with the committed offset of each newly assigned one; `None` if the
+    /// group has not committed any.
     pub partitions: Vec<(Part, Option<u64>)>,
 }

@@ -1,50 +1,51 @@
-//! Operations of the clients that account for each of their messages. They use queues and topics of
-//! their own, one client each, so the order of their operations is known.
+//! Operations of the ledger clients, which account for each of their messages. Each has its own
+//! queues and topics, so the order of the operations on them is known.
 
 use serde::{Deserialize, Serialize};
 
 use super::RecordName;
 
-/// The limit of a queue that removes its oldest messages to make room.
+/// The limit of a queue that drops its oldest messages on overflow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
-    /// `length_max`.
+    /// Maximum number of messages (`length_max`).
     Length(u64),
-    /// `bytes_max`.
+    /// Maximum size in bytes (`bytes_max`).
     Bytes(u64),
 }
 
-/// An operation. Its answer is [`Done`](super::Answer::Done) unless stated otherwise.
+/// An operation of a ledger client. Its response is [`Done`](super::Answer::Done) unless stated
+/// otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LedgerCall {
     /// Creates a queue. Names are never reused.
     Create {
-        /// Its name.
+        /// The queue name.
         queue: String,
-        /// Its limit.
+        /// The queue's limit, if any.
         limit: Option<Limit>,
-        /// Its dead-letter queue.
+        /// The queue's dead-letter queue, if any.
         dead_letter: Option<String>,
     },
-    /// Sends a batch, once.
+    /// Sends a batch without retries.
     Send {
         /// The queue.
         queue: String,
         /// The messages, with the sizes of their bodies.
         messages: Vec<(RecordName, u64)>,
     },
-    /// Leases messages for longer than a run. The answer lists them.
+    /// Leases messages for longer than a run lasts. The response lists them.
     Receive {
         /// The queue.
         queue: String,
     },
-    /// Acknowledges or rejects messages. The answer lists those that were settled.
+    /// Acknowledges or rejects messages. The response lists those that were settled.
     Settle {
         /// The queue.
         queue: String,
         /// The messages that the receipts were issued for.
         messages: Vec<RecordName>,
-        /// True: they go to the dead-letter queue.
+        /// Whether to reject (dead-letter) the messages instead of acknowledging them.
         reject: bool,
     },
     /// Deletes a queue.
@@ -59,16 +60,16 @@ pub enum LedgerCall {
         /// The queue.
         queue: String,
     },
-    /// Publishes to that exchange.
+    /// Publishes a message to the direct exchange.
     Publish {
         /// The routing key.
         key: String,
         /// The message.
         message: RecordName,
-        /// The only node that is asked.
+        /// The only node that the request is sent to.
         node: u32,
     },
-    /// Writes a record as an idempotent producer. The answer is
+    /// Writes a record as an idempotent producer. The response is
     /// [`Produced`](super::Answer::Produced), without an offset if only the leader has the record.
     Append {
         /// The topic.
@@ -76,19 +77,19 @@ pub enum LedgerCall {
         /// The record.
         message: RecordName,
     },
-    /// Reads a queue or topic at the end of the run. The answer lists its messages.
+    /// Reads a queue or topic at the end of the run. The response lists its messages.
     List {
-        /// Its name.
+        /// The queue or topic name.
         name: String,
     },
-    /// Backs the cluster up.
+    /// Backs up the cluster.
     Backup,
-    /// Restores that backup into a new cluster.
+    /// Restores the backup into a new cluster.
     Restore,
 }
 
 impl LedgerCall {
-    /// The kind of operation, for reports.
+    /// Returns the kind of operation, for reports.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {

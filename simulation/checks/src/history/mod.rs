@@ -1,7 +1,8 @@
-//! What clients asked, and what they were answered: all that a client can know of a cluster.
+//! The history of a run: the clients' requests and responses, which is all that clients can observe
+//! of a cluster.
 //!
-//! Knows neither the cluster nor the simulation, so that histories of real clusters can be checked
-//! as well.
+//! This module depends on neither the server nor the simulation, so histories of real clusters can
+//! be checked too.
 
 mod amqp;
 mod group;
@@ -18,277 +19,278 @@ pub use self::group::{Assignment, GroupAnswer, GroupCall};
 pub use self::ledger::{LedgerCall, Limit};
 pub use self::recorder::Recorder;
 
-/// Simulated milliseconds since the beginning of the run.
+/// Simulated milliseconds since the start of the run.
 pub type Ms = u64;
 
-/// A client: it has one session, and does one thing after the other unless its operations overlap
-/// in their times.
+/// Identifies a client. A client has one session; its operations are sequential unless their times
+/// overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClientId(pub u32);
 
-/// An operation: unique in a run, in the order of invocation.
+/// Identifies an operation within a run; assigned in invocation order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OpId(pub u64);
 
-/// A partition of a topic, by name.
+/// A partition, identified by topic name and index.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Part {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: u32,
 }
 
-/// The name of a record: no two records of a run have the same one, and the numbers of a client
-/// grow in the order in which it sends.
+/// Identifies a record within a run. A client's numbers increase in send order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RecordName {
-    /// Who sent it.
+    /// The client that sent the record.
     pub client: u32,
-    /// Which of its records, from 0.
+    /// The client's sequence number for the record, from 0.
     pub number: u64,
 }
 
-/// What a producer promises.
+/// The producer that sent a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Producer {
-    /// Its records are stored once, however often they are sent.
+    /// Whether the producer's records are stored once, however often they are retried.
     pub idempotent: bool,
-    /// Counts the producers of one client.
+    /// Distinguishes the producers of one client.
     pub session: u32,
 }
 
-/// An operation.
+/// A client's request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Call {
-    /// One record, acknowledged by a quorum.
+    /// Produces one record, acknowledged by a quorum.
     Produce {
-        /// Where.
+        /// The target partition.
         at: Part,
-        /// By whom.
+        /// The producer that sends the record.
         producer: Producer,
-        /// What.
+        /// The record's name.
         record: RecordName,
-        /// CRC-32C of its value.
+        /// CRC-32C of the record's value.
         checksum: u32,
     },
-    /// Records from an offset.
+    /// Fetches records, starting at an offset.
     Fetch {
-        /// Where.
+        /// The partition to read.
         at: Part,
-        /// The first offset that is wanted.
+        /// The first offset to return.
         from: u64,
     },
-    /// The log start offset.
+    /// Queries the log start offset.
     Earliest {
-        /// Where.
+        /// The partition to query.
         at: Part,
     },
-    /// The high watermark.
+    /// Queries the high watermark.
     Latest {
-        /// Where.
+        /// The partition to query.
         at: Part,
     },
     /// Deletes records below an offset.
     DeleteRecords {
-        /// Where.
+        /// The partition to trim.
         at: Part,
-        /// The first that stays.
+        /// The first offset to keep.
         before: u64,
     },
-    /// Makes a topic.
+    /// Creates a topic.
     CreateTopic {
-        /// Its name.
+        /// The topic name.
         topic: String,
-        /// Its partitions.
+        /// The number of partitions.
         partitions: u32,
-        /// Settings that are not the defaults.
+        /// Settings that override the defaults.
         settings: BTreeMap<String, String>,
     },
     /// Changes settings of a topic.
     AlterTopic {
-        /// Its name.
+        /// The topic name.
         topic: String,
-        /// What is set.
+        /// The settings to change.
         settings: BTreeMap<String, String>,
     },
     /// Deletes a topic.
     DeleteTopic {
-        /// Its name.
+        /// The topic name.
         topic: String,
     },
-    /// Looks at a topic.
+    /// Describes a topic.
     DescribeTopic {
-        /// Its name.
+        /// The topic name.
         topic: String,
     },
-    /// Gives a topic more partitions.
+    /// Adds partitions to a topic.
     AddPartitions {
-        /// Its name.
+        /// The topic name.
         topic: String,
-        /// How many it is to have.
+        /// The new total number of partitions.
         partitions: u32,
     },
-    /// One message to a queue. Its name is its deduplication id, too: it may be sent again.
+    /// Sends one message to a queue. The message's name is also its deduplication id, so the send
+    /// may be retried.
     Send {
         /// The queue.
         queue: String,
-        /// What.
+        /// The message's name.
         message: RecordName,
-        /// Its FIFO group.
+        /// The message's FIFO group.
         group: Option<u64>,
-        /// Not to be delivered for so long.
+        /// Delay before the message becomes available.
         delay_ms: Option<u32>,
     },
-    /// Messages from a queue.
+    /// Receives messages from a queue.
     Receive {
         /// The queue.
         queue: String,
-        /// How many at most.
+        /// Maximum number of messages.
         max: u32,
     },
-    /// Ends or changes a lease.
+    /// Settles a message or extends its lease.
     Settle {
         /// The queue.
         queue: String,
-        /// Which message.
+        /// The message's id in the queue.
         message_id: String,
-        /// Which of its deliveries.
+        /// The delivery number of the lease.
         delivery: u32,
-        /// How.
+        /// The settlement to apply.
         action: Action,
     },
-    /// One message to an exchange. Its name is its deduplication id, too: it may be published
-    /// again.
+    /// Publishes one message to an exchange. The message's name is also its deduplication id, so
+    /// the publish may be retried.
     Publish {
         /// The exchange.
         exchange: String,
         /// The routing key.
         key: String,
-        /// What.
+        /// The message's name.
         message: RecordName,
-        /// The node that was asked, and no other; `None`: any.
+        /// The only node that the request is sent to; `None` for any node.
         through: Option<u32>,
     },
-    /// Binds a queue to an exchange. Asked once: what is not answered may be done at any time.
+    /// Binds a queue to an exchange, without retries. Without a response, the request may take
+    /// effect at any later time.
     Bind {
-        /// Which.
+        /// The binding to create.
         binding: Bound,
     },
-    /// Takes a binding back, asked once.
+    /// Deletes a binding, without retries.
     Unbind {
-        /// Which.
+        /// The binding to delete.
         binding: Bound,
     },
-    /// Begins to move the messages of a queue back to where they came from.
+    /// Starts moving the messages of a dead-letter queue back to their source queues.
     StartRedrive {
         /// The queue.
         queue: String,
     },
-    /// What became of a queue's redrives.
+    /// Queries the status of a queue's redrives.
     ListRedrives {
         /// The queue.
         queue: String,
     },
     /// Opens a durable subscription.
     Subscribe {
-        /// From where, if not from where it is.
+        /// The position to reset to; `None` continues at the stored position.
         reset: Option<Reset>,
     },
-    /// What comes next of the subscription that is open.
+    /// Receives the next records from the open subscription.
     Follow,
-    /// Ends the subscription that is open.
+    /// Closes the open subscription.
     Unsubscribe {
-        /// What was acknowledged: everything below these offsets.
+        /// The acknowledged positions: all records below these offsets.
         acknowledged: Vec<(Part, u64)>,
     },
-    /// How many messages a queue has, and has had.
+    /// Queries a queue's message counters.
     Count {
         /// The queue.
         queue: String,
     },
-    /// Something on a channel of AMQP.
+    /// An operation on an AMQP channel.
     Amqp(AmqpCall),
     /// An operation of a client that accounts for each of its messages.
     Ledger(LedgerCall),
-    /// Something that a member of a consumer group does.
+    /// An operation of a consumer group member.
     Group {
-        /// The group.
+        /// The group name.
         group: String,
-        /// What.
+        /// The operation.
         call: GroupCall,
     },
 }
 
-/// A binding that comes and goes; each is made once.
+/// A temporary binding, created at most once per run.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Bound {
     /// The exchange.
     pub exchange: String,
-    /// The key, or the pattern.
+    /// The binding key or pattern.
     pub key: String,
     /// The queue.
     pub queue: String,
 }
 
-/// What is to become of a message.
+/// A settlement of a leased message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Action {
-    /// It is done.
+    /// Removes the message as processed.
     Acknowledge,
-    /// It is delivered again.
+    /// Releases the message for redelivery.
     Release,
-    /// It is delivered again, and has failed.
+    /// Releases the message for redelivery and marks the attempt as failed.
     Fail,
-    /// It stays leased.
+    /// Extends the lease.
     Extend,
-    /// It is dead-lettered.
+    /// Dead-letters the message.
     Reject,
-    /// The node has ended the stream: it is delivered again, and this delivery is not counted.
+    /// The node closed the stream: the message is redelivered, and this delivery is not counted.
     Return,
 }
 
-/// Where a subscription is begun anew.
+/// The position to which a subscription is reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reset {
-    /// At the first records.
+    /// The log start of each partition.
     Earliest,
-    /// At the end.
+    /// The end of each partition.
     Latest,
 }
 
-/// A message as it was received.
+/// A message as received by a consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// Its id in its queue.
+    /// The message's id in its queue.
     pub message_id: String,
-    /// Its name; `None`: it isn't one of ours.
+    /// The message's name; `None` if the body is not from this workload.
     pub message: Option<RecordName>,
-    /// How often it was delivered, this time included.
+    /// The delivery count, including this delivery.
     pub number: u32,
-    /// When it was stored, by the shard's clock.
+    /// Time at which the message was stored, by the shard's clock.
     pub sent_ms: i64,
-    /// When it was leased, by the shard's clock.
+    /// Start of the lease, by the shard's clock.
     pub granted_ms: i64,
-    /// Until when, by the shard's clock.
+    /// Expiry of the lease, by the shard's clock.
     pub until_ms: i64,
-    /// Where it was before, if it is a dead letter.
+    /// The message's origin, if it is a dead letter.
     pub dead: Option<DeadLetter>,
 }
 
-/// What a dead letter says about the queue that gave it up.
+/// The origin of a dead-lettered message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetter {
-    /// Which queue.
+    /// The source queue.
     pub from: String,
-    /// How often it was delivered there.
+    /// The delivery count in the source queue.
     pub deliveries: u32,
-    /// When it was given up, by the clock of that queue's shard.
+    /// Time of dead-lettering, by the clock of the source queue's shard.
     pub failed_ms: i64,
 }
 
 impl Call {
-    /// What kind of operation it is: `produce`.
+    /// Returns the kind of operation, such as `produce`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -321,156 +323,157 @@ impl Call {
     }
 }
 
-/// A record as it was read.
+/// A record as read by a consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// Where.
+    /// The offset in the partition.
     pub offset: u64,
-    /// Its name; `None`: it isn't one of ours.
+    /// The record's name; `None` if the value is not from this workload.
     pub record: Option<RecordName>,
-    /// CRC-32C of its value.
+    /// CRC-32C of the record's value.
     pub checksum: u32,
-    /// Its timestamp.
+    /// The record's timestamp.
     pub timestamp_ms: i64,
 }
 
-/// What an operation gave.
+/// The response to a successful operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// To [`Call::Produce`].
+    /// Response to [`Call::Produce`].
     Produced {
-        /// Where it is; `None`: a repetition of a record whose place isn't remembered any more.
+        /// The record's offset; `None` for a duplicate whose original offset is no longer known.
         offset: Option<u64>,
     },
-    /// To [`Call::Fetch`].
+    /// Response to [`Call::Fetch`].
     Fetched {
-        /// What was there, in order.
+        /// The records, in offset order.
         records: Vec<Seen>,
-        /// One after the last offset that may be read.
+        /// The offset after the last readable record.
         high_watermark: u64,
-        /// The first that is there.
+        /// The log start offset.
         log_start: u64,
-        /// Where to go on.
+        /// The offset at which to continue.
         next: u64,
     },
-    /// To [`Call::Earliest`] and [`Call::Latest`].
+    /// Response to [`Call::Earliest`] and [`Call::Latest`].
     Offset(u64),
-    /// To [`Call::DeleteRecords`].
+    /// Response to [`Call::DeleteRecords`].
     LogStart(u64),
-    /// To [`Call::CreateTopic`], [`Call::DescribeTopic`].
+    /// Response to [`Call::CreateTopic`] and [`Call::DescribeTopic`].
     Topic {
-        /// Never given out twice.
+        /// The topic id; never reused.
         id: u64,
-        /// Its partitions.
+        /// The number of partitions.
         partitions: u32,
-        /// All settings; empty where the answer has none.
+        /// All settings; empty if the response has none.
         settings: BTreeMap<String, String>,
     },
-    /// To [`Call::AlterTopic`]: all settings.
+    /// Response to [`Call::AlterTopic`]: all settings.
     Settings(BTreeMap<String, String>),
-    /// To [`Call::AddPartitions`].
+    /// Response to [`Call::AddPartitions`]: the new number of partitions.
     Partitions(u32),
-    /// To [`Call::DeleteTopic`], [`Call::Bind`], [`Call::Unbind`], [`Call::StartRedrive`],
+    /// Response to [`Call::DeleteTopic`], [`Call::Bind`], [`Call::Unbind`], [`Call::StartRedrive`],
     /// [`Call::Subscribe`] and [`Call::Unsubscribe`].
     Done,
-    /// To [`Call::Send`].
+    /// Response to [`Call::Send`].
     Sent {
-        /// Its id in its queue.
+        /// The message's id in its queue.
         message_id: String,
-        /// It had been sent before.
+        /// Whether the message was a duplicate of an earlier send.
         duplicate: bool,
     },
-    /// To [`Call::Receive`].
+    /// Response to [`Call::Receive`].
     Received(Vec<Delivery>),
-    /// To [`Call::Settle`].
+    /// Response to [`Call::Settle`].
     Settled {
-        /// False: the lease had ended.
+        /// Whether the settlement took effect; `false` if the lease had expired.
         done: bool,
-        /// Until when it is leased now, by the shard's clock; 0 where it isn't.
+        /// The new lease expiry, by the shard's clock; 0 if the message is no longer leased.
         until_ms: i64,
     },
-    /// To [`Call::Publish`].
+    /// Response to [`Call::Publish`].
     Published {
-        /// How many queues have it.
+        /// The number of queues that stored the message.
         queues: u32,
     },
-    /// To [`Call::ListRedrives`].
+    /// Response to [`Call::ListRedrives`].
     Redrives {
-        /// One has not ended.
+        /// Whether a redrive is still in progress.
         under_way: bool,
-        /// How many have failed.
+        /// The number of failed redrives.
         failed: u64,
-        /// Messages that could not be moved.
+        /// The number of messages that could not be moved.
         stranded: u64,
     },
-    /// To [`Call::Follow`]: records of one partition; `None` where none came in time.
+    /// Response to [`Call::Follow`]: records of one partition; `None` on timeout.
     Followed(Option<(Part, Vec<Seen>)>),
-    /// To [`Call::Count`].
+    /// Response to [`Call::Count`].
     Counted(Counts),
-    /// To [`Call::Group`].
+    /// Response to [`Call::Group`].
     Group(GroupAnswer),
-    /// To some of [`Call::Ledger`].
+    /// Response to the [`Call::Ledger`] operations that list messages.
     Messages(Vec<RecordName>),
 }
 
-/// What a queue says about itself.
+/// The message counters of a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Messages that can be received, or are to be at a time.
+    /// Messages that are available or scheduled.
     pub waiting: u64,
-    /// Messages that consumers have.
+    /// Messages that are leased to consumers.
     pub leased: u64,
-    /// Messages on their way to another queue.
+    /// Messages in transit to another queue.
     pub moving: u64,
-    /// Since it was created: messages that were stored,
+    /// Total messages stored since the queue was created.
     pub sent: u64,
-    /// deliveries,
+    /// Total deliveries.
     pub delivered: u64,
-    /// messages that were acknowledged,
+    /// Total messages acknowledged.
     pub acknowledged: u64,
-    /// dropped,
+    /// Total messages dropped.
     pub dropped: u64,
-    /// moved to another queue.
+    /// Total messages moved to another queue.
     pub moved: u64,
 }
 
-/// Why an operation surely was not done.
+/// The error of an operation that definitely had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
     /// The error's kind, as in `kontiki.v1.ErrorKind` without its prefix: `NOT_FOUND`.
     pub kind: String,
-    /// For people.
+    /// The human-readable error message.
     pub text: String,
 }
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It was done.
+    /// The operation succeeded.
     Ok(Answer),
-    /// It was not done, and never will be.
+    /// The operation was rejected and will never take effect.
     Refused(Refusal),
-    /// Nobody told: it was done, will be, or never will be.
+    /// The operation may have taken effect, may do so later, or may never. Contains the error
+    /// message.
     Unknown(String),
 }
 
-/// An operation with its times.
+/// An operation with its invocation and return times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Op {
-    /// Which.
+    /// The operation's id.
     pub id: OpId,
-    /// Whose.
+    /// The client that invoked the operation.
     pub client: ClientId,
-    /// What.
+    /// The request.
     pub call: Call,
-    /// When it began.
+    /// Invocation time.
     pub invoked: Ms,
-    /// When and how it ended; `None`: not before the end of the run.
+    /// Return time and outcome; `None` if the operation was still pending at the end of the run.
     pub returned: Option<(Ms, Outcome)>,
 }
 
 impl Op {
-    /// The answer, where it was done.
+    /// Returns the return time and response, if the operation succeeded.
     #[must_use]
     pub fn answer(&self) -> Option<(Ms, &Answer)> {
         match &self.returned {
@@ -479,18 +482,17 @@ impl Op {
         }
     }
 
-    /// Whether it may have been done, or may still be.
+    /// Whether the operation may have taken effect, or still may.
     #[must_use]
     pub fn may_be_done(&self) -> bool {
         !matches!(self.returned, Some((_, Outcome::Refused(_))))
     }
 }
 
-/// All operations of a run, in the order of their invocation. Within a millisecond the order of
-/// invocations and returns is not known; what returned before another was invoked did so in an
-/// earlier millisecond.
+/// All operations of a run, in invocation order. Invocations and returns within one millisecond are
+/// unordered: an operation precedes another only if it returned in an earlier millisecond.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// The operations; the id of each is its place.
+    /// The operations, indexed by id.
     pub ops: Vec<Op>,
 }

@@ -1,15 +1,15 @@
-//! Takes down what clients do while they do it.
+//! Records the clients' operations during a run.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{Call, ClientId, History, Ms, Op, OpId, Outcome};
 
-/// A history in the making. Clones write into the same one.
+/// Builds a [`History`]. Clones append to the same history.
 #[derive(Debug, Clone, Default)]
 pub struct Recorder(Arc<Mutex<History>>);
 
 impl Recorder {
-    /// An operation begins.
+    /// Records the invocation of an operation and returns its id.
     #[must_use]
     pub fn invoke(&self, now: Ms, client: ClientId, call: Call) -> OpId {
         let mut history = self.lock();
@@ -18,24 +18,24 @@ impl Recorder {
         id
     }
 
-    /// It ends.
+    /// Records the outcome of an operation.
     ///
     /// # Panics
-    /// If it has ended before.
+    /// If the operation has already completed.
     pub fn complete(&self, now: Ms, op: OpId, outcome: Outcome) {
         let mut history = self.lock();
-        let index = usize::try_from(op.0).expect("it was given out here");
+        let index = usize::try_from(op.0).expect("operation ids are indexes into the history");
         let returned = history.ops[index].returned.replace((now, outcome));
-        assert!(returned.is_none(), "operation {} ends twice", op.0);
+        assert!(returned.is_none(), "operation {} completed twice", op.0);
     }
 
-    /// What there is so far.
+    /// Returns a copy of the history so far.
     #[must_use]
     pub fn history(&self) -> History {
         self.lock().clone()
     }
 
-    /// How many operations have begun, and how many have ended.
+    /// Returns the numbers of invoked and of completed operations.
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         let history = self.lock();

@@ -1,5 +1,5 @@
-//! The lanes of clients: a bar for each operation, or for all that began at about the same time
-//! where there are too many.
+//! The client lanes of the timeline: one bar per operation, or one stacked bar per time bucket if
+//! there are too many operations.
 
 use std::collections::BTreeMap;
 
@@ -8,22 +8,22 @@ use crate::describe::{self, short, time};
 use crate::trace::{Event, Timed};
 use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
 
-/// More operations are not drawn one by one.
+/// Maximum number of operations that are drawn individually.
 pub(super) const SINGLE_MAX: usize = 4_000;
-/// Bars that are drawn where they are not, at most.
+/// Maximum number of bars when operations are aggregated.
 const BARS_MAX: usize = 8_000;
-/// Pixels of a lane for operations that overlap, and how many of them a client has.
+/// Height of a row in pixels, and maximum rows per client for overlapping operations.
 const ROW: f64 = 7.0;
 const ROWS_MAX: usize = 4;
-/// Pixels of a lane of bars that stand for many operations.
+/// Height of a lane of aggregated bars, in pixels.
 const STACK: f64 = 22.0;
-/// Letters of what is said about one operation.
+/// Maximum characters in an operation's tooltip.
 const LETTERS: usize = 130;
 
-/// How an operation ended: the names are classes of the style, the worst last.
+/// The outcomes of an operation, from best to worst. The names are CSS classes.
 const ENDS: [&str; 4] = ["ok", "refused", "unknown", "unfinished"];
 
-/// An operation as it is drawn.
+/// An operation to draw.
 struct Drawn<'a> {
     op: OpId,
     call: &'a Call,
@@ -32,7 +32,7 @@ struct Drawn<'a> {
 }
 
 impl Drawn<'_> {
-    /// A place in [`ENDS`].
+    /// Returns the index of the operation's outcome in [`ENDS`].
     fn end(&self) -> usize {
         match self.returned {
             Some((_, Outcome::Ok(_))) => 0,
@@ -84,7 +84,7 @@ fn read(shown: &[Timed]) -> BTreeMap<ClientId, Vec<Drawn<'_>>> {
 }
 
 fn draw_single(picture: &mut Picture, ops: &[Drawn<'_>]) {
-    // For each row, when it is free.
+    // For each row, the time from which it is free.
     let mut rows: Vec<Ms> = Vec::new();
     for drawn in ops {
         let until = drawn.returned.map_or(picture.scale.end(), |(at, _)| at);
@@ -98,30 +98,31 @@ fn draw_single(picture: &mut Picture, ops: &[Drawn<'_>]) {
         rows[row] = rows[row].max(until);
         let x = picture.scale.x(drawn.from);
         let width = (picture.scale.x(until) - x).max(1.2);
-        #[expect(clippy::cast_precision_loss, reason = "there are a few rows")]
+        #[expect(clippy::cast_precision_loss, reason = "the row count is small")]
         let y = picture.y + row as f64 * ROW;
         let outcome = match drawn.returned {
             Some((at, outcome)) => format!("{}: {}", time(at), describe::outcome(outcome)),
-            None => "not ended".to_owned(),
+            None => "not completed".to_owned(),
         };
         let what = describe::call(drawn.call);
         let title = format!("op {}, {} {what}; {outcome}", drawn.op.0, time(drawn.from));
         let at = (x, y, width, ROW - 1.0);
         picture.plot.rect(ENDS[drawn.end()], at, &short(&title, LETTERS));
     }
-    #[expect(clippy::cast_precision_loss, reason = "there are a few rows")]
+    #[expect(clippy::cast_precision_loss, reason = "the row count is small")]
     let height = rows.len().max(2) as f64 * ROW;
     picture.y += height;
 }
 
-/// How wide bars must be so that there are not too many of them.
+/// Returns the bar width in pixels that keeps the number of bars within [`BARS_MAX`].
 fn bar_pixels(clients: usize, width: f64) -> f64 {
-    #[expect(clippy::cast_precision_loss, reason = "both are small")]
+    #[expect(clippy::cast_precision_loss, reason = "both counts are small")]
     let share = (clients * ENDS.len()) as f64 / BARS_MAX as f64;
     (width * share).max(2.0)
 }
 
-/// Bars that stand for all operations that began in some time, coloured by how these ended.
+/// Draws one stacked bar per time bucket of `duration`, colored by the outcomes of the operations
+/// invoked in it.
 fn draw_bars(picture: &mut Picture, ops: &[Drawn<'_>], duration: Ms) {
     let mut bars: BTreeMap<Ms, [u32; ENDS.len()]> = BTreeMap::new();
     for drawn in ops {
@@ -134,7 +135,7 @@ fn draw_bars(picture: &mut Picture, ops: &[Drawn<'_>], duration: Ms) {
         let all: u32 = counts.iter().sum();
         let mut y = picture.y + STACK;
         for (end, count) in ENDS.iter().zip(counts).filter(|(_, count)| *count > 0) {
-            // What is rare must be seen as well.
+            // A minimum height keeps rare outcomes visible.
             let height = (STACK * f64::from(count) / f64::from(all)).max(2.0);
             y = (y - height).max(picture.y);
             let title = format!("{count} of {all} {end}, from {}", time(from));

@@ -1,4 +1,4 @@
-//! The lane of faults: a bar for each, and marks for what followed from them.
+//! The fault lane of the timeline: a bar per planned fault, and ticks for their consequences.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use crate::trace::{Event, Fnv, Timed};
 use crate::{Finished, PlannedFault};
 use kontiki_checks::history::Ms;
 
-/// Pixels of a row of bars, and of a bar.
+/// Height of a row and of a bar, in pixels.
 const ROW: f64 = 15.0;
 const BAR: f64 = 12.0;
-/// Pixels of a letter, about.
+/// Approximate width of a character, in pixels.
 const LETTER: f64 = 6.2;
-/// More marks can't be told apart, and make the page large.
+/// Maximum number of ticks; more would be indistinguishable and bloat the page.
 const MARKS_MAX: usize = 1_500;
 
 pub(super) fn draw(picture: &mut Picture, finished: &Finished, shown: &[Timed]) {
     picture.heading("faults");
     let times = Times::of(shown);
-    // For each row, where it is free.
+    // For each row, the x coordinate from which it is free.
     let mut rows: Vec<f64> = Vec::new();
     let mut faults: Vec<(Ms, Ms, &PlannedFault)> = finished
         .plan
@@ -36,14 +36,14 @@ pub(super) fn draw(picture: &mut Picture, finished: &Finished, shown: &[Timed]) 
         let label = format!("#{} {}", fault.number, fault.name);
         let x = picture.scale.x(from);
         let width = (picture.scale.x(until) - x).max(3.0);
-        #[expect(clippy::cast_precision_loss, reason = "a name is short")]
+        #[expect(clippy::cast_precision_loss, reason = "the label is short")]
         let wanted = width + 8.0 + label.len() as f64 * LETTER;
         let row = rows.iter().position(|free| *free <= x).unwrap_or_else(|| {
             rows.push(0.0);
             rows.len() - 1
         });
         rows[row] = x + wanted;
-        #[expect(clippy::cast_precision_loss, reason = "there are a few rows")]
+        #[expect(clippy::cast_precision_loss, reason = "the row count is small")]
         let y = picture.y + row as f64 * ROW;
         let is_left_out = times.never_begun(fault);
         let class = if is_left_out { "fault left-out" } else { "fault" };
@@ -54,15 +54,15 @@ pub(super) fn draw(picture: &mut Picture, finished: &Finished, shown: &[Timed]) 
         picture.plot.coloured(class, (x, y, width, BAR), &colour(hash.0 % 360), &title);
         picture.plot.text("note", x + width + 3.0, y + 10.0, &label);
     }
-    #[expect(clippy::cast_precision_loss, reason = "there are a few rows")]
+    #[expect(clippy::cast_precision_loss, reason = "the row count is small")]
     let height = rows.len().max(1) as f64 * ROW;
     picture.y += height;
     draw_marks(picture, shown);
 }
 
-/// What is no fault of the plan: nodes that start, what is repaired.
+/// Draws ticks for the fault events that are not in the plan, such as node starts and repairs.
 fn draw_marks(picture: &mut Picture, shown: &[Timed]) {
-    picture.label("what followed");
+    picture.label("consequences");
     let marks = shown.iter().filter_map(|timed| match &timed.event {
         Event::Fault { number: None, name, detail } => Some((timed.at, name, detail)),
         Event::Fault { number: Some(_), .. }
@@ -80,7 +80,7 @@ fn draw_marks(picture: &mut Picture, shown: &[Timed]) {
     picture.y += ROW;
 }
 
-/// When faults really began and ended: that may be later than planned.
+/// The actual start and end times of faults, which may be later than planned.
 struct Times<'a>(BTreeMap<usize, Vec<(Ms, &'a str)>>);
 
 impl<'a> Times<'a> {
@@ -106,7 +106,7 @@ impl<'a> Times<'a> {
         (from, until.max(from))
     }
 
-    /// It was left out, because it would have been too much, and never begun later.
+    /// Whether the fault was skipped because it exceeded the fault budget, and never started later.
     fn never_begun(&self, fault: &PlannedFault) -> bool {
         let left_out = self.when(fault, |name| name.ends_with("left out")).is_some();
         left_out && self.when(fault, |name| name == fault.name).is_none()

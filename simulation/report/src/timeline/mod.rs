@@ -1,7 +1,7 @@
-//! A picture of one run: a page for a browser, with everything in it. Time goes to the right; there
-//! is a lane for faults, one for each node, and one for each client.
+//! Renders a run as a self-contained HTML timeline. Time runs left to right, with one lane for
+//! faults, one per node and one per client.
 //!
-//! `svg` writes shapes, `scale` knows what is where, `style` how it looks.
+//! `svg` writes shapes, `scale` maps times to coordinates, and `style` contains the CSS.
 
 mod clients;
 mod faults;
@@ -18,20 +18,20 @@ use super::describe::{short, time};
 use super::outcome::Finished;
 use crate::trace::Timed;
 
-/// Letters of a text that somebody else wrote.
+/// Maximum characters shown of a violation or panic message.
 const LETTERS: usize = 4_000;
 
-/// Where things are drawn: labels stay, while the plot can be moved below them.
+/// The drawing in progress: a fixed column of labels, and a plot that scrolls beneath it.
 struct Picture {
     labels: Svg,
     plot: Svg,
     scale: Scale,
-    /// Where the next lane begins, in pixels from above.
+    /// The top of the next lane, in pixels.
     y: f64,
 }
 
 impl Picture {
-    /// A heading, and a line above it.
+    /// Draws a section heading below a horizontal rule.
     fn heading(&mut self, text: &str) {
         self.y += 8.0;
         self.plot.line("rule", (0.0, self.y), (self.scale.width(), self.y));
@@ -39,13 +39,13 @@ impl Picture {
         self.y += 20.0;
     }
 
-    /// The name of a lane that begins here.
+    /// Draws the label of the lane at the current position.
     fn label(&mut self, text: &str) {
         self.labels.text("label", 4.0, self.y + 10.0, text);
     }
 }
 
-/// The page of a run. `replay` is the command that runs it again.
+/// Renders the HTML page of a run. `replay` is the command that reproduces the run.
 #[must_use]
 pub fn page(finished: &Finished, shown: &[Timed], replay: &str) -> String {
     let last = shown.last().map_or(0, |timed| timed.at);
@@ -95,7 +95,7 @@ fn head(finished: &Finished, replay: &str) -> String {
         finished.events
     );
     if let Some(mutant) = &finished.mutant {
-        let _ = write!(head, ", with the deliberate bug {}", escape(mutant));
+        let _ = write!(head, ", with mutant {}", escape(mutant));
     }
     head.push_str("</p>\n");
     let result = match (&finished.violation, &finished.died) {

@@ -1,4 +1,4 @@
-//! The lanes of nodes: when each is up, which shards it leads, when it takes snapshots over.
+//! The node lanes of the timeline: uptime, shard leaderships and snapshot installations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,13 @@ use crate::trace::{Event, Timed};
 use kontiki_checks::check::Deed;
 use kontiki_checks::history::Ms;
 
-/// Pixels of a row, and of a bar in it.
+/// Height of a row and of a bar, in pixels.
 const ROW: f64 = 12.0;
 const BAR: f64 = 10.0;
-/// Pixels that the name of a shard and a term need.
+/// Minimum bar width in pixels for a shard and term label.
 const NAME: f64 = 34.0;
 
-/// Faults that end a node's process.
+/// Fault events that stop a node's process.
 const ENDS: &[&str] = &[
     "crash",
     "power-loss",
@@ -27,17 +27,17 @@ const ENDS: &[&str] = &[
     "node-ends",
     "node-left",
 ];
-/// What is told when it starts again.
+/// Fault events that report a node's restart.
 const STARTS: &[&str] = &["node-starts"];
 
-/// A time in which something was so.
+/// An interval of simulated time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Span {
     pub(super) from: Ms,
     pub(super) until: Ms,
 }
 
-/// A time in which a node led a shard.
+/// An interval in which a node led a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reign {
     pub(super) node: u32,
@@ -46,17 +46,17 @@ pub(super) struct Reign {
     pub(super) span: Span,
 }
 
-/// What the events tell about nodes.
+/// The history of all nodes, derived from the events.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Nodes {
     pub(super) down: BTreeMap<u32, Vec<Span>>,
     pub(super) reigns: Vec<Reign>,
-    /// When, on which node, which shard, up to which entry.
+    /// Snapshot installations: time, node, shard and last included index.
     pub(super) installs: Vec<(Ms, u32, u32, u64)>,
     pub(super) all: BTreeSet<u32>,
 }
 
-/// Reads the events, with what goes on at each moment.
+/// Replays the events to derive downtimes, leaderships and snapshot installations.
 pub(super) fn read(nodes: u32, shown: &[Timed], end: Ms) -> Nodes {
     let mut found = Nodes { all: (1..=nodes).collect(), ..Nodes::default() };
     let mut down: BTreeMap<u32, Ms> = BTreeMap::new();
@@ -119,7 +119,8 @@ fn ended(reign: Reign, until: Ms) -> Reign {
     Reign { span: Span { until, ..reign.span }, ..reign }
 }
 
-/// The nodes that a text names: `n2`, or numbers in brackets.
+/// Extracts the node ids from a fault's detail text: words such as `n2`, or a list of numbers in
+/// brackets.
 pub(super) fn nodes_in(detail: &str) -> Vec<u32> {
     let words = |text: &'_ str, prefix: &str| -> Vec<u32> {
         let words = text.split(|c: char| !c.is_ascii_alphanumeric());
@@ -176,7 +177,7 @@ fn draw_reign(picture: &mut Picture, reign: &Reign) {
     }
 }
 
-/// Draws a bar, and says how wide it is.
+/// Draws a bar and returns its width.
 fn bar(picture: &mut Picture, class: &str, span: Span, colour: Option<&str>, title: &str) -> f64 {
     let x = picture.scale.x(span.from);
     let width = (picture.scale.x(span.until) - x).max(1.5);

@@ -1,67 +1,67 @@
-//! Which time is where.
+//! The timeline's time axis.
 
 use super::svg::Svg;
 use kontiki_checks::history::Ms;
 
-/// Pixels that the names of lanes have.
+/// Width of the label column, in pixels.
 pub const LABELS_WIDTH: f64 = 124.0;
-/// Pixels of a second, where the page doesn't become too wide by that.
+/// Pixels per simulated second, unless the plot's width limits apply.
 const SECOND: f64 = 22.0;
-/// Pixels of the plot, at least and at most.
+/// Minimum and maximum width of the plot, in pixels.
 const WIDTH: (f64, f64) = (1_100.0, 4_000.0);
-/// Pixels behind the end, for what is written there.
+/// Right margin for labels near the end, in pixels.
 const MARGIN: f64 = 80.0;
-/// Pixels between two marks of the axis, at least.
+/// Minimum distance between two axis ticks, in pixels.
 const MARKS_APART: f64 = 70.0;
 
-/// Which time is where.
+/// Maps simulated times to x coordinates.
 #[derive(Debug, Clone, Copy)]
 pub struct Scale {
     end: Ms,
     pixels: f64,
 }
 
-/// Exact for all times that a run can have.
-#[expect(clippy::cast_precision_loss, reason = "a run doesn't last 2^53 milliseconds")]
+/// Converts a time to a float; exact for any realistic run.
+#[expect(clippy::cast_precision_loss, reason = "no run lasts 2^53 milliseconds")]
 fn float(ms: Ms) -> f64 {
     ms as f64
 }
 
 impl Scale {
-    /// From 0 to the end.
+    /// Creates a scale from time 0 to `end`.
     #[must_use]
     pub fn new(end: Ms) -> Self {
         let end = end.max(1);
         Self { end, pixels: (float(end) / 1_000.0 * SECOND).clamp(WIDTH.0, WIDTH.1) }
     }
 
-    /// When it ends.
+    /// Returns the end time.
     #[must_use]
     pub fn end(self) -> Ms {
         self.end
     }
 
-    /// Pixels of the plot.
+    /// Returns the width of the plot in pixels, including the margin.
     #[must_use]
     pub fn width(self) -> f64 {
         self.pixels + MARGIN
     }
 
-    /// Where a time is.
+    /// Returns the x coordinate of a time.
     #[must_use]
     pub fn x(self, at: Ms) -> f64 {
         float(at.min(self.end)) / float(self.end) * self.pixels
     }
 
-    /// How long so many pixels are.
+    /// Converts a width in pixels to a duration of at least 1 ms.
     #[must_use]
     pub fn duration(self, pixels: f64) -> Ms {
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is small")]
+        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "small value")]
         let ms = (pixels / self.pixels * float(self.end)).ceil() as Ms;
         ms.max(1)
     }
 
-    /// The axis with its marks.
+    /// Draws the time axis with its ticks and grid lines.
     pub fn draw_axis(self, plot: &mut Svg, height: f64) {
         let step = self.step();
         for mark in (0..=self.end / step).map(|count| count * step) {
@@ -72,7 +72,7 @@ impl Scale {
         }
     }
 
-    /// The time between two marks: 1, 2 or 5 times a power of ten.
+    /// Returns the time between two ticks: 1, 2 or 5 times a power of ten.
     fn step(self) -> Ms {
         let least = self.duration(MARKS_APART);
         let mut power = 1;

@@ -1,6 +1,6 @@
-//! How the page looks, by day and by night.
+//! The timeline's style sheet, for light and dark mode.
 
-/// For the page and what is in it.
+/// The CSS of the page and its SVG elements.
 pub const STYLE: &str = "
 :root { color-scheme: light dark; --back: #fff; --fore: #1b1f24; --dim: #6b7480; --rule: #d5dae0;
   --ok: #2f9e5f; --refused: #d9a300; --unknown: #e2622a; --unfinished: #b3202c; --up: #c4ccd4;
@@ -41,17 +41,17 @@ line.grid { stroke-dasharray: 2 3; opacity: .6; pointer-events: none; }
 text.violation-label { fill: var(--unfinished); font-weight: 600; }
 ";
 
-/// What colours mean.
+/// The HTML legend of the colors.
 pub const LEGEND: &str = "<p class=\"legend\">operations:\
 <i class=\"i-ok\"></i>ok<i class=\"i-refused\"></i>refused<i class=\"i-unknown\"></i>unknown\
 <i class=\"i-unfinished\"></i>unfinished &#160; nodes:<i class=\"i-up\"></i>up\
 <i class=\"i-down\"></i>down<i class=\"i-mark\"></i>snapshot installed; below, the shards that a \
-node leads, with terms. Point at something to read what it is.</p>\n";
+node leads, with terms. Hover over an element for details.</p>\n";
 
-/// A colour that is always that of this number, readable by day and by night.
+/// Returns a stable color for a number, readable in light and dark mode.
 #[must_use]
 pub fn colour(number: u64) -> String {
-    // The golden angle: numbers that are near have colours that aren't.
+    // The golden angle gives neighboring numbers distinct hues.
     let hue = number.wrapping_mul(137) % 360;
     format!("hsl({hue} 52% 52%)")
 }

@@ -1,13 +1,13 @@
-//! Shapes as text. Whatever text comes in, what comes out is well-formed.
+//! A minimal SVG writer. It escapes all input, so the output is always well-formed.
 
 use std::fmt::Write as _;
 
-/// A picture in the making.
+/// An SVG document under construction.
 #[derive(Debug, Default)]
 pub struct Svg(String);
 
 impl Svg {
-    /// A rectangle (left, top, width, height) that says something when it is pointed at.
+    /// Draws a rectangle (left, top, width, height) with a tooltip.
     pub fn rect(&mut self, class: &str, at: (f64, f64, f64, f64), title: &str) {
         self.open_rect(class, at);
         self.0.push('>');
@@ -15,7 +15,7 @@ impl Svg {
         self.0.push_str("</rect>\n");
     }
 
-    /// A rectangle with a colour of its own.
+    /// Draws a rectangle with an explicit fill color.
     pub fn coloured(&mut self, class: &str, at: (f64, f64, f64, f64), colour: &str, title: &str) {
         self.open_rect(class, at);
         let _ = write!(self.0, " style=\"fill:{}\">", escape(colour));
@@ -39,13 +39,13 @@ impl Svg {
         }
     }
 
-    /// Text that begins here; `y` is its foot.
+    /// Draws left-aligned text; `y` is the baseline.
     pub fn text(&mut self, class: &str, x: f64, y: f64, text: &str) {
         let (class, text) = (escape(class), escape(text));
         let _ = writeln!(self.0, "<text class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>");
     }
 
-    /// A line.
+    /// Draws a line.
     pub fn line(&mut self, class: &str, (x1, y1): (f64, f64), (x2, y2): (f64, f64)) {
         let class = escape(class);
         let _ = writeln!(
@@ -54,7 +54,7 @@ impl Svg {
         );
     }
 
-    /// A small triangle that stands on a point.
+    /// Draws a small triangle with its tip at the given point.
     pub fn triangle(&mut self, class: &str, (x, y): (f64, f64), title: &str) {
         let class = escape(class);
         let _ = write!(self.0, "<path class=\"{class}\" d=\"M{x:.1} {y:.1}l-4 -7h8z\">");
@@ -62,7 +62,7 @@ impl Svg {
         self.0.push_str("</path>\n");
     }
 
-    /// All of it.
+    /// Returns the complete `<svg>` element.
     #[must_use]
     pub fn finish(self, width: f64, height: f64) -> String {
         format!(
@@ -73,7 +73,7 @@ impl Svg {
     }
 }
 
-/// Text as it may stand in a document.
+/// Escapes text for HTML and replaces control characters with spaces.
 #[must_use]
 pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());

@@ -64,24 +64,24 @@ fn events() -> Vec<Timed> {
     ];
     let ends = [Some(Outcome::Ok(Answer::Done)), Some(refused()), None];
     for (number, end) in ends.into_iter().enumerate() {
-        let number = u64::try_from(number).expect("there are three");
+        let number = u64::try_from(number).expect("the index is small");
         events.extend(operation(4_000 + 100 * number, number, 1, end));
     }
     events
 }
 
-/// Checks that tags are closed in order, and gives their names.
+/// Checks that tags are properly nested, and returns their names.
 fn well_formed(page: &str) -> Vec<String> {
-    let page = page.strip_prefix("<!DOCTYPE html>\n").expect("it is HTML");
+    let page = page.strip_prefix("<!DOCTYPE html>\n").expect("the page has a doctype");
     let (mut open, mut seen) = (Vec::new(), Vec::new());
     for piece in page.split('<').skip(1) {
-        let (tag, text) = piece.split_once('>').expect("a tag ends");
+        let (tag, text) = piece.split_once('>').expect("every tag has a closing bracket");
         assert!(!text.contains('>') || open.last().is_some_and(|tag| tag == "style"), "{text}");
         if let Some(name) = tag.strip_prefix('/') {
             assert_eq!(open.pop().as_deref(), Some(name), "before {text}");
             continue;
         }
-        let name = tag.split([' ', '/']).next().expect("there is a first").to_owned();
+        let name = tag.split([' ', '/']).next().expect("split yields at least one item").to_owned();
         if !tag.ends_with('/') && name != "meta" {
             open.push(name.clone());
         }
@@ -128,7 +128,7 @@ fn many_operations_are_merged_and_none_gets_lost() {
     let mut events = Vec::new();
     for number in 0..20_000 {
         let end = if number == 777 { refused() } else { Outcome::Ok(Answer::Done) };
-        let client = u32::try_from(number % 20).expect("there are 20");
+        let client = u32::try_from(number % 20).expect("the value is below 20");
         events.extend(operation(number * 2, number, client, Some(end)));
     }
     events.sort_by_key(|timed| timed.at);

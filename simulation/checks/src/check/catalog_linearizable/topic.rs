@@ -1,4 +1,4 @@
-//! The topics that had one name, one after the other, as a model.
+//! A sequential model of the successive topics that share one name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,58 +8,58 @@ use crate::history::{Answer, Call};
 
 type Settings = BTreeMap<String, String>;
 
-/// The model.
+/// The sequential model of one topic name.
 pub(super) struct Topics<'a> {
-    /// The settings that it looks at: those that somebody chooses.
+    /// The modeled settings: those that some operation sets.
     pub modelled: BTreeSet<&'a str>,
 }
 
-/// What there is under the name.
+/// The model state for one topic name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct State {
     topic: Option<Topic>,
-    /// Ids of earlier topics.
+    /// Ids of deleted topics with this name.
     gone: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Topic {
-    /// Not known while nobody was told.
+    /// `None` until a response has revealed the id.
     id: Option<u64>,
     partitions: u32,
-    /// What is known of them: what was chosen, and defaults that were seen.
+    /// The known settings: those set explicitly, and defaults seen in responses.
     settings: Settings,
 }
 
-/// What an operation did.
+/// An operation on the model, with its response.
 #[derive(Debug, Clone)]
 pub(super) enum Did<'a> {
-    /// Found out whether there is a topic.
+    /// Observed whether the topic exists.
     Sees { there: bool },
-    /// Made one; the answer says what it is.
+    /// Created the topic; the response describes it.
     Creates { partitions: u32, settings: &'a Settings, answer: Option<Seen<'a>> },
-    /// Changed settings; the answer has all of them.
+    /// Altered settings; the response lists all settings.
     Alters { settings: &'a Settings, answer: Option<&'a Settings> },
-    /// Deleted it, or found that another one had at the same time.
+    /// Deleted the topic, unless a concurrent deletion did so first.
     Deletes { maybe_another: bool },
-    /// Looked at it.
+    /// Described the topic.
     Describes(Seen<'a>),
-    /// Raised the number of partitions; the answer has the new one.
+    /// Raised the partition count; the response has the new count.
     Adds { partitions: u32, answer: Option<u32> },
 }
 
-/// A topic as an answer shows it.
+/// A topic as described in a response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Seen<'a> {
     id: u64,
     partitions: u32,
-    /// Empty: not shown.
+    /// Empty if the response has no settings.
     settings: &'a Settings,
 }
 
 impl<'a> Did<'a> {
-    /// `answer`: `None` where nobody knows whether it was done. Gives `None` where that tells
-    /// nothing of topics.
+    /// Converts a call; `answer` is `None` if its outcome is unknown. Returns `None` if the call
+    /// reveals nothing about topics.
     pub fn of(
         call: &'a Call,
         answer: Option<&'a Answer>,
@@ -136,7 +136,7 @@ impl<'a> Model for Topics<'a> {
                 if topic.is_some() {
                     return None;
                 }
-                // None at all is the same as one.
+                // A partition count of 0 means 1.
                 let partitions = (*partitions).max(1);
                 let made = Topic { id: None, partitions, settings: (*settings).clone() };
                 with(match answer {
@@ -174,7 +174,7 @@ impl<'a> Model for Topics<'a> {
 }
 
 impl Topics<'_> {
-    /// The topic, if it can look like this, with what is seen there for the first time.
+    /// Merges a described topic into `topic`; `None` if the two are inconsistent.
     fn look(&self, topic: Topic, seen: Seen<'_>, gone: &BTreeSet<u64>) -> Option<Topic> {
         let fits = topic.id.unwrap_or(seen.id) == seen.id
             && topic.partitions == seen.partitions
@@ -183,7 +183,8 @@ impl Topics<'_> {
         fits.then_some(Topic { id: Some(seen.id), settings, ..topic })
     }
 
-    /// The settings, if all of them can look like this, with defaults that nobody knew yet.
+    /// Merges reported settings into the known ones, adding defaults not seen before; `None` if
+    /// they conflict.
     fn learn(&self, mut known: Settings, all: &Settings) -> Option<Settings> {
         if all.is_empty() {
             return Some(known);
@@ -208,8 +209,8 @@ impl fmt::Display for State {
         };
         match id {
             Some(id) => write!(f, "topic {id}")?,
-            None => f.write_str("a topic of unknown id")?,
+            None => f.write_str("a topic with unknown id")?,
         }
-        write!(f, " of {partitions} partitions with {settings:?}")
+        write!(f, " with {partitions} partitions and settings {settings:?}")
     }
 }

@@ -1,17 +1,19 @@
-//! A queue with a limit that is sent one message at a time, and removes its oldest ones for it.
+//! A model of a size-limited queue that receives one message at a time and drops its oldest
+//! messages on overflow.
 
 use std::collections::VecDeque;
 
 use crate::history::{Limit, RecordName};
 
-/// Bytes that a stored message may count besides its body: its framing and its batch's header.
+/// Maximum bytes that a stored message counts besides its body: its framing and its batch header.
 pub(super) const OVERHEAD_BYTES_MAX: u64 = 128;
 
 pub(super) struct Model {
     limit: Limit,
     overhead_bytes: u64,
     waiting: VecDeque<(RecordName, u64)>,
-    /// The sizes of messages that may be stored at any time, and so behind any waiting one.
+    /// Sizes of messages whose send has an unknown outcome. They may be stored at any time, and
+    /// therefore after any queued message.
     reserved: Vec<u64>,
 }
 
@@ -25,7 +27,7 @@ impl Model {
         self.trim();
     }
 
-    /// Sets room aside permanently for a send with an unknown outcome.
+    /// Permanently reserves capacity for a send with an unknown outcome.
     pub(super) fn reserve(&mut self, bytes: u64) {
         self.reserved.push(bytes + self.overhead_bytes);
         self.trim();

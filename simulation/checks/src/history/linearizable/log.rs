@@ -1,25 +1,25 @@
-//! A log: values are appended, and its end is read.
+//! A sequential model of a log, with appends and reads of the end offset.
 
 use super::Model;
 
-/// A log; empty at first.
+/// The model of an initially empty log.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Log;
 
-/// What is done with it.
+/// An operation on a [`Log`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogOp {
     /// Appends one value.
     Append {
-        /// The offset that it got; `None`: nobody told.
+        /// The assigned offset; `None` if the outcome is unknown.
         offset: Option<u64>,
     },
-    /// The offset after the last one was read.
+    /// Reads the end offset, with the given result.
     Latest(u64),
 }
 
 impl Model for Log {
-    /// The offset after the last one.
+    /// The end offset: the offset after the last value.
     type State = u64;
     type Op = LogOp;
 

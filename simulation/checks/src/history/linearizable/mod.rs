@@ -1,8 +1,8 @@
-//! Is there one order of the operations that explains every answer? The search of Wing and Gong
-//! with Lowe's memory, for any model.
+//! A linearizability checker for any sequential model: the Wing and Gong search with Lowe's
+//! memoization. It looks for an order of the operations that explains every response.
 //!
-//! An operation takes effect at one moment between its invocation and its return. One whose
-//! outcome isn't known takes effect at any moment after its invocation, or never.
+//! An operation takes effect at one instant between its invocation and its return. An operation
+//! with an unknown outcome takes effect at any instant after its invocation, or never.
 
 pub mod log;
 pub mod register;
@@ -13,61 +13,63 @@ use std::rc::Rc;
 
 use super::Ms;
 
-/// What is modelled, as if everything happened one after the other.
+/// The sequential specification of an object.
 pub trait Model {
-    /// What there is between two operations.
+    /// The object's state between two operations.
     type State: Clone + Eq + Hash;
-    /// An operation with its answer, if there was one.
+    /// An operation with its response, if it had one.
     type Op;
 
-    /// What there is at first.
+    /// Returns the initial state.
     fn initial(&self) -> Self::State;
 
-    /// What there is after the operation. `None`: here it can't have had its answer.
+    /// Returns the state after the operation, or `None` if its response is impossible in `state`.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// Whether the operation only looks, whatever there is: leaving it out never makes another
-    /// one impossible. Such a one is done as soon as it fits and changes nothing, which makes the
-    /// search much shorter.
+    /// Whether the operation is read-only in every state, so that omitting it never makes another
+    /// operation impossible. The search applies such an operation as soon as it is consistent and
+    /// changes nothing, which prunes many branches.
     fn only_looks(&self, _op: &Self::Op) -> bool {
         false
     }
 }
 
-/// An operation with its times.
+/// An operation with its invocation and return times.
 #[derive(Debug, Clone)]
 pub struct Entry<O> {
-    /// What.
+    /// The operation and its response.
     pub op: O,
-    /// When it began.
+    /// Invocation time.
     pub invoked: Ms,
-    /// When it had surely taken effect. `None`: it may take effect at any later time, or never.
+    /// Time by which the operation had taken effect; `None` if it may take effect at any later
+    /// time, or never.
     pub returned: Option<Ms>,
 }
 
-/// What was found.
+/// The result of the linearizability search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict<S> {
-    /// There is such an order.
+    /// A valid order exists.
     Linearizable,
-    /// There is none.
+    /// No valid order exists.
     Broken(Stuck<S>),
-    /// There were more states than the limit.
+    /// The search exceeded its state limit.
     Undecided,
 }
 
-/// How far the best order came.
+/// The point at which the longest valid partial order could not be extended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stuck<S> {
-    /// What there was then.
+    /// The model state at that point.
     pub state: S,
-    /// Which of the entries could have come next by their times; none could by its answer.
+    /// Indexes of the entries that could come next by their times, but whose responses are
+    /// impossible.
     pub next: Vec<usize>,
 }
 
-/// Searches for an order. What happens within one millisecond has no order: only what returned in
-/// an earlier millisecond comes before. Gives up after `limit` different pairs of a state and the
-/// operations that are done.
+/// Searches for a valid order. Events within one millisecond are unordered: an operation precedes
+/// another only if it returned in an earlier millisecond. Gives up after `limit` distinct pairs of
+/// state and set of applied operations.
 pub fn check<M: Model>(model: &M, entries: &[Entry<M::Op>], limit: usize) -> Verdict<M::State> {
     let mut by_time: Vec<usize> = (0..entries.len()).collect();
     by_time.sort_by_key(|place| entries[*place].invoked);
@@ -84,7 +86,7 @@ pub fn check<M: Model>(model: &M, entries: &[Entry<M::Op>], limit: usize) -> Ver
         if node.certain > best.certain {
             best = Rc::clone(&node);
         }
-        // The last one that is pushed is looked at first.
+        // Push in reverse, so that the first candidate is popped first.
         for next in search.following(&node, &candidates).into_iter().rev() {
             let next = Rc::new(next);
             if seen.insert(Rc::clone(&next)) {
@@ -98,13 +100,13 @@ pub fn check<M: Model>(model: &M, entries: &[Entry<M::Op>], limit: usize) -> Ver
     Verdict::Broken(Stuck { next: search.candidates(&best), state: best.state.clone() })
 }
 
-/// A beginning of an order: what is done, and what there is then.
+/// A prefix of an order: the applied operations and the resulting state.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Node<S> {
     state: S,
-    /// A bit for each entry.
+    /// A bitset of the applied entries.
     done: Vec<u64>,
-    /// How many of those have returned.
+    /// Number of applied entries that have a return time.
     certain: usize,
 }
 
@@ -123,13 +125,13 @@ impl<S: Clone> Node<S> {
 struct Search<'a, M: Model> {
     model: &'a M,
     entries: &'a [Entry<M::Op>],
-    /// Places of the entries, in the order of invocation.
+    /// Indexes of the entries, sorted by invocation time.
     by_time: Vec<usize>,
 }
 
 impl<M: Model> Search<'_, M> {
-    /// What may come next: what began before anything else that is to be done has returned. Those
-    /// that must be done soon come first, those that may be left out come last.
+    /// Returns the entries that may come next: those invoked before any other unapplied entry
+    /// returned. Sorted by return time, so entries that may be omitted come last.
     fn candidates(&self, node: &Node<M::State>) -> Vec<usize> {
         let (mut found, mut bound) = (Vec::new(), Ms::MAX);
         for place in &self.by_time {
@@ -154,7 +156,7 @@ impl<M: Model> Search<'_, M> {
             let Some(state) = self.model.step(&node.state, &entry.op) else { continue };
             let (same, certain) = (state == node.state, entry.returned.is_some());
             if same && !certain {
-                // It may as well be left out.
+                // A no-op with an unknown outcome can be omitted.
                 continue;
             }
             let next = node.with(*place, certain, state);

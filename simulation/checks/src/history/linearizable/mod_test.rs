@@ -1,4 +1,4 @@
-//! Histories of registers and logs, good and bad.
+//! Tests with linearizable and non-linearizable histories of registers and logs.
 
 use super::log::{Log, LogOp};
 use super::register::{Register, RegisterOp::Read, RegisterOp::Write};
@@ -86,7 +86,7 @@ fn many_operations_are_decided_and_too_many_are_not() {
     assert_eq!(check(&Register(0), &impossible, 1000), Verdict::Undecided);
 }
 
-/// Every order, one after the other, of histories that are made up by a small generator.
+/// Compares the checker with a brute-force search on small random histories.
 #[test]
 fn agrees_with_trying_every_order() {
     let mut random = 1_u64;
@@ -109,7 +109,7 @@ fn agrees_with_trying_every_order() {
         assert_eq!(found, some_order(&history, &mut Vec::new(), 0), "{history:?}");
         broken += usize::from(!found);
     }
-    assert!((500..2500).contains(&broken), "{broken} of 3000 are broken");
+    assert!((500..2500).contains(&broken), "{broken} of 3000 histories are not linearizable");
 }
 
 fn some_order(

@@ -1,17 +1,17 @@
-//! One value that is written and read.
+//! A sequential model of a read-write register.
 
 use super::Model;
 
-/// The register; it begins with this value.
+/// The model of a register with the given initial value.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Register(pub u64);
 
-/// What is done with it.
+/// An operation on a [`Register`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegisterOp {
-    /// Sets it.
+    /// Writes the value.
     Write(u64),
-    /// This was read.
+    /// Reads the register, with the given result.
     Read(u64),
 }
 
