@@ -1,8 +1,8 @@
-//! Raft's messages and log rows as bytes: hand-written, versioned, append-only.
+//! The binary encoding of Raft messages and log rows. It is versioned and may only be extended.
 //!
-//! Every message begins with [`VERSION`]. Integers are LEB128 varints, times are zig-zag. Payloads
-//! of entries on the wire travel beside the message, in order; in a log row they are inside (small
-//! ones) or named by location (the others). Frozen-bytes tests hold the layout.
+//! Every message begins with [`VERSION`]. Integers are LEB128 varints; times are zigzag-encoded. On
+//! the wire, entry payloads are attached to the message, in order. In a log row, small payloads are
+//! inline and the others are referenced by location. Golden tests freeze the layout.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,29 +17,29 @@ use crate::types::{
     VoteResponse, log_id,
 };
 
-/// Of every message and row of this codec.
+/// The format version of every message and row.
 pub(crate) const VERSION: u8 = 1;
 
-/// Bytes that are not what they should be.
+/// A Raft message or log row is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The bytes end too early.
-    #[error("{0} ends too early")]
+    /// The input is truncated.
+    #[error("{0} is truncated")]
     Short(&'static str),
-    /// A tag or a version that this node doesn't know.
-    #[error("{what} has the unknown value {value}; is the other node of a newer version?")]
+    /// A tag or version is not supported by this node.
+    #[error("{what} has unknown value {value}; the other node may run a newer version")]
     Unknown {
-        /// What was being read.
+        /// The field being decoded.
         what: &'static str,
-        /// What was found.
+        /// The decoded value.
         value: u64,
     },
-    /// A length or count over what the message can hold.
-    #[error("{what} says {value}, more than the message holds")]
+    /// A length or count exceeds the size of the message.
+    #[error("{what} is {value}, which exceeds the size of the message")]
     Length {
-        /// What was being read.
+        /// The field being decoded.
         what: &'static str,
-        /// What was found.
+        /// The decoded value.
         value: u64,
     },
 }
@@ -181,11 +181,11 @@ fn get_stored_membership(input: &mut Bytes) -> Result<StoredMembership> {
     Ok(StoredMembership::new(at, get_membership(input)?))
 }
 
-/// How the payloads of an entry are written.
+/// The encoding of an entry's payloads.
 enum PayloadForm<'a> {
-    /// Beside the message.
+    /// Attached to the message, outside its body.
     Wire(&'a mut Vec<Bytes>),
-    /// Inside the row, or by location.
+    /// Inline in the log row, or referenced by location.
     Row,
 }
 
@@ -200,7 +200,7 @@ fn put_payload(out: &mut BytesMut, payload: &Payload, form: &mut PayloadForm<'_>
             beside.push(bytes.clone());
         }
         (PayloadForm::Wire(_), _, None) => {
-            unreachable!("an entry is read with its payloads before it is sent")
+            unreachable!("payloads are loaded before an entry is sent")
         }
         (PayloadForm::Row, Some(location), _) => {
             out.put_u8(PAYLOAD_STORED);
@@ -302,7 +302,7 @@ fn get_proposal(input: &mut Bytes, beside: &mut impl Iterator<Item = Bytes>) -> 
     Ok(Proposal { time_ms, commands })
 }
 
-/// A log row. Payloads without a location are written into it.
+/// Encodes a log row. Payloads without a location are stored inline.
 pub(crate) fn encode_row(entry: &Entry) -> Bytes {
     let mut out = BytesMut::with_capacity(64);
     out.put_u8(VERSION);
@@ -315,15 +315,15 @@ pub(crate) fn decode_row(mut row: Bytes) -> Result<Entry> {
     get_entry(&mut row, &mut std::iter::empty())
 }
 
-/// Only term and index of a log row.
+/// Decodes only the term and index of a log row.
 pub(crate) fn decode_row_log_id(mut row: Bytes) -> Result<LogId> {
     check_version(&mut row, "log row")?;
     let term = get_varint(&mut row, "entry.term")?;
     Ok(log_id(term, get_varint(&mut row, "entry.index")?))
 }
 
-/// An AppendEntries; its payloads come back separately. Every entry must have its payloads in
-/// memory.
+/// Encodes an AppendEntries request and returns its payloads separately. Every entry must have its
+/// payloads in memory.
 pub(crate) fn encode_append(request: &AppendRequest) -> (Bytes, Vec<Bytes>) {
     let mut out = BytesMut::with_capacity(64 + 64 * request.entries.len());
     let mut beside = Vec::new();
@@ -379,15 +379,16 @@ pub(crate) fn encode_append_result(result: &AppendResult) -> Bytes {
 
 pub(crate) fn decode_append_result(mut body: Bytes) -> Result<AppendResult> {
     use openraft::raft::StreamAppendError::{Conflict, HigherVote};
-    check_version(&mut body, "append reply")?;
-    match get_u8(&mut body, "append reply")? {
+    check_version(&mut body, "append response")?;
+    match get_u8(&mut body, "append response")? {
         APPENDED => Ok(Ok(get_log_id(&mut body)?)),
         CONFLICT => {
-            let at = get_log_id(&mut body)?.ok_or(DecodeError::Short("append reply.conflict"))?;
+            let at =
+                get_log_id(&mut body)?.ok_or(DecodeError::Short("append response.conflict"))?;
             Ok(Err(Conflict(at)))
         }
         HIGHER_VOTE => Ok(Err(HigherVote(get_vote(&mut body)?))),
-        other => Err(DecodeError::Unknown { what: "append reply", value: u64::from(other) }),
+        other => Err(DecodeError::Unknown { what: "append response", value: u64::from(other) }),
     }
 }
 
@@ -418,10 +419,10 @@ pub(crate) fn encode_vote_response(response: &VoteResponse) -> Bytes {
 }
 
 pub(crate) fn decode_vote_response(mut body: Bytes) -> Result<VoteResponse> {
-    check_version(&mut body, "vote reply")?;
+    check_version(&mut body, "vote response")?;
     let vote = get_vote(&mut body)?;
     let last_log_id = get_log_id(&mut body)?;
-    let granted = get_flag(&mut body, "vote reply.granted")?;
+    let granted = get_flag(&mut body, "vote response.granted")?;
     Ok(VoteResponse::new(vote, last_log_id, granted))
 }
 
@@ -441,7 +442,7 @@ pub(crate) fn decode_transfer(mut body: Bytes) -> Result<TransferRequest> {
     Ok(TransferRequest::new(from, to, get_log_id(&mut body)?))
 }
 
-/// A vote by itself: as a log row, and in a snapshot's head.
+/// Encodes a standalone vote, for the vote row and for snapshot headers.
 pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
     let mut out = BytesMut::with_capacity(16);
     out.put_u8(VERSION);
@@ -454,7 +455,7 @@ pub(crate) fn decode_vote(mut body: Bytes) -> Result<Vote> {
     get_vote(&mut body)
 }
 
-/// A log id by itself: the purged mark.
+/// Encodes a standalone log id, for the row that stores the last purged log id.
 pub(crate) fn encode_log_id(id: &LogId) -> Bytes {
     let mut out = BytesMut::with_capacity(16);
     out.put_u8(VERSION);
@@ -482,12 +483,12 @@ pub(crate) fn decode_meta(mut body: Bytes) -> Result<SnapshotMeta> {
     Ok(SnapshotMeta { last_log_id, last_membership })
 }
 
-/// How far a shard's state machine is: part of the state, in the same batch as its rows.
+/// The applied state of a shard's state machine. It is written in the same batch as the state rows.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Applied {
     pub(crate) log_id: Option<LogId>,
     pub(crate) membership: StoredMembership,
-    /// The last stamp's time: stamps never go back.
+    /// The timestamp of the last applied command. Timestamps never decrease.
     pub(crate) time_ms: i64,
 }
 

@@ -1,4 +1,4 @@
-//! Round trips, frozen bytes, and damaged input.
+//! Codec tests: round trips, frozen encodings, and corrupt input.
 
 use std::collections::BTreeSet;
 
@@ -33,12 +33,12 @@ fn a_log_row_keeps_small_payloads_inside_and_names_large_ones() {
     let large = Payload { bytes: Some(Bytes::from(vec![1; 5_000])), location: Some(location()) };
     let row = encode_row(&entry(9, vec![Payload::in_memory(bytes("small")), large]));
     let Entry { log_id: id, payload: EntryPayload::Normal(read) } =
-        decode_row(row.clone()).expect("it was just written")
+        decode_row(row.clone()).expect("the row was just encoded")
     else {
-        panic!("a proposal comes back as one");
+        panic!("expected a proposal entry");
     };
     assert_eq!(id, log_id(3, 9));
-    assert_eq!(decode_row_log_id(row).expect("the id is in front"), id);
+    assert_eq!(decode_row_log_id(row).expect("the row starts with the log id"), id);
     let payloads = &read.commands[0].payloads;
     assert_eq!(payloads[0].bytes, Some(bytes("small")));
     assert_eq!(payloads[1].bytes, None, "a large payload is not in the row");
@@ -60,13 +60,13 @@ fn an_append_carries_payloads_beside_it() {
     };
     let (body, payloads) = encode_append(&request);
     assert_eq!(payloads, [bytes("large"), bytes("small")]);
-    let read = decode_append(body, payloads).expect("it was just written");
+    let read = decode_append(body, payloads).expect("the request was just encoded");
     assert_eq!(read.entries, request.entries);
     assert_eq!(read.vote, request.vote);
     assert_eq!(read.prev_log_id, request.prev_log_id);
-    let EntryPayload::Normal(proposal) = &read.entries[0].payload else { panic!("a proposal") };
+    let EntryPayload::Normal(proposal) = &read.entries[0].payload else { panic!("not a proposal") };
     let location = proposal.commands[0].payloads[0].location;
-    assert_eq!(location, None, "where another node keeps a payload means nothing here");
+    assert_eq!(location, None, "payload locations are local and are not sent");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn results_votes_and_snapshot_heads_come_back() {
     for result in
         [Ok(None), Ok(Some(log_id(1, 2))), Err(Conflict(log_id(5, 6))), Err(HigherVote(vote))]
     {
-        let read = decode_append_result(encode_append_result(&result)).expect("just written");
+        let read = decode_append_result(encode_append_result(&result)).expect("just encoded");
         assert_eq!(read, result);
     }
     let mut request = VoteRequest::new(vote, Some(log_id(7, 70)));
@@ -94,7 +94,7 @@ fn results_votes_and_snapshot_heads_come_back() {
     assert_eq!(decode_applied(encode_applied(&applied)), Ok(applied));
 }
 
-/// What is on disks and wires. A change here needs a new version, and code that reads the old one.
+/// Freezes the disk and wire format. A change needs a new version and a decoder for the old one.
 #[test]
 fn the_bytes_are_frozen() {
     let stored = Payload { bytes: None, location: Some(location()) };
@@ -115,17 +115,17 @@ fn the_bytes_are_frozen() {
 fn damaged_bytes_are_refused_and_never_panic() {
     let row = encode_row(&entry(300, vec![Payload::in_memory(bytes("abcdef"))]));
     for end in 0..row.len() {
-        assert!(decode_row(row.slice(..end)).is_err(), "cut after {end} bytes");
+        assert!(decode_row(row.slice(..end)).is_err(), "truncated to {end} bytes");
     }
     for at in 0..row.len() {
         for bit in 0..8 {
             let mut damaged = row.to_vec();
             damaged[at] ^= 1 << bit;
-            // Most decode to something else: the engine's checksums are what notices.
+            // Most bit flips decode to another valid entry; the engine's checksums detect them.
             let _ = decode_row(Bytes::from(damaged));
         }
     }
     let newer = Bytes::from_static(&[2, 0, 0]);
-    let error = decode_row(newer).expect_err("another version");
+    let error = decode_row(newer).expect_err("the version is unknown");
     assert!(error.to_string().contains("newer version"), "{error}");
 }

@@ -1,11 +1,11 @@
-//! The one place where a node waits for its disk: group commit for the Raft logs of all shards.
+//! Group commit for the Raft logs of all shards: the only place where a node waits for its disk.
 //!
-//! Takes everything that has arrived, syncs the payload segments if any entry refers to them,
-//! writes all rows as one batch, syncs the engine, and answers everybody. While it waits for the
-//! disk, the next group gathers. The order of operations is the order in which they were queued.
+//! The committer takes all queued operations, syncs the payload segments if any entry refers to
+//! them, writes all rows as one batch, syncs the engine, and notifies the callers. The next group
+//! accumulates during the sync. Operations are written in queue order.
 //!
-//! Production polls [`Committer::run`] on a thread of its own, where a sync may block, and has the
-//! answers given elsewhere; the simulation spawns it as a task.
+//! In production, [`Committer::run`] is polled on a dedicated thread, where a sync may block, and
+//! the callers are notified from another thread. The simulation spawns it as a task.
 
 use std::sync::{Arc, Mutex};
 
@@ -24,31 +24,31 @@ use crate::mutant::{self, Mutant};
 use crate::syncs::SyncMonitor;
 use crate::types::Types;
 
-/// Who is to be told when an operation is durable.
+/// The action to take when an operation has been committed.
 pub(crate) enum Done {
-    /// Entries of a shard up to an index.
+    /// Reports to openraft that a shard's entries are flushed up to `index`.
     Appended { log: Arc<ShardLog>, index: u64, flushed: IOFlushed<Types> },
-    /// A caller that waits.
+    /// Wakes a waiting caller.
     Waiter(oneshot::Sender<Result<(), Arc<Error>>>),
-    /// Nobody.
+    /// No action.
     Nobody,
-    /// The committer itself: it is to end.
+    /// Stops the committer.
     Stop,
 }
 
 /// One operation on the log store.
 pub(crate) struct Op {
     pub(crate) rows: WriteBatch,
-    /// Bytes, for the size of a group.
+    /// The size that counts toward the group's byte limit.
     pub(crate) bytes: usize,
-    /// Entries refer to payload segments, which must be durable first.
+    /// Whether the entries refer to payload segments, which must be synced first.
     pub(crate) payloads: bool,
-    /// Whether it has to be durable before it is answered.
+    /// Whether the operation must be synced before it completes.
     pub(crate) sync: bool,
     pub(crate) done: Done,
 }
 
-/// Queues operations.
+/// The sending side of the committer's queue.
 #[derive(Clone)]
 pub(crate) struct CommitQueue(mpsc::Sender<Op>);
 
@@ -57,7 +57,7 @@ impl CommitQueue {
         self.0.send(op).await.map_err(|_| stopped())
     }
 
-    /// Writes rows and waits until they, and all that was queued before, are durable.
+    /// Writes rows and waits until they and all previously queued operations are durable.
     pub(crate) async fn write(&self, rows: WriteBatch, payloads: bool) -> Result<(), Arc<Error>> {
         let (sender, receiver) = oneshot::channel();
         let op = Op { rows, bytes: 0, payloads, sync: true, done: Done::Waiter(sender) };
@@ -69,7 +69,7 @@ impl CommitQueue {
 }
 
 impl CommitQueue {
-    /// Requests a sync, only to have it measured.
+    /// Requests a sync only to measure its latency.
     pub(crate) fn probe(&self) {
         let rows = WriteBatch::new();
         // A full queue leads to a sync anyway.
@@ -77,11 +77,11 @@ impl CommitQueue {
             self.0.try_send(Op { rows, bytes: 0, payloads: true, sync: true, done: Done::Nobody });
     }
 
-    /// Ends the committer after everything that was queued before.
+    /// Stops the committer after all previously queued operations.
     pub(crate) async fn stop(&self) {
         let rows = WriteBatch::new();
         let op = Op { rows, bytes: 0, payloads: false, sync: false, done: Done::Stop };
-        // It may have ended already.
+        // The committer may have stopped already.
         let _ = self.0.send(op).await;
     }
 }
@@ -90,18 +90,18 @@ fn stopped() -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::BrokenPipe, "the node's committer has stopped")
 }
 
-/// Answers of a committer that are given by somebody else.
+/// Completions that the committer has queued for another thread to deliver.
 #[derive(Clone, Default)]
 pub struct Answers(Arc<Mutex<Vec<Done>>>);
 
 impl Answers {
-    /// Gives those that are there.
+    /// Delivers all queued completions.
     pub fn give(&self) {
         let all = std::mem::take(&mut *self.lock());
         answer(all);
     }
 
-    /// Leaves some; returns whether there were none before.
+    /// Queues completions and returns whether the queue was empty.
     fn leave(&self, done: Vec<Done>) -> bool {
         let mut all = self.lock();
         let first = all.is_empty();
@@ -116,7 +116,7 @@ impl Answers {
 
 type Bell = Box<dyn Fn() + Send + Sync>;
 
-/// Runs until every [`CommitQueue`] is gone, or storage fails.
+/// The group commit loop. Runs until every [`CommitQueue`] is dropped or storage fails.
 pub struct Committer {
     receiver: mpsc::Receiver<Op>,
     engine: Arc<dyn Engine>,
@@ -145,7 +145,8 @@ impl Committer {
         (committer, CommitQueue(sender))
     }
 
-    /// Has its answers given by whoever is called by `ring`, which returns at once.
+    /// Queues completions instead of delivering them. `wake` is called when the returned queue
+    /// becomes non-empty, and must not block.
     pub fn answered_elsewhere(&mut self, ring: impl Fn() + Send + Sync + 'static) -> Answers {
         let answers = Answers::default();
         self.elsewhere = Some((answers.clone(), Box::new(ring)));
@@ -163,7 +164,7 @@ impl Committer {
         }
     }
 
-    /// The loop.
+    /// Runs the commit loop.
     pub fn run(self) -> BoxFuture<'static, ()> {
         // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
         Box::pin(self.commit_until_stopped())
@@ -174,7 +175,7 @@ impl Committer {
             let group = self.gather(first);
             let last = group.stop;
             if let Err(error) = self.commit(group).await {
-                // The operations of the group were not answered: nothing was promised for them.
+                // The group's operations are not completed, so none of them was acknowledged.
                 (self.fatal)(FatalError::Storage(error));
                 return;
             }
@@ -227,7 +228,7 @@ fn answer(all: Vec<Done>) {
                 log.set_flushed(index);
                 flushed.io_completed(Ok(()));
             }
-            // The waiter may have gone.
+            // The caller may have dropped its receiver.
             Done::Waiter(sender) => drop(sender.send(Ok(()))),
             Done::Nobody | Done::Stop => {}
         }

@@ -1,8 +1,8 @@
-//! openraft's own suite for log stores and state machines, run on ours.
+//! Runs openraft's test suite for log stores and state machines against this crate.
 //!
-//! The suite applies entries that it has not appended, and hands a snapshot to another state
-//! machine as it was taken. Here an entry is applied when it is durable, and a snapshot arrives in
-//! parts: the subject of the suite has a log of its own to wait for, and streams what it is given.
+//! The suite applies entries that it has not appended, and passes snapshots directly between state
+//! machines. This crate applies only durable entries and receives snapshots in parts. The adapter
+//! under test therefore has a separate log that is always flushed, and streams each snapshot.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -31,14 +31,14 @@ use crate::{Metrics, Options};
 
 const SHARD: ShardId = ShardId(1);
 
-/// Where one store's data is; and what keeps the place, until it is dropped.
+/// The storage of one store under test, and a guard that keeps it alive until dropped.
 pub type Place<G> = (Arc<dyn Engine>, Arc<dyn Payloads>, G);
 
-/// Runs the suite, each of its checks on an empty place of its own. Some 50 places are made. To be
-/// called on a runtime whose clock may be paused: one check waits for a second.
+/// Runs the suite, creating empty storage for each test (about 50 in total). One test sleeps for a
+/// second, so the runtime's clock may be paused.
 ///
 /// # Errors
-/// What a check says where the stores don't do what they must; some panic instead.
+/// The message of the first failed test. Some tests panic instead.
 pub async fn log_store<G: Send + Sync + 'static>(
     options: Options,
     place: impl Fn() -> Place<G> + Send + Sync,
@@ -75,7 +75,7 @@ impl<F> Builder<F> {
         let fatal = Arc::new(|error| panic!("storage failed: {error:?}"));
         let (committer, queue) =
             Committer::new(engine.clone(), payloads.clone(), options, fatal, Metrics::default());
-        // It ends when the last queue is dropped, with the stores.
+        // The committer stops when the stores drop the last queue handle.
         tokio::spawn(committer.run());
         let context = LogContext {
             engine: engine.clone(),
@@ -106,17 +106,17 @@ impl<F> Builder<F> {
     }
 }
 
-/// The state machine that the suite sees.
+/// Adapts the state machine to the suite.
 struct Subject {
     machine: StateMachine,
     staging: Staging,
 }
 
 impl Subject {
-    /// Takes a snapshot over as one from another node.
+    /// Stages a snapshot as if it had been received from another node.
     fn receive(&self, data: SnapshotData) -> Result<SnapshotData, Error> {
         let SnapshotData::Live(live) = data else { return Ok(data) };
-        let mut incoming = self.staging.begin(SHARD)?.expect("one comes in at a time");
+        let mut incoming = self.staging.begin(SHARD)?.expect("no other snapshot is staged");
         let mut rows = Rows::new(live, self.staging.payloads.clone(), 16);
         let (mut crc, mut count) = (0, 0);
         loop {
@@ -126,9 +126,9 @@ impl Subject {
             }
             crc = checksum(crc, &part);
             count += part.len() as u64;
-            incoming.part(part, crc).expect("it is what was sent");
+            incoming.part(part, crc).expect("the checksum matches");
         }
-        Ok(incoming.finish(count).expect("it is all that was sent"))
+        Ok(incoming.finish(count).expect("the row count matches"))
     }
 }
 
@@ -165,9 +165,9 @@ impl RaftStateMachine<Types> for Subject {
     }
 }
 
-/// The suite has no commands.
+/// A state machine that fails on any command; the suite proposes none.
 pub(crate) const NO_COMMANDS: Stateless = Stateless(|command| {
-    Err(Error::corrupt("a command", format!("{} bytes in a suite without", command.len())))
+    Err(Error::corrupt("a command", format!("unexpected command of {} bytes", command.len())))
 });
 
 /// A state machine without state: the function maps each command to its reply.
@@ -214,13 +214,13 @@ mod tests {
         let (_log, mut subject) = builder.open(engine, payloads).unwrap();
         let live = SnapshotData::Live(subject.staging.live(SHARD).unwrap());
         let received = subject.receive(live).unwrap();
-        // Its sender has gone, and sends the next one.
+        // The sender disconnected and retries with another snapshot.
         assert!(subject.staging.begin(SHARD).unwrap().is_none());
         subject.machine.install_snapshot(&SnapshotMeta::default(), received).await.unwrap();
         let next = subject.staging.begin(SHARD).unwrap();
-        assert!(subject.staging.begin(SHARD).unwrap().is_none(), "it is coming in");
+        assert!(subject.staging.begin(SHARD).unwrap().is_none(), "a snapshot is being received");
         drop(next);
-        assert!(subject.staging.begin(SHARD).unwrap().is_some(), "it was given up");
+        assert!(subject.staging.begin(SHARD).unwrap().is_some(), "the transfer was abandoned");
     }
 
     #[tokio::test(start_paused = true)]
@@ -238,7 +238,7 @@ mod tests {
         let entry = Entry { log_id: log_id(1, 0), payload };
         disk.faults().set_full(Device::Payloads, true);
         open().blocking_append([entry.clone()]).await.unwrap();
-        // Opened anew, it has nothing in memory.
+        // A reopened log has no entries in memory.
         let read = open().get_log_reader().await.try_get_log_entries(0..1).await.unwrap();
         assert!(read == [entry] && disk.faults().payload_locations().is_empty());
     }

@@ -1,10 +1,9 @@
-//! Copies of shards for a backup, all of them of one moment.
+//! Point-in-time copies of all shards, for a backup.
 //!
-//! Each leader [holds](RaftNode::hold) its shard: it takes no more commands, waits until those in
-//! the log are applied, and takes a view of the engine. When all shards of a cluster are held, they
-//! are [released](Held::release). There was a moment then at which all of them were held, and each
-//! copy is what its shard was at that moment: unless a hold was over by itself, or another replica
-//! has come to lead, which is what a release finds out.
+//! Each leader [holds](RaftNode::hold) its shard: it stops proposing commands, waits until the
+//! proposed ones are applied, and takes an engine snapshot. Once all shards of the cluster are
+//! held, they are [released](Held::release). All copies then show the same moment, unless a hold
+//! expired or the leader changed in between. The release detects both cases.
 
 use std::sync::Arc;
 
@@ -20,23 +19,25 @@ use crate::node::RaftNode;
 use crate::shard::{Shard, Submitter};
 use crate::snapshot::{Live, Rows};
 
-/// Why there is no copy of a shard.
+/// The reason why a shard could not be copied.
 #[derive(Debug, thiserror::Error)]
 pub enum HoldError {
-    /// The replica here doesn't lead, or did not all the time.
+    /// The local replica is not the leader, or lost leadership during the hold.
     #[error(transparent)]
     Leader(#[from] ReadError),
-    /// It took too long until its commands had been applied, or until all shards were held; or
-    /// somebody else copies it.
-    #[error("shard {0} could not be held for long enough: it is very busy, or being copied")]
+    /// The hold expired before the shard's commands were applied or all shards were held, or
+    /// another copy is in progress.
+    #[error(
+        "failed to pause writes to shard {0} long enough: it is overloaded or already being copied"
+    )]
     Time(ShardId),
-    /// Its state can't be read.
+    /// Reading the shard's state failed.
     #[error(transparent)]
     Storage(#[from] Error),
 }
 
-/// A shard that takes no commands until this is released or dropped, and for no longer than was
-/// said.
+/// A guard that pauses a shard's proposals until it is released, is dropped, or reaches its
+/// deadline.
 pub struct Held {
     shard: Shard,
     term: u64,
@@ -56,10 +57,10 @@ impl Drop for Hold {
 }
 
 impl RaftNode {
-    /// Holds a shard that this node leads, until the time given at most.
+    /// Pauses proposals on a shard that this node leads, at most until `until`.
     ///
     /// # Errors
-    /// It doesn't lead, or there was not enough time.
+    /// This node is not the leader, or the deadline has passed.
     pub async fn hold(&self, id: ShardId, until: Instant) -> Result<Held, HoldError> {
         let shard = self.shard(id).ok_or(ReadError::NotLeader { leader: None })?;
         let role = shard.role();
@@ -77,17 +78,17 @@ impl RaftNode {
 }
 
 impl Held {
-    /// Which one it is.
+    /// Returns the id of the held shard.
     #[must_use]
     pub fn shard(&self) -> ShardId {
         self.shard.id()
     }
 
-    /// Lets commands go on at once. The copy is what the shard was from the end of
-    /// [`hold`](RaftNode::hold) to this call.
+    /// Resumes proposals immediately. The returned copy is the shard's state between the end of
+    /// [`hold`](RaftNode::hold) and this call.
     ///
     /// # Errors
-    /// It may have been something else.
+    /// The hold expired or leadership was lost, so the copy may be out of date.
     pub async fn release(self) -> Result<ShardCopy, HoldError> {
         let Self { shard, term, hold, copy } = self;
         if !hold.submitter.end_hold(hold.number) {
@@ -102,7 +103,7 @@ impl Held {
     }
 }
 
-/// The state of a shard at one moment. It keeps what it refers to on the disk.
+/// A point-in-time copy of a shard's state. It pins the rows and segments that it refers to.
 #[derive(Clone)]
 pub struct ShardCopy {
     live: Live,
@@ -111,7 +112,8 @@ pub struct ShardCopy {
 }
 
 impl ShardCopy {
-    /// Its rows after a key; all, where that is empty. Keys have no space.
+    /// Returns the rows after the key `after`, or all rows if `after` is empty. Keys omit the space
+    /// prefix (shard and generation).
     #[must_use]
     pub fn rows(&self, after: &[u8]) -> CopyRows {
         let rows = Rows::new(self.live.clone(), Arc::clone(&self.payloads), self.part_bytes);
@@ -119,14 +121,14 @@ impl ShardCopy {
     }
 }
 
-/// Reads the rows of a copy that belong into a backup.
+/// Reads those rows of a shard copy that belong in a backup.
 pub struct CopyRows(Rows);
 
 impl CopyRows {
-    /// The next ones; empty at the end.
+    /// Returns the next rows; empty at the end.
     ///
     /// # Errors
-    /// Of storage.
+    /// Storage errors.
     pub fn next_part(&mut self) -> Result<Vec<Row>, Error> {
         loop {
             let mut part = self.0.next_part()?;

@@ -1,4 +1,4 @@
-//! One node on memory, whose machine keeps each command as a row.
+//! Shard copy tests on one in-memory node, whose state machine stores each command as a row.
 
 use std::time::Duration;
 
@@ -80,10 +80,10 @@ async fn a_copy_has_what_was_done_before_the_hold_and_nothing_of_what_waited() {
     let until = Instant::now() + Duration::from_secs(60);
     let held = node.hold(SHARD, until).await.unwrap();
     let again = node.hold(SHARD, until).await;
-    assert!(matches!(again, Err(HoldError::Time(SHARD))), "one at a time");
+    assert!(matches!(again, Err(HoldError::Time(SHARD))), "only one hold at a time");
     let mut waits = submit(&shard, 4);
     let early = tokio::time::timeout(Duration::from_millis(50), &mut waits).await;
-    assert!(early.is_err(), "it is held");
+    assert!(early.is_err(), "the command waits during the hold");
     let copy = held.release().await.unwrap();
     waits.await.unwrap();
     assert_eq!(numbers(&copy, &[]), [1, 2, 3]);
@@ -98,7 +98,7 @@ async fn a_copy_has_what_was_done_before_the_hold_and_nothing_of_what_waited() {
 async fn a_hold_ends_by_itself_and_then_its_copy_is_worth_nothing() {
     let (node, shard) = leader().await;
     let held = node.hold(SHARD, Instant::now() + Duration::from_millis(50)).await.unwrap();
-    // Nobody wakes it but the time.
+    // The command proceeds when the hold expires.
     submit(&shard, 1).await.unwrap();
     assert!(matches!(held.release().await, Err(HoldError::Time(SHARD))));
 }

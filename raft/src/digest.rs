@@ -1,5 +1,5 @@
-//! Digests of entries and replies, by which replicas are compared. Where a node keeps a payload is
-//! not part of them.
+//! Digests of entries and replies, used to compare replicas. They exclude payload locations, which
+//! differ between nodes.
 
 use crate::codec;
 use crate::types::{Entry, EntryPayload, Payload, Replies};
@@ -12,11 +12,11 @@ impl Digest {
         Self(0xcbf2_9ce4_8422_2325)
     }
 
-    /// Takes in bytes, with their length, so that two fields are not taken for one.
+    /// Hashes bytes with a length prefix, so that field boundaries affect the digest.
     pub(crate) fn add(&mut self, bytes: &[u8]) {
         self.word(bytes.len() as u64);
         self.word(crc32c::crc32c(bytes).into());
-        // A CRC alone is too short for long fields that differ in little.
+        // A 32-bit CRC alone collides too easily on long, similar fields.
         for byte in bytes.iter().take(64) {
             self.byte(*byte);
         }
@@ -35,7 +35,7 @@ impl Digest {
     }
 }
 
-/// Of an entry's content; its place and term are not part of it.
+/// Returns the digest of an entry's content, excluding its index and term.
 pub(crate) fn entry(entry: &Entry) -> u64 {
     let mut digest = Digest::new();
     match &entry.payload {
@@ -67,7 +67,7 @@ fn add_payload(digest: &mut Digest, payload: &Payload) {
     digest.word(crc.into());
 }
 
-/// Of all replies to an entry.
+/// Returns the digest of all replies to an entry.
 pub(crate) fn replies(replies: &Replies) -> u64 {
     let mut digest = Digest::new();
     replies.0.iter().for_each(|reply| digest.add(reply));

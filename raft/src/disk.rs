@@ -1,10 +1,10 @@
-//! Watches the free disk space of this node, several times a second: other programs may fill the
-//! disk fast.
+//! Monitors this node's free disk space several times a second, because other programs may fill the
+//! disk quickly.
 //!
 //! With low disk space, a node accepts no new records, and the broker transfers its leaderships to
 //! nodes that have space.
 //!
-//! Also watches for syncs that hang; see [`crate::stall`].
+//! Also detects stalled syncs; see [`crate::stall`].
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ use crate::syncs;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The engine maintains its reserve at every fourth check.
+/// The engine's space reserve is maintained once per this many checks.
 const RESERVE_CHECKS: u32 = 4;
 
 /// Free space on the disk of a node.
@@ -27,17 +27,17 @@ const RESERVE_CHECKS: u32 = 4;
 pub struct Disk {
     /// Free bytes at the last check.
     pub free: u64,
-    /// Below this, no new records are accepted (`raft.free_bytes_propose_min`).
+    /// The free bytes below which new records are rejected (`raft.free_bytes_propose_min`).
     pub limit: u64,
-    /// Less than the limit is free. Stays set until a quarter more than the limit is.
+    /// Whether free space is below the limit. Stays set until it reaches 125% of the limit.
     pub low: bool,
-    /// Less than twice the limit is free: the log warns of it.
+    /// Whether free space is below twice the limit, which logs a warning.
     pub filling: bool,
 }
 
 impl Disk {
     fn after(self, free: u64) -> Self {
-        // Without the margin, leaderships would go back and forth at the limit.
+        // Hysteresis: without the margin, leadership would flap at the limit.
         let margin = |set: bool| if set { self.limit / 4 } else { 0 };
         let low = free < self.limit.saturating_add(margin(self.low));
         let double = self.limit.saturating_mul(2);
@@ -46,10 +46,10 @@ impl Disk {
     }
 }
 
-/// The result of the last check.
+/// The result of the last free space check.
 pub(crate) struct DiskMonitor {
     disk: watch::Sender<Disk>,
-    /// Free bytes on the disk of the rows, which may be another one than that of the payloads.
+    /// Free bytes on the engine's disk, which may differ from the disk that holds the payloads.
     rows_free: Arc<AtomicU64>,
 }
 
@@ -61,7 +61,8 @@ impl DiskMonitor {
 }
 
 impl Inner {
-    /// Looks how much is free on the fuller one of the disks of payloads and rows.
+    /// Returns a function that reports the free bytes on the payload disk or the engine's disk,
+    /// whichever has fewer.
     pub(crate) fn free_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
         let payloads = self.staging.payloads.clone();
         let rows_free = self.disk.rows_free.clone();
@@ -86,7 +87,7 @@ impl RaftNode {
         now
     }
 
-    /// The result of the last check. Receivers are notified when `low` changes.
+    /// Subscribes to the result of the last check. Receivers are notified when `low` changes.
     #[must_use]
     pub fn watch_disk(&self) -> watch::Receiver<Disk> {
         self.0.disk.disk.subscribe()
@@ -98,7 +99,7 @@ impl RaftNode {
         self.0.syncs.is_stalled()
     }
 
-    /// Whether a recent sync was quick enough for an election. An idle node needs
+    /// Whether a recent sync was fast enough for an election. On an idle node, call
     /// [`probe_disk`](Self::probe_disk) first.
     #[must_use]
     pub fn is_disk_responsive(&self) -> bool {
@@ -112,8 +113,8 @@ impl RaftNode {
         }
     }
 
-    /// Sets the other nodes whose disks are responsive. While this node's disk is stalled, it
-    /// withdraws from every shard that has a quorum on them.
+    /// Sets the peers whose disks are responsive. While this node's disk is stalled, it withdraws
+    /// from every shard that has a quorum on those peers.
     pub fn set_responsive_peers(&self, peers: BTreeSet<NodeId>) {
         self.0.syncs.set_responsive_peers(peers);
     }
@@ -125,13 +126,13 @@ fn log_change(before: Disk, now: Disk) {
         tracing::warn!(
             free,
             limit,
-            "low disk space: this node accepts no new records, and transfers its leaderships to \
-             nodes that have space; free some space or enlarge the disk"
+            "low disk space: this node rejects new records and transfers leadership to nodes that \
+             have space; free some space or enlarge the disk"
         );
     } else if !now.low && before.low {
-        tracing::info!(free, limit, "there is enough disk space again");
+        tracing::info!(free, limit, "disk space is sufficient again");
     } else if now.filling && !before.filling {
-        tracing::warn!(free, limit, "the disk is filling up; below the limit, records are refused");
+        tracing::warn!(free, limit, "disk is filling up; records will be rejected below the limit");
     }
 }
 
@@ -151,7 +152,7 @@ pub(crate) async fn run(node: Weak<Inner>) {
     }
 }
 
-/// A task of its own that never touches the disk, so that it can't hang with it.
+/// Detects stalled syncs. Runs as a separate task that does no I/O, so a stall cannot block it.
 pub(crate) async fn watch_syncs(node: Weak<Inner>) {
     let mut was_stalled = false;
     loop {
@@ -166,10 +167,10 @@ pub(crate) async fn watch_syncs(node: Weak<Inner>) {
         if is_stalled && !was_stalled {
             tracing::warn!(
                 limit_ms = node.options.sync_stall_ms,
-                "the disk is stalled: a sync takes longer than raft.sync_stall_ms; check the disk"
+                "disk is stalled: a sync exceeded raft.sync_stall_ms; check the disk"
             );
         } else if was_stalled && !is_stalled {
-            tracing::info!("the disk is no longer stalled");
+            tracing::info!("disk is no longer stalled");
         }
         was_stalled = is_stalled;
     }

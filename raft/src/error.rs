@@ -1,107 +1,112 @@
-//! Errors of the consensus layer, as callers see them.
+//! The public error types of the consensus layer.
 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
-/// Why a command was not (surely) applied.
+/// The reason why a command was not applied, or why its outcome is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another replica leads. The command was not proposed.
-    #[error("this node doesn't lead the shard")]
+    /// This replica is not the leader. The command was not proposed.
+    #[error("this node is not the leader of the shard")]
     NotLeader {
-        /// The leader, where it is known.
+        /// The current leader, if known.
         leader: Option<ReplicaId>,
     },
-    /// Too much waits already. The command was not proposed.
-    #[error("{waiting} bytes of commands wait already, raft.proposals_bytes_max is {limit}")]
+    /// Too many command bytes are pending. The command was not proposed.
+    #[error(
+        "too many pending commands: {waiting} bytes, and the limit is {limit} \
+         (raft.proposals_bytes_max)"
+    )]
     Overloaded {
-        /// What waits.
+        /// Bytes of pending commands.
         waiting: usize,
-        /// The limit.
+        /// The limit in bytes (`raft.proposals_bytes_max`).
         limit: usize,
     },
     /// The disk is nearly full. The command was not proposed.
-    #[error("{free} bytes are free on the disk of node {node}, {limit} must stay free")]
+    #[error("disk of node {node} is nearly full: {free} bytes are free, {limit} must stay free")]
     DiskFull {
-        /// Whose disk.
+        /// The node whose disk is nearly full.
         node: NodeId,
-        /// What is free.
+        /// Free bytes on the disk.
         free: u64,
-        /// The limit.
+        /// The minimum number of free bytes.
         limit: u64,
     },
     /// Too few replicas have disk space for a quorum. The command was not proposed.
     #[error("{nodes} nodes have low disk space, and the shard has no quorum without them")]
     FollowersFull {
-        /// How many.
+        /// The number of followers with low disk space.
         nodes: u32,
     },
-    /// The command is larger than a message between nodes may be. It was not proposed.
-    #[error("a command of {size} bytes; at most {limit} fit into a message between nodes")]
+    /// The command exceeds the maximum message size between nodes. It was not proposed.
+    #[error(
+        "command of {size} bytes exceeds the limit of {limit} bytes for messages between nodes"
+    )]
     TooLarge {
-        /// Its size.
+        /// The size of the command in bytes.
         size: usize,
-        /// The limit.
+        /// The maximum size in bytes.
         limit: usize,
     },
     /// The node is stopping. The command was not proposed.
     #[error("this node is stopping")]
     Stopping,
-    /// The command may have been applied, or may be applied later, or never.
-    #[error("leadership was lost while the command was under way; its outcome is not known")]
+    /// The outcome is unknown: the command may have been applied, may be applied later, or never.
+    #[error("leadership was lost while the command was in flight; its outcome is unknown")]
     Unknown,
-    /// This replica is broken. The command was not proposed.
-    #[error("shard {shard} has failed on this node; its replica has to be rebuilt")]
+    /// This replica has failed. The command was not proposed.
+    #[error("shard {shard} has failed on this node; its replica must be rebuilt")]
     Failed {
-        /// Which one.
+        /// The failed shard.
         shard: ShardId,
     },
 }
 
-/// Why a read can't be served here.
+/// The reason why this replica cannot serve a read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// Another replica leads.
-    #[error("this node doesn't lead the shard")]
+    /// This replica is not the leader.
+    #[error("this node is not the leader of the shard")]
     NotLeader {
-        /// The leader, where it is known.
+        /// The current leader, if known.
         leader: Option<ReplicaId>,
     },
-    /// A quorum didn't confirm the leadership in time.
-    #[error("no quorum of the shard's replicas answers")]
+    /// A quorum did not confirm the leadership in time.
+    #[error("no quorum of the shard's replicas responded")]
     NoQuorum,
-    /// The node is stopping, or the replica is broken.
+    /// The node is stopping, or the replica has failed.
     #[error("the shard's replica on this node has stopped")]
     Stopped,
 }
 
-/// Why a change of members or of leadership was not done.
+/// The reason why a replica, membership, or leadership change failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ControlError {
-    /// Another replica leads.
-    #[error("this node doesn't lead the shard")]
+    /// This replica is not the leader.
+    #[error("this node is not the leader of the shard")]
     NotLeader {
-        /// The leader, where it is known.
+        /// The current leader, if known.
         leader: Option<ReplicaId>,
     },
-    /// No replica of that shard is here.
+    /// This node has no replica of the shard.
     #[error("node {node} has no replica of shard {shard}")]
     NoReplica {
         /// This node.
         node: NodeId,
-        /// The shard asked for.
+        /// The requested shard.
         shard: ShardId,
     },
-    /// Another replica of the shard is here already.
-    #[error("node {node} has replica {present} of shard {shard} already")]
+    /// This node already has a different replica of the shard.
+    #[error("node {node} already has replica {present} of shard {shard}")]
     Present {
         /// This node.
         node: NodeId,
         /// The shard.
         shard: ShardId,
-        /// The replica that is here.
+        /// The existing replica.
         present: ReplicaId,
     },
-    /// Another change is under way, or the change makes no sense; the text says which.
+    /// Another change is in progress, or the change is invalid; the message has the details.
     #[error("{0}")]
     Refused(String),
     /// The replica has stopped.
@@ -112,50 +117,50 @@ pub enum ControlError {
     Storage(std::sync::Arc<kontiki_storage::Error>),
 }
 
-/// What ends the process: going on would risk what has been promised.
+/// An error that terminates the process, because continuing could lose acknowledged data.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum FatalError {
     /// A write or a sync failed. Never retried: the kernel may have dropped the data.
-    #[error("storage failed: {0}; restart the node, replace the disk if it happens again")]
+    #[error("storage failed: {0}; restart the node, and replace the disk if this recurs")]
     Storage(std::sync::Arc<kontiki_storage::Error>),
-    /// The consensus library gave up on a shard.
-    #[error("Raft of shard {shard} stopped: {why}; restart the node")]
+    /// openraft stopped a shard with a fatal error.
+    #[error("Raft stopped on shard {shard}: {why}; restart the node")]
     Raft {
-        /// Which shard.
+        /// The affected shard.
         shard: ShardId,
-        /// What it said.
+        /// The error message from openraft, or the panic message.
         why: String,
     },
     /// A task that all shards share has panicked.
-    #[error("Raft of this node stopped: {0}; restart the node")]
+    #[error("Raft stopped on this node: {0}; restart the node")]
     Task(String),
 }
 
-/// Why the node's Raft can't start.
+/// The reason why Raft failed to start on this node.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting.
+    /// A setting is invalid.
     #[error(transparent)]
     Options(#[from] crate::options::InvalidOption),
-    /// Storage.
+    /// Storage failed.
     #[error(transparent)]
     Storage(#[from] kontiki_storage::Error),
-    /// openraft refused to start a shard.
-    #[error("Raft of shard {shard} doesn't start: {why}")]
+    /// openraft failed to start a shard.
+    #[error("failed to start Raft for shard {shard}: {why}")]
     Raft {
-        /// Which shard.
+        /// The affected shard.
         shard: ShardId,
-        /// What it said.
+        /// The error message from openraft.
         why: String,
     },
 }
 
-/// Storage errors travel through openraft as `io::Error`s.
+/// Wraps a storage error in the `io::Error` that openraft's storage traits require.
 pub(crate) fn io(error: kontiki_storage::Error) -> std::io::Error {
     std::io::Error::other(error)
 }
 
-/// Bytes in storage that don't decode are corruption.
+/// Reports stored bytes that fail to decode as corruption (`InvalidData`).
 pub(crate) fn corrupt(what: &str, error: &crate::codec::DecodeError) -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::InvalidData, format!("{what}: {error}"))
 }

@@ -1,4 +1,4 @@
-//! Nodes in memory with real connections, for the tests of this crate.
+//! Test fixtures: nodes with in-memory storage and real connections.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl MachineFactory for Stateless {
     }
 }
 
-/// The parts of a node whose state machines take no commands.
+/// Returns the dependencies of a test node whose state machines accept no commands.
 pub(crate) fn parts(node: NodeId, disk: &Disk) -> Start {
     let engine = MemoryEngine::open(disk);
     Start {
@@ -72,7 +72,7 @@ pub(crate) async fn lead(node: &RaftNode, id: ShardId) -> Shard {
     shard
 }
 
-/// Starts a node, without opening its replicas.
+/// Starts a node that serves Raft on `listener`, without opening its replicas.
 pub(crate) fn serve(
     parts: Start,
     listener: TcpListener,

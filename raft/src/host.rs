@@ -1,5 +1,4 @@
-//! What the process around it gives a node's Raft: the time, connections, and an end where going on
-//! would be wrong.
+//! Dependencies that the host process provides to Raft: a clock, a dialer, and a fatal error hook.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,34 +7,34 @@ use tonic::transport::Channel;
 
 use crate::error::FatalError;
 
-/// The node's clock: milliseconds since 1970. It may be wrong.
+/// The node's wall clock, in milliseconds since the Unix epoch. It may be wrong.
 pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
-/// Called when the process must end: going on would risk what has been promised.
+/// Called when the process must exit because continuing could lose acknowledged data.
 pub type FatalHook = Arc<dyn Fn(FatalError) + Send + Sync>;
 
-/// How long a [`Dialer`] waits for a DNS answer: resolvers retry after 5 s. It is not part of the
+/// The DNS lookup timeout of a [`Dialer`]; resolvers retry after 5 s. It is separate from the
 /// connect timeout.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Connects to other nodes.
 pub trait Dialer: Send + Sync {
-    /// A channel for one snapshot. It should share no connection with other traffic, and tolerate
-    /// keep-alive pings that wait behind megabytes on a slow link.
+    /// Returns a channel for one snapshot transfer. It should have a dedicated connection, and
+    /// tolerate keep-alive pings that queue behind megabytes of data on a slow link.
     fn dial_for_snapshot(&self, address: &str) -> Channel {
         self.dial(address)
     }
 
-    /// A channel to `host:port` that connects when it is used.
+    /// Returns a channel to `host:port` that connects lazily.
     fn dial(&self, address: &str) -> Channel;
 
-    /// Like [`dial`](Self::dial), but the channel shares its connection with no other one. A dialer
-    /// that caches its channels must override this.
+    /// Like [`dial`](Self::dial), but the channel has a dedicated connection. A dialer that caches
+    /// its channels must override this.
     fn dial_dedicated(&self, address: &str) -> Channel {
         self.dial(address)
     }
 
-    /// Drops every cached channel to `address`, which may lead to the wrong node: the next
-    /// [`dial`](Self::dial) resolves the name and connects again. Calls in progress continue.
+    /// Evicts all cached channels to `address`, which may be connected to the wrong node. The next
+    /// [`dial`](Self::dial) resolves the name and reconnects. Calls in progress continue.
     fn forget(&self, _address: &str) {}
 }

@@ -1,4 +1,4 @@
-//! What replicas have on a disk, read without them: for checks that compare replicas.
+//! Reads the stored data of replicas without starting them, for checks that compare replicas.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{ReplicaId, ShardId};
@@ -11,48 +11,48 @@ use crate::codec;
 use crate::digest::{self, Digest};
 use crate::snapshot::current_space;
 
-/// An entry of a log.
+/// A summary of one log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its place.
+    /// The log index.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The term in which the entry was proposed.
     pub term: u64,
-    /// Of what it says, payloads included.
+    /// The digest of the entry's content, including payloads.
     pub digest: u64,
 }
 
-/// A state.
+/// A summary of a replica's state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct State {
-    /// The last entry that was applied to it; 0: none.
+    /// The index of the last applied entry; 0 if there is none.
     pub applied: u64,
-    /// Of all its rows, payloads included; where they are kept doesn't matter.
+    /// The digest of all state rows, including payload content but not payload locations.
     pub digest: u64,
 }
 
 const ALL: ScanLimit = ScanLimit { rows: usize::MAX, bytes: usize::MAX };
 
-/// The replicas of a disk.
+/// Lists the replicas stored in an engine.
 ///
 /// # Errors
-/// Storage, and rows that don't decode.
+/// Storage errors, or a row that fails to decode.
 pub fn replicas(view: &dyn View) -> Result<Vec<(ShardId, ReplicaId)>, Error> {
     let rows = view.scan(Family::State, key::replicas(), Order::Forward, ALL)?;
     let decode = |(row_key, value): (bytes::Bytes, bytes::Bytes)| {
         let replica = <[u8; 8]>::try_from(value.as_ref()).map(u64::from_be_bytes);
         match (key::replica_shard(&row_key), replica) {
             (Some(shard), Ok(replica)) => Ok((shard, ReplicaId(replica))),
-            (_, _) => Err(Error::corrupt("a replica row", "it doesn't decode")),
+            (_, _) => Err(Error::corrupt("a replica row", "invalid key or value")),
         }
     };
     rows.into_iter().map(decode).collect()
 }
 
-/// The log of a shard, from the first entry that is there.
+/// Returns all stored log entries of a shard.
 ///
 /// # Errors
-/// Storage, and rows that don't decode.
+/// Storage errors, or a row that fails to decode.
 pub fn log(view: &dyn View, shard: ShardId) -> Result<Vec<LogEntry>, Error> {
     let range = key::raft_entries(shard, 0, u64::MAX);
     let rows = view.scan(Family::Log, range, Order::Forward, ALL)?;
@@ -65,10 +65,10 @@ pub fn log(view: &dyn View, shard: ShardId) -> Result<Vec<LogEntry>, Error> {
     rows.into_iter().map(decode).collect()
 }
 
-/// The state of a shard.
+/// Returns a summary of a shard's state machine.
 ///
 /// # Errors
-/// Storage, and rows that don't decode.
+/// Storage errors, or a row that fails to decode.
 pub fn state(view: &dyn View, shard: ShardId) -> Result<State, Error> {
     let space = current_space(view, shard)?;
     let applied = view.get(Family::State, &key::applied(space))?.map(codec::decode_applied);
@@ -99,7 +99,7 @@ pub fn state(view: &dyn View, shard: ShardId) -> Result<State, Error> {
     Ok(State { applied, digest: digest.finish() })
 }
 
-/// Whether a row belongs to a replica, which can be rebuilt from others; and not to the node.
+/// Whether a row belongs to a replica, and so can be rebuilt from peers, rather than to the node.
 #[must_use]
 pub fn is_of_a_replica(row_key: &[u8]) -> bool {
     let shard = row_key.get(..4).and_then(|shard| shard.try_into().ok()).map(u32::from_be_bytes);

@@ -1,17 +1,18 @@
-//! Leases of leaders, across restarts and settings.
+//! Keeps leader leases safe across restarts and differing settings.
 //!
-//! A follower that answers its leader promises to elect nobody else for a while. As long as a
-//! quorum is bound by such promises, the leader serves reads without asking anybody. openraft keeps
-//! promises in memory, and takes all nodes to have the same settings. What is added here:
+//! A follower that responds to its leader makes a *vote promise*: it will not vote for another
+//! candidate for a fixed time. While a quorum is bound by such promises, the leader serves reads
+//! locally. openraft keeps promises only in memory and assumes identical settings on all nodes.
+//! This module adds three rules:
 //!
-//! - A replica whose stored vote is for another leader may have answered that one just before its
-//!   process ended. Until the promise is over it elects nobody else, and doesn't stand for
-//!   election.
-//! - A node stores how long its promises last before it makes any: they may have been longer before
-//!   it started.
-//! - Nodes tell each other how long their promises last. A leader relies on the shortest.
+//! - A replica whose stored vote is for another leader may have responded to that leader just
+//!   before the restart. Until that promise expires, it neither votes for another candidate nor
+//!   starts an election.
+//! - A node persists its promise duration before it makes any promise, because the duration may
+//!   have been longer before the restart.
+//! - Nodes exchange their promise durations. A leader bases its lease on the shortest.
 //!
-//! A leader that hands over lets go of its lease first: see [`Progress::hand_over`].
+//! A leader gives up its lease before it transfers leadership: see [`Progress::hand_over`].
 //!
 //! [`Progress::hand_over`]: crate::shard::Progress::hand_over
 
@@ -27,13 +28,12 @@ use crate::committer::CommitQueue;
 use crate::mutant::{self, Mutant};
 use crate::types::{Vote, VoteRequest};
 
-/// How long a leader may rely on an answer whose sender has promised so much: less than that, for
-/// clocks that run a little faster.
+/// Returns the leader lease for a follower's promise duration: 90% of it, to allow for clock drift.
 pub(crate) fn relied_on(promised_ms: u64) -> Duration {
     Duration::from_millis(promised_ms * 9 / 10)
 }
 
-/// What a replica may have promised before its process started.
+/// A promise not to vote for another candidate, which a replica may have made before it restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Promise {
     leader: ReplicaId,
@@ -41,8 +41,8 @@ pub(crate) struct Promise {
 }
 
 impl Promise {
-    /// That of a replica with this vote; none where it followed nobody. A leader that restarts has
-    /// promised nothing: it can vote, and stand for election, at once.
+    /// Derives the promise from a replica's stored vote. `None` if the replica was not a follower:
+    /// a restarted leader can vote and start an election immediately.
     pub(crate) fn of(vote: Option<&Vote>, own: ReplicaId, until: Instant) -> Option<Self> {
         let vote = vote.filter(|vote| vote.committed && !mutant::is(Mutant::VoteAfterRestart))?;
         let leader = ReplicaId(vote.leader_id.voted_for);
@@ -57,16 +57,16 @@ impl Promise {
         tokio::time::sleep_until(self.until).await;
     }
 
-    /// Whether a vote would break it. A leader that wants to be elected leads no more, and one that
-    /// hands over has let go of its lease.
+    /// Whether granting the vote would break the promise. A request from the former leader or for a
+    /// leadership transfer never does, because that leader has given up its lease.
     pub(crate) fn forbids(&self, request: &VoteRequest) -> bool {
         let asks = ReplicaId(request.vote.leader_id.voted_for);
         !request.leadership_transfer && asks != self.leader && !self.is_over()
     }
 }
 
-/// Until when promises of earlier processes of this node may last, where this one started at a time
-/// and its own last for `own_ms`. Has stored that when it returns.
+/// Returns the time at which promises made before this process `started` have expired. Persists the
+/// current promise duration `own_ms` before returning, unless a longer one is stored.
 pub(crate) async fn begin(
     view: &dyn View,
     commits: &CommitQueue,
@@ -84,7 +84,7 @@ pub(crate) async fn begin(
         let commits = commits.clone();
         tokio::spawn(async move {
             tokio::time::sleep_until(until).await;
-            // Where it fails, the longer time is kept: that costs a moment at the next start.
+            // If the write fails, the longer duration stays stored and delays the next start.
             let _ = commits.write(rows, false).await;
         });
     }
@@ -93,7 +93,7 @@ pub(crate) async fn begin(
 
 fn decode(value: Bytes) -> Result<u64, Error> {
     let bytes = <[u8; 8]>::try_from(value.as_ref());
-    bytes.map(u64::from_be_bytes).map_err(|_| Error::corrupt("the promise row", "it has no number"))
+    bytes.map(u64::from_be_bytes).map_err(|_| Error::corrupt("the promise row", "invalid length"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! One node whose replica followed another one before it started; time is simulated.
+//! Vote promise tests on one restarted follower, with simulated time.
 
 use kontiki_storage::engine::Engine as _;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -25,7 +25,7 @@ impl Dialer for Nobody {
     }
 }
 
-/// A disk with a replica that has voted.
+/// Creates a disk that holds one replica with the given stored vote.
 fn disk(vote: Vote) -> Disk {
     let disk = Disk::new();
     let mut rows = WriteBatch::new();
@@ -40,7 +40,7 @@ fn vote(term: u64, of: ReplicaId, committed: bool) -> Vote {
     Vote { leader_id: LeaderId { term, voted_for: of.0 }, committed }
 }
 
-/// The process starts, as after a crash of the one before.
+/// Simulates a crash and starts the node again.
 async fn start(disk: &Disk, promise_ms: u64) -> RaftNode {
     disk.faults().crash(Keep::ALL);
     let options = Options {
@@ -54,14 +54,14 @@ async fn start(disk: &Disk, promise_ms: u64) -> RaftNode {
     node
 }
 
-/// When a replica that wants to lead gets the vote, in milliseconds from the start.
+/// Returns the milliseconds from the node's start until it grants its vote to `candidate`.
 async fn granted_after(disk: &Disk, promise_ms: u64, candidate: ReplicaId, transfer: bool) -> u128 {
     let started = Instant::now();
     let node = start(disk, promise_ms).await;
     let mut request = VoteRequest::new(vote(9, candidate, false), None);
     request.leadership_transfer = transfer;
     let shard = node.shard(SHARD).unwrap();
-    // openraft doesn't vote in the instant in which it started.
+    // openraft does not grant a vote at the instant of its start.
     tokio::time::sleep(Duration::from_millis(1)).await;
     let response = shard.vote(request, false).await.unwrap();
     assert!(response.vote_granted);
@@ -76,10 +76,10 @@ async fn a_follower_that_restarts_elects_nobody_else_while_its_promise_may_last(
     let after = granted_after(&followed(), 1_000, OTHER, false).await;
     assert!((1_000..1_100).contains(&after), "{after} ms");
     let free = [
-        ("the leader leads no more", followed(), LEADER, false),
-        ("the leader hands over", followed(), OTHER, true),
-        ("it led itself", disk(vote(5, OWN, true)), OTHER, false),
-        ("its leader was never elected", disk(vote(5, LEADER, false)), OTHER, false),
+        ("the former leader is the candidate", followed(), LEADER, false),
+        ("leadership transfer", followed(), OTHER, true),
+        ("this replica was the leader", disk(vote(5, OWN, true)), OTHER, false),
+        ("the stored vote was never committed", disk(vote(5, LEADER, false)), OTHER, false),
     ];
     for (why, disk, candidate, transfer) in free {
         let after = granted_after(&disk, 1_000, candidate, transfer).await;
@@ -91,7 +91,7 @@ async fn a_follower_that_restarts_elects_nobody_else_while_its_promise_may_last(
 async fn a_promise_lasts_as_long_as_when_it_was_made() {
     let disk = disk(vote(5, LEADER, true));
     start(&disk, 3_000).await.shutdown().await;
-    // With a shorter setting, twice: the first process ended before the promise did.
+    // Restart twice with a shorter setting; the first run ends before the promise expires.
     start(&disk, 300).await.shutdown().await;
     let node = start(&disk, 300).await;
     let begun = Instant::now();
@@ -99,7 +99,7 @@ async fn a_promise_lasts_as_long_as_when_it_was_made() {
     let request = VoteRequest::new(vote(9, OTHER, false), None);
     assert!(shard.vote(request.clone(), true).await.unwrap().vote_granted);
     assert!(begun.elapsed() >= Duration::from_millis(2_900));
-    // Now it is over, and promises are short.
+    // The long promise has expired, so the shorter duration applies from now on.
     tokio::time::sleep(Duration::from_millis(100)).await;
     node.shutdown().await;
     let after = granted_after(&disk, 300, OTHER, false).await;
@@ -123,6 +123,6 @@ async fn a_leader_relies_on_the_shortest_promise() {
     assert_eq!(promised(2, 1_000), 900);
     assert_eq!(promised(3, 3_000), 900);
     assert_eq!(promised(2, 5_000), 1_800);
-    // A release that doesn't say it yet.
+    // An older release does not send its promise duration (0).
     assert_eq!(promised(3, 0), 270);
 }

@@ -1,9 +1,8 @@
-//! Many Raft groups (shards) on one log store: openraft behind one wall.
+//! Runs many Raft groups (shards) on one log store, using openraft.
 //!
-//! Commands and replies are opaque bytes; what they mean is decided by the [`Machine`] that the
-//! caller brings. All shards of a node share one committer (one sync serves all of them), one
-//! budget for recent entries, and one stream in each direction to every other node. No type of
-//! openraft is visible outside of this crate.
+//! Commands and replies are opaque bytes, interpreted by the [`Machine`] that the caller provides.
+//! All shards of a node share one committer (group commit), one memory budget for recent entries,
+//! and one stream in each direction to every peer. No openraft type is visible outside this crate.
 
 mod clocks;
 mod codec;

@@ -1,4 +1,4 @@
-//! What a shard's state machine has to be for this crate: commands and replies are opaque bytes.
+//! The interface of a shard's state machine. Commands and replies are opaque bytes.
 
 use bytes::Bytes;
 use kontiki_storage::id::{LogIndex, ShardId};
@@ -6,14 +6,14 @@ use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
-/// When a command is applied: the same on every replica.
+/// The log index, term, and time of a command. Identical on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
-    /// Of the entry that carries the command; several commands share it.
+    /// The index of the entry that carries the command; several commands can share an entry.
     pub index: LogIndex,
-    /// Term of the leader that proposed it.
+    /// The term of the leader that proposed the command.
     pub term: u64,
-    /// The time of the shard, milliseconds since 1970; never less than an earlier stamp's.
+    /// The shard's time in milliseconds since the Unix epoch; never less than an earlier stamp's.
     pub time_ms: i64,
 }
 
@@ -21,17 +21,17 @@ pub struct Stamp {
 ///
 /// One task calls these methods, one at a time.
 pub trait Machine: Send + Sync + 'static {
-    /// Forgets what is in memory and starts from the rows of `space`.
+    /// Discards the in-memory state and reloads it from `space`, the shard's current state rows.
     ///
     /// # Errors
     /// Storage errors; they stop the replica.
     fn reload(&mut self, view: &dyn View, space: Space) -> Result<(), Error>;
 
-    /// Applies one command: puts its rows into `batch` and returns the reply. `view` doesn't show
-    /// what is in the batch yet.
+    /// Applies one command: adds its rows to `batch` and returns the reply. `view` does not include
+    /// the contents of `batch`.
     ///
     /// # Errors
-    /// Storage errors only; they stop the replica. A refusal is a reply.
+    /// Storage errors only; they stop the replica. A rejected command returns a normal reply.
     fn apply(
         &mut self,
         view: &dyn View,
@@ -41,12 +41,12 @@ pub trait Machine: Send + Sync + 'static {
         batch: &mut WriteBatch,
     ) -> Result<Bytes, Error>;
 
-    /// Everything that has been applied is in the engine now: readers may be told.
+    /// Called once all applied commands are written to the engine, so readers can be notified.
     fn written(&mut self);
 }
 
-/// Makes the state machines of a node's shards.
+/// Creates the state machines of a node's shards.
 pub trait MachineFactory: Send + Sync {
-    /// A machine for one shard, empty until it is reloaded.
+    /// Creates a shard's state machine, which is empty until it is reloaded.
     fn create(&self, shard: ShardId) -> Box<dyn Machine>;
 }

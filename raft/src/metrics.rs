@@ -1,4 +1,4 @@
-//! What the consensus layer says about itself.
+//! Prometheus metrics of the consensus layer.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-/// Counters of one node's Raft. Cheap to clone.
+/// The Raft metrics of one node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     commit_seconds: Histogram,
@@ -57,26 +57,26 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Registers everything under the prefix `raft`.
+    /// Registers all metrics under the prefix `raft`.
     pub fn register(&self, registry: &mut Registry) {
         let raft = registry.sub_registry_with_prefix("raft");
-        let help = "Time of one group commit: write and sync, in seconds";
+        let help = "Duration of one group commit (write and sync), in seconds";
         raft.register("commit_seconds", help, self.commit_seconds.clone());
-        let help = "Log operations of all shards that shared one sync";
+        let help = "Number of log operations, across all shards, per group commit";
         raft.register("commit_operations", help, self.commit_operations.clone());
-        let help = "Bytes of log rows written, payloads in segments not included";
+        let help = "Bytes of log rows written, excluding payloads stored in segments";
         raft.register("commit_bytes", help, self.commit_bytes.clone());
-        let help = "Bytes of recent entries in memory";
+        let help = "Bytes of recent log entries cached in memory";
         raft.register("tail_bytes", help, self.tail_bytes.clone());
-        let help = "Bytes of commands that wait or are under way";
+        let help = "Bytes of commands that are queued or in flight";
         raft.register("waiting_bytes", help, self.waiting_bytes.clone());
         raft.register("leaders", "Shards that this node leads", self.leaders.clone());
         raft.register("replicas", "Replicas on this node", self.replicas.clone());
-        let help = "Replicas that have failed and wait to be rebuilt";
+        let help = "Replicas that have failed and are waiting to be rebuilt";
         raft.register("failed_replicas", help, self.failed.clone());
-        let help = "Replicas whose data was found damaged; each is rebuilt from the other nodes";
+        let help = "Replicas found to be corrupt; each is rebuilt from the other nodes";
         raft.register("damaged_replicas", help, self.damaged.clone());
-        let help = "1 while the syncs of this node take longer than raft.sync_stall_ms";
+        let help = "1 while disk syncs on this node take longer than raft.sync_stall_ms";
         raft.register("disk_stalled", help, self.disk_stalled.clone());
         let help = "Sum of the applied indexes of all replicas";
         raft.register("applied_entries", help, self.applied.clone());
@@ -86,15 +86,13 @@ impl Metrics {
         raft.register("catch_up_entries", help, self.catch_up_entries.clone());
         let help = "Times that a follower caught up too slowly and needed a new snapshot";
         raft.register("catch_up_overruns", help, self.catch_up_overruns.clone());
-        let help = "Seconds that this node's clock is ahead of the time of the cluster";
+        let help = "Seconds that this node's clock is ahead of the cluster time";
         raft.register("clock_offset_seconds", help, self.clock_offset.clone());
-        let help =
-            "Elections that replicas on this node have won, leaderships handed over included";
+        let help = "Elections won by replicas on this node, including leadership transfers";
         raft.register("elections_won", help, self.elections_won.clone());
-        let help = "Changes of leader that replicas on this node have seen";
+        let help = "Leader changes observed by replicas on this node";
         raft.register("leader_changes", help, self.leader_changes.clone());
-        let help =
-            "Time from an entry's proposal until a quorum has it and it is applied, in seconds";
+        let help = "Time from proposing an entry until it is committed and applied, in seconds";
         raft.register("replicate_seconds", help, self.replicate_seconds.clone());
     }
 

@@ -1,5 +1,6 @@
-//! Deliberate bugs, for the simulation to find: it proves that its checks can fail. Compiled with
-//! the feature `mutants` only, which no release build has; each is inactive until [armed](arm).
+//! Deliberate bugs that the simulation must detect, which proves that its checks can fail. Compiled
+//! only with the feature `mutants`, which no release build has; each is inactive until
+//! [armed](arm).
 
 #[cfg(not(feature = "mutants"))]
 pub(crate) use self::absent::{is, wall_clock_ms};
@@ -13,27 +14,27 @@ pub use self::armed::{arm, is};
 pub enum Mutant {
     /// Entries and votes are acknowledged before they are synced.
     AckBeforeSync,
-    /// A snapshot leaves out what has been seen of producers.
+    /// A snapshot omits the producer state.
     ForgetProducersInSnapshot,
-    /// A leader serves reads however long ago it has heard of a quorum.
+    /// A leader serves reads after its lease has expired.
     ServeOnExpiredLease,
-    /// A follower keeps its own entries where the leader's contradict them.
+    /// A follower keeps entries that conflict with the leader's instead of truncating them.
     SkipTruncation,
     /// After a restart, the last entry that was applied is applied again.
     ApplyTwiceAfterCrash,
-    /// That a learner has an entry counts as if a voter that doesn't answer had it.
+    /// A learner's acknowledgment of an entry is counted for an unresponsive voter.
     LearnerInQuorum,
-    /// State machines get the time of their node's clock, not that of the entry.
+    /// State machines receive their node's wall clock time instead of the entry's timestamp.
     WallClockInApply,
-    /// A follower that restarts votes at once, whatever it has promised to its leader.
+    /// A restarted follower votes immediately, ignoring its vote promise to the leader.
     VoteAfterRestart,
-    /// A leader that hands over goes on to serve reads by its lease.
+    /// A leader keeps serving lease reads after it has started a leadership transfer.
     TransferWithinLease,
-    /// A leader takes the clock of its node for the time of the shard, right or wrong.
+    /// A leader uses its own wall clock instead of the cluster time for the shard.
     TrustOwnClock,
-    /// Neither a follower nor its leader notices that it has lost acknowledged entries.
+    /// Neither a follower nor its leader detects that the follower has lost acknowledged entries.
     TrustOlderDisk,
-    /// The log is purged behind a snapshot that is in transit.
+    /// The log is purged past a snapshot that is still being sent.
     PurgeDuringSnapshot,
     /// A leader whose syncs hang keeps its leadership.
     LeadWhileStalled,
@@ -45,14 +46,15 @@ pub enum Mutant {
     KeepWrongConnection,
     /// A leader without a quorum keeps renewing its lease on the followers that it reaches.
     NoQuorumProbe,
-    /// A failed read of stored data is not treated as damage. Only the simulation's disk has it.
+    /// A failed read of stored data is not treated as corruption. Implemented only by the simulated
+    /// disk.
     #[cfg(feature = "mutants")]
     IgnoreReadErrors,
 }
 
 #[cfg(feature = "mutants")]
 impl Mutant {
-    /// All of them.
+    /// All mutants.
     pub const ALL: [Self; 18] = [
         Self::AckBeforeSync,
         Self::ForgetProducersInSnapshot,
@@ -74,7 +76,7 @@ impl Mutant {
         Self::IgnoreReadErrors,
     ];
 
-    /// Its name on a command line.
+    /// Returns the mutant's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -109,21 +111,21 @@ mod armed {
 
     use super::Mutant;
 
-    /// One more than the mutant's number; 0: none.
+    /// The armed mutant's discriminant plus one; 0 if none is armed.
     static ARMED: AtomicU8 = AtomicU8::new(0);
 
-    /// From now on, this process has a bug.
+    /// Activates a mutant for the whole process.
     pub fn arm(mutant: Mutant) {
         ARMED.store(mutant as u8 + 1, Ordering::Relaxed);
     }
 
-    /// Whether this process has the bug.
+    /// Whether the mutant is armed in this process.
     #[must_use]
     pub fn is(mutant: Mutant) -> bool {
         ARMED.load(Ordering::Relaxed) == mutant as u8 + 1
     }
 
-    /// The time of day, a little different on each node.
+    /// Returns the system time with a small offset that differs for each node.
     pub(crate) fn wall_clock_ms(replica: ReplicaId) -> i64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);

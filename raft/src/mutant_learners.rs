@@ -1,5 +1,5 @@
-//! What the deliberate bug [`Mutant::LearnerInQuorum`] has to know: the groups of this process, and
-//! how far their learners are. Empty and never asked without that bug.
+//! Support for the deliberate bug [`Mutant::LearnerInQuorum`]: a registry of this process's Raft
+//! groups, to look up learner progress. Unused unless that mutant is armed.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -12,7 +12,7 @@ use crate::replica::Raft;
 
 static GROUPS: Mutex<BTreeMap<(ReplicaId, ShardId), Raft>> = Mutex::new(BTreeMap::new());
 
-/// Remembers a group, for [`learner_has`].
+/// Registers a Raft group for [`learner_has`].
 pub(crate) fn register(replica: ReplicaId, shard: ShardId, raft: &Raft) {
     if mutant::is(Mutant::LearnerInQuorum) {
         let mut groups = GROUPS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -20,8 +20,8 @@ pub(crate) fn register(replica: ReplicaId, shard: ShardId, raft: &Raft) {
     }
 }
 
-/// Whether the bug is there and a learner of the group that a replica leads has the entry at an
-/// index.
+/// Whether the mutant is armed and a learner of the group led by `replica` has the entry at
+/// `index`.
 pub(crate) fn learner_has(replica: ReplicaId, shard: ShardId, index: u64) -> bool {
     if !mutant::is(Mutant::LearnerInQuorum) {
         return false;

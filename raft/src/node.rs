@@ -1,4 +1,4 @@
-//! All replicas of one node: opens, creates and drops them, and finds them for everyone else.
+//! The registry of all replicas on one node: opens, creates, drops, and looks them up.
 
 mod suspension;
 
@@ -40,29 +40,29 @@ use crate::stall::StallGuard;
 use crate::supervisor::Supervisor;
 use crate::syncs::SyncMonitor;
 
-/// What a node's Raft is made of.
+/// The settings and dependencies for starting a [`RaftNode`].
 pub struct Start {
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// Limits and times.
+    /// Limits and timeouts.
     pub options: Options,
-    /// Where rows are.
+    /// The key-value engine that stores log and state rows.
     pub engine: Arc<dyn Engine>,
-    /// Where payloads are.
+    /// The segment store for payloads.
     pub payloads: Arc<dyn Payloads>,
-    /// Which payloads are live.
+    /// Tracks which payloads are live.
     pub accounting: Arc<Accounting>,
-    /// How other nodes are reached.
+    /// Connects to other nodes.
     pub dialer: Arc<dyn Dialer>,
-    /// The shards' state machines.
+    /// Creates the state machines of the shards.
     pub machines: Arc<dyn MachineFactory>,
-    /// The node's clock.
+    /// The node's wall clock.
     pub clock: Clock,
-    /// What to do when storage has failed.
+    /// Called on an error that must terminate the process, such as a storage failure.
     pub fatal: FatalHook,
-    /// Who hears what replicas do; [`NoProbe`](crate::NoProbe) in production.
+    /// Observes replica events; [`NoProbe`](crate::NoProbe) in production.
     pub probe: Arc<dyn Probe>,
-    /// Counters.
+    /// The metrics to update.
     pub metrics: Metrics,
 }
 
@@ -73,7 +73,7 @@ pub struct RaftNode(pub(crate) Arc<Inner>);
 pub(crate) struct Inner {
     pub(crate) node: NodeId,
     pub(crate) options: Options,
-    /// When this process had taken the node's storage over from the one before.
+    /// The time by which this process had taken over the node's storage from the previous one.
     started: Instant,
     pub(crate) staging: Staging,
     pub(crate) links: Arc<Links>,
@@ -88,11 +88,11 @@ pub(crate) struct Inner {
     supervisor: Supervisor,
     probe: Arc<dyn Probe>,
     shards: RwLock<BTreeMap<ShardId, Shard>>,
-    /// Replicas whose rows can't be opened.
+    /// Replicas whose stored data failed to open.
     broken: Mutex<BTreeMap<ShardId, ReplicaId>>,
-    /// Those of them that are only suspended, and since when.
+    /// The replicas in `broken` that are only suspended, with the time of their failure.
     unopened: Mutex<BTreeMap<ShardId, Instant>>,
-    /// Creating and dropping take turns.
+    /// Serializes creating and dropping replicas.
     pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
@@ -134,10 +134,10 @@ impl Inner {
 }
 
 impl RaftNode {
-    /// Prepares the node; no replica runs yet. The committer must be run before one is opened.
+    /// Creates the node without starting any replica. Run the committer before opening one.
     ///
     /// # Errors
-    /// Settings that can't work.
+    /// A setting is invalid.
     pub fn start(start: Start) -> Result<(Self, Committer), StartError> {
         start.options.validate()?;
         let Start { node, options, engine, payloads, accounting, dialer, .. } = start;
@@ -183,31 +183,31 @@ impl RaftNode {
         Ok((Self(inner), committer))
     }
 
-    /// This node.
+    /// Returns this node's id.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.0.node
     }
 
-    /// Which cluster this node belongs to. Links to peers are opened from then on, and only
-    /// members of the same cluster are listened to.
+    /// Sets this node's cluster id. Links to peers connect only after this call, and incoming links
+    /// are accepted only from the same cluster.
     pub fn set_cluster(&self, cluster_id: &str) {
         self.0.links.set_cluster(cluster_id);
     }
 
-    /// Nodes whose links were refused because this node was not in their cluster.
+    /// Returns the nodes whose links were rejected because this node is not in their cluster.
     #[must_use]
     pub fn foreign_callers(&self) -> &ForeignCallers {
         &self.0.foreign_callers
     }
 
-    /// Where the other nodes are. Links to new ones are opened, to missing ones closed.
+    /// Sets the peer addresses. Opens links to new peers and closes those to removed peers.
     pub fn set_peers(&self, peers: &BTreeMap<NodeId, String>) {
         self.0.clocks.add_members(peers.keys().copied());
         self.0.links.set_peers(peers);
     }
 
-    /// All nodes of the cluster: a majority of their clocks tells the time.
+    /// Sets all nodes of the cluster. A majority of their clocks determines the cluster time.
     pub fn set_members(&self, nodes: impl Iterator<Item = NodeId>) {
         self.0.clocks.set_members(nodes);
     }
@@ -218,44 +218,44 @@ impl RaftNode {
         node == self.0.node || self.0.links.get(node).is_some_and(|link| link.is_up())
     }
 
-    /// The time of the cluster, milliseconds since 1970: never that of a single wrong clock. While
-    /// no quorum tells it, that of the last command of any shard, and what has passed since.
+    /// Returns the cluster time in milliseconds since the Unix epoch; one wrong clock cannot affect
+    /// it. Until it is established, extrapolates from the latest command of any shard.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         let last = || self.shards().iter().filter_map(|shard| shard.0.progress.time_ms()).max();
         self.0.clocks.time_ms().or_else(last).unwrap_or_else(|| self.0.clocks.wall_ms())
     }
 
-    /// How far the wall clocks of a majority are ahead of [`time_ms`](Self::time_ms), after they
-    /// have stepped; negative if behind, and normally 0.
+    /// Returns how far the majority's wall clocks are ahead of [`time_ms`](Self::time_ms) after a
+    /// clock step; negative if behind, and normally 0.
     #[must_use]
     pub fn clock_skew_ms(&self) -> i64 {
         self.0.clocks.skew_ms()
     }
 
-    /// The time that the cluster will have when the wall clocks show `wall_ms`.
+    /// Returns the cluster time at the moment when the wall clocks reach `wall_ms`.
     #[must_use]
     pub fn time_at_wall_ms(&self, wall_ms: i64) -> i64 {
         self.0.clocks.time_at_wall_ms(wall_ms)
     }
 
-    /// How far the clocks of the nodes are from the time of the cluster; without those of nodes
-    /// that can't be reached, and none while the time isn't known.
+    /// Returns the offset of each reachable node's clock from the cluster time. Empty while the
+    /// cluster time is unknown.
     #[must_use]
     pub fn clock_offsets(&self) -> Vec<ClockOffset> {
         self.0.clocks.offsets()
     }
 
-    /// Bytes of commands that wait or are under way.
+    /// Returns the bytes of commands that are queued or in flight.
     #[must_use]
     pub fn waiting_bytes(&self) -> usize {
         self.0.intake.waiting()
     }
 
-    /// Starts every replica that is on disk, and the upkeep of all.
+    /// Starts every stored replica, and the background maintenance tasks.
     ///
     /// # Errors
-    /// I/O. A replica with damaged rows is no error: it is in [`failed`](Self::failed).
+    /// I/O errors. A corrupt replica is not an error: it is listed in [`failed`](Self::failed).
     pub async fn open_replicas(&self) -> Result<(), StartError> {
         let _turn = self.turn().await.ok_or_else(Error::stopped)?;
         let inner = &self.0;
@@ -266,7 +266,7 @@ impl RaftNode {
             match self.open(shard, replica, bound_until).await {
                 Ok(_) => {}
                 Err(StartError::Storage(error)) if error.is_corrupt() => {
-                    tracing::error!(%shard, %error, "a replica is damaged and must be rebuilt");
+                    tracing::error!(%shard, %error, "replica is corrupt and must be rebuilt");
                     inner.metrics.damaged.inc();
                     self.set_suspended(shard, error.is_unreadable().then(Instant::now));
                     self.broken().insert(shard, replica);
@@ -288,16 +288,15 @@ impl RaftNode {
             let replica = <[u8; 8]>::try_from(value.as_ref()).map(u64::from_be_bytes);
             match (shard, replica) {
                 (Some(shard), Ok(replica)) => Ok((shard, ReplicaId(replica))),
-                (_, _) => Err(Error::corrupt("a replica row", "it doesn't decode").into()),
+                (_, _) => Err(Error::corrupt("a replica row", "invalid key or value").into()),
             }
         };
         rows.into_iter().map(decode).collect()
     }
 
-    /// Starts a replica; what it has promised to a leader may bind it until that time.
+    /// Starts a replica. A vote promise from before the restart may bind it until `bound_until`.
     ///
-    /// Boxed, so that a replica with all of openraft is compiled here, and not again in every crate
-    /// that awaits it.
+    /// Boxed, so that openraft is compiled in this crate and not again in every caller's crate.
     fn open(
         &self,
         shard: ShardId,
@@ -341,7 +340,7 @@ impl RaftNode {
         let config = config.validate().map_err(|error| refused(error.to_string()))?;
         let network = inner.network(shard, replica, &log, &progress);
         let (store, quorum_probe) = (LogStore(log.clone()), network.quorum_probe.clone());
-        // Entries that were committed and not applied are read, and applied, before it returns.
+        // `Raft::new` applies all committed but unapplied entries before it returns.
         let started = Raft::new(replica.0, Arc::new(config), network, store, machine);
         let raft = supervisor
             .scope(started)
@@ -376,12 +375,11 @@ impl RaftNode {
         Ok(opened)
     }
 
-    /// Makes a replica of a shard on this node, durably, and starts it: an empty one, which takes
-    /// part when it is initialized or when the shard's leader adds it. It is no error where this
-    /// replica is here already.
+    /// Durably creates an empty replica of a shard on this node and starts it. The replica joins
+    /// the group when it is initialized or the leader adds it. Succeeds if it already exists.
     ///
     /// # Errors
-    /// Another replica of the shard is here, or storage failed.
+    /// This node has a different replica of the shard, or storage failed.
     pub async fn create_replica(
         &self,
         shard: ShardId,
@@ -409,11 +407,10 @@ impl RaftNode {
         opened.map_err(|error| ControlError::Refused(error.to_string()))
     }
 
-    /// Stops a replica and removes everything that it has on this node. It is no error where it
-    /// isn't here.
+    /// Stops a replica and deletes all its data on this node. Succeeds if it does not exist.
     ///
     /// # Errors
-    /// Another replica of the shard is here, or storage failed.
+    /// This node has a different replica of the shard, or storage failed.
     pub async fn drop_replica(
         &self,
         shard: ShardId,
@@ -437,7 +434,7 @@ impl RaftNode {
             let mut closed = present.0.progress.machine_closed.subscribe();
             let _ = closed.wait_for(|closed| *closed).await;
         }
-        // First what would let it take part again, at once and durably; then the rest.
+        // First delete the replica row and log atomically, so it cannot rejoin; then its state.
         let mut rows = WriteBatch::new();
         rows.delete(Family::State, key::replica(shard));
         rows.delete_range(Family::Log, key::raft_rows(shard));
@@ -448,7 +445,7 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Removes the states of a shard; the rows returned remove the last traces.
+    /// Deletes a shard's state generations. Returns a batch that deletes its remaining state rows.
     fn erase_state(&self, shard: ShardId) -> Result<WriteBatch, ControlError> {
         let staging = &self.0.staging;
         let failed = |error: Error| ControlError::Storage(Arc::new(error));
@@ -463,11 +460,11 @@ impl RaftNode {
         Ok(rows)
     }
 
-    /// Founds a shard with these voters. To be called with the same voters on each of them (or on
-    /// one); it is no error where the shard is founded already.
+    /// Bootstraps a shard with these voters. Call it on one voter, or on several with the same
+    /// list. Succeeds if the shard is already initialized.
     ///
     /// # Errors
-    /// No replica is here, or it has stopped.
+    /// This node has no replica of the shard, or the replica has stopped.
     pub async fn initialize(
         &self,
         shard: ShardId,
@@ -486,19 +483,19 @@ impl RaftNode {
         }
     }
 
-    /// A shard's replica on this node.
+    /// Returns this node's replica of a shard.
     #[must_use]
     pub fn shard(&self, shard: ShardId) -> Option<Shard> {
         self.0.shards.read().expect("nothing panics under this lock").get(&shard).cloned()
     }
 
-    /// All replicas on this node, by shard.
+    /// Returns all replicas on this node, ordered by shard.
     #[must_use]
     pub fn shards(&self) -> Vec<Shard> {
         self.0.shards.read().expect("nothing panics under this lock").values().cloned().collect()
     }
 
-    /// Replicas on this node that have failed and must be rebuilt under a new id.
+    /// Returns the replicas on this node that have failed and must be rebuilt under a new id.
     #[must_use]
     pub fn failed(&self) -> Vec<(ShardId, ReplicaId)> {
         let mut failed: BTreeMap<ShardId, ReplicaId> = self.broken().clone();
@@ -508,7 +505,7 @@ impl RaftNode {
         failed.into_iter().collect()
     }
 
-    /// The gRPC service that the other nodes speak to.
+    /// Returns the gRPC service that serves Raft requests from peers.
     #[must_use]
     pub fn service(&self) -> RaftServer<RaftService> {
         let limit = self.0.options.link_message_bytes_max;
@@ -517,21 +514,21 @@ impl RaftNode {
             .max_encoding_message_size(limit)
     }
 
-    /// Stops all replicas; what was acknowledged is durable. Commands that wait are refused.
+    /// Stops all replicas and rejects queued commands. Everything acknowledged is durable.
     pub async fn shutdown(&self) {
         self.0.intake.stop();
-        // A replica that is just starting would outlive the committer, and fail the process.
+        // A replica that is still starting would outlive the committer and fail the process.
         let _turn = self.0.turn.lock().await;
         for shard in self.shards() {
             stop(&shard).await;
         }
         self.0.links.set_peers(&BTreeMap::new());
-        // A failure here has been reported by the committer.
+        // The committer reports a failed write.
         let _ = self.0.staging.queue.write(WriteBatch::new(), true).await;
         self.0.staging.queue.stop().await;
     }
 
-    /// The turn to start or remove replicas; `None` once the node is stopping.
+    /// Takes the lock for starting or removing replicas; `None` once the node is stopping.
     async fn turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let turn = self.0.turn.lock().await;
         (!self.0.intake.is_stopping()).then_some(turn)
@@ -558,11 +555,11 @@ async fn elect_after(promise: Promise, raft: Raft) {
 async fn stop(shard: &Shard) {
     shard.0.submitter.close();
     if let Err(error) = shard.0.raft.shutdown().await {
-        tracing::warn!(shard = %shard.id(), %error, "a replica didn't stop in order");
+        tracing::warn!(shard = %shard.id(), %error, "replica did not shut down cleanly");
     }
 }
 
-/// The storage error inside of an I/O error of this crate.
+/// Converts an I/O error from opening a replica, recovering the storage error inside it.
 fn opened(shard: ShardId, error: std::io::Error) -> StartError {
     let text = error.to_string();
     let corrupt = error.kind() == std::io::ErrorKind::InvalidData;

@@ -1,4 +1,4 @@
-//! Follows one replica's Raft: its changes of leader, and its end.
+//! Watches one replica's Raft metrics for leader changes and for termination.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::shard::Shard;
 use crate::supervisor::Supervisor;
 use crate::types::Types;
 
-/// Passes on who leads, until the replica stops; a stop that nobody asked for is reported.
+/// Publishes leader changes until the replica stops, and reports an unexpected stop.
 pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>, Metrics)) {
     let (supervisor, probe, counts) = observers;
     let mut server = shard.0.raft.server_metrics();
@@ -25,7 +25,7 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
             let term = metrics.vote.leader_id.term;
             shard.0.progress.set_leader(leader, term, leads);
             if leader.is_some() && leader != last_leader {
-                // The first one is no change.
+                // The first leader does not count as a change.
                 counts.leader_changes.inc_by(u64::from(last_leader.is_some()));
                 last_leader = leader;
             }
@@ -41,10 +41,10 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
                     break;
                 }
             }
-            // A replica that needs this state could never receive it. Another leader can send
-            // it, and this replica is rebuilt.
+            // A follower that needs a snapshot could never receive it from this replica. Another
+            // leader can send it, and this replica is rebuilt.
             () = shard.0.progress.unreadable.notified() => {
-                shard.suspend("its state can't be read for another replica").await;
+                shard.suspend("failed to read its state for a snapshot").await;
             }
         }
     }
@@ -61,7 +61,7 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
             shard.0.progress.suspend();
         }
         shard.0.progress.mark_corrupt();
-        tracing::error!(shard = %shard.id(), %why, "a replica is damaged and must be rebuilt");
+        tracing::error!(shard = %shard.id(), %why, "replica is corrupt and must be rebuilt");
     } else {
         supervisor.fail(why.to_string());
     }

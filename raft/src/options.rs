@@ -1,4 +1,4 @@
-//! Limits and times of the consensus layer. Every queue, buffer and wait has its limit here.
+//! Limits and timeouts of the consensus layer. Every queue, buffer, and wait is bounded here.
 
 use std::time::Duration;
 
@@ -7,86 +7,91 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutant::{self, Mutant};
 
-/// Settings of one node's Raft. Milliseconds and bytes.
+/// Raft settings of one node. Times are in milliseconds and sizes in bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// The longest round trip between two nodes; set it on all nodes if they are more than 100 ms
-    /// apart. Heartbeat, election and other peer timeouts, and HTTP/2 windows, are raised to fit
-    /// it. A failover then takes up to 17 round trips. 0 ..= 800; default 0, which raises nothing.
+    /// Maximum round-trip time between two nodes; set it on all nodes if it exceeds 100 ms.
+    /// Heartbeat, election and other peer timeouts, and HTTP/2 windows, are raised to fit it. A
+    /// failover then takes up to 17 round trips. Range 0 to 800; the default, 0, raises nothing.
     pub round_trip_ms_max: u64,
-    /// The interval of a leader's heartbeats, and their timeout. At least a third of
-    /// `election_timeout_ms_min` is used.
+    /// Interval and timeout of a leader's heartbeats. Raised to at least a third of
+    /// `election_timeout_ms_min`.
     pub heartbeat_ms: u64,
-    /// A heartbeat waits this long, but no more than a third of `heartbeat_ms`, for those of other
-    /// shards to the same node, to share a message with them; 0: it doesn't.
+    /// Time that a heartbeat is delayed to batch it with those of other shards to the same node;
+    /// capped at a third of `heartbeat_ms`. 0: no batching.
     pub heartbeat_gather_ms: u64,
-    /// Followers are told what is committed together with the next entries, or after so long. Those
-    /// of the catalog, which acts on every node, are told at once. 0: all are.
+    /// Maximum time that a leader delays a commit index update to send it with the next entries.
+    /// Updates of the catalog, which every node acts on, are never delayed. 0: no delay.
     pub commit_gather_ms: u64,
-    /// A follower that hears nothing for the leader's lease and at least this long stands for
-    /// election. For so long after it has answered its leader it elects nobody else, even if it
-    /// restarts meanwhile.
+    /// Minimum election timeout: a follower starts an election after the leader lease plus at least
+    /// this time without contact. After responding to its leader, a follower also votes for no
+    /// other candidate for this long, even across a restart.
     pub election_timeout_ms_min: u64,
-    /// ... and at most this long. Also the length of the leader's lease: for so long after they
-    /// have heard of it, followers elect nobody else. Where the connection to the leader's node is
-    /// lost as well, they stand for election when it is over.
+    /// Maximum election timeout, and the duration of the leader lease: followers vote for no other
+    /// candidate for this long after contact with the leader. If the connection to the leader's
+    /// node is also lost, they start an election as soon as the lease expires.
     pub election_timeout_ms_max: u64,
-    /// Payloads below this size are stored inside the log and state rows, larger ones once, in
-    /// segments.
+    /// Payloads smaller than this are stored inline in the log and state rows; larger ones are
+    /// stored once, in segment files.
     pub inline_bytes_max: usize,
-    /// Commands are gathered into one entry up to this many bytes (a larger one goes alone).
+    /// Maximum bytes of commands batched into one log entry. A larger command gets its own entry.
     pub entry_bytes_max: usize,
-    /// Commands in one entry.
+    /// Maximum number of commands in one log entry.
     pub entry_commands_max: usize,
-    /// Entries of one shard that are proposed and not applied; later commands are gathered.
+    /// Maximum proposed but unapplied log entries per shard. Further commands are queued and
+    /// batched.
     pub entries_in_flight_max: usize,
-    /// Bytes of all commands of this node that wait or are in flight; over it: overloaded.
+    /// Maximum bytes of queued and in-flight commands on this node. Further commands are rejected
+    /// as overloaded.
     pub proposals_bytes_max: usize,
-    /// Bytes of recent entries kept in memory for followers and for apply, over all shards.
+    /// Maximum bytes of recent log entries cached in memory for replication and apply, across all
+    /// shards.
     pub tail_bytes_max: usize,
-    /// Bytes of entries in one message to a follower (one entry at least).
+    /// Maximum bytes of log entries in one AppendEntries request (always at least one entry).
     pub append_bytes_max: usize,
-    /// Messages to one follower of one shard without an answer.
+    /// Maximum in-flight AppendEntries requests per shard and follower.
     pub append_window: usize,
-    /// A follower that doesn't answer for so long is taken for unreachable.
+    /// Time without a response after which a follower is considered unreachable.
     pub append_timeout_ms: u64,
-    /// Frames that wait for one peer's connection.
+    /// Maximum frames queued for the connection to one peer.
     pub link_frames_max: usize,
-    /// The largest message between nodes.
+    /// Maximum size of a message between nodes.
     pub link_message_bytes_max: usize,
-    /// Entries that a shard's log keeps after they are applied, for followers that lag.
+    /// Applied log entries that each shard retains for lagging followers.
     pub log_entries_keep: u64,
-    /// Bytes of entries that a shard's log keeps after they are applied.
+    /// Bytes of applied log entries that each shard retains for lagging followers.
     pub log_bytes_keep: u64,
-    /// Bytes of entries that a leader's log keeps for a follower that is receiving a snapshot or
-    /// catching up; less if the disk is filling up. It must hold the writes during one snapshot.
+    /// Maximum bytes of log entries that a leader retains for a follower that is receiving a
+    /// snapshot or catching up; less if the disk is filling up. Must cover the writes during one
+    /// snapshot.
     pub log_bytes_catch_up_max: u64,
-    /// Entries that all replicas have are purged after this time, which frees their disk space.
+    /// Time after which log entries that all replicas have are purged to free disk space.
     pub log_keep_ms: u64,
-    /// A replica that is absent for longer than this no longer keeps entries from being purged,
-    /// and may need a snapshot when it returns.
+    /// Time after which an unreachable replica no longer prevents log purging. It may then need a
+    /// snapshot when it returns.
     pub log_absent_keep_ms: u64,
-    /// Log operations that wait for the disk.
+    /// Maximum log operations queued for writing to disk.
     pub committer_queue_max: usize,
-    /// Bytes written before one sync; more wait for the next one.
+    /// Maximum bytes written per disk sync; further writes wait for the next sync.
     pub commit_bytes_max: usize,
-    /// A sync that takes longer is a stall: health reports the node, and it leaves its shards to
-    /// the other nodes, if their disks are responsive, until a sync is within this limit again.
+    /// A disk sync that takes longer than this is a stall. Health checks report the node, and it
+    /// withdraws from its shards, if the other nodes' disks are responsive, until a sync completes
+    /// within this limit again.
     pub sync_stall_ms: u64,
-    /// Bytes of rows and payloads in one part of a snapshot.
+    /// Bytes of rows and payloads per snapshot chunk.
     pub snapshot_part_bytes: usize,
-    /// Below this much free disk, the node accepts no new records, and transfers its leaderships to
-    /// nodes that have space.
+    /// Free disk space below which the node rejects new records and transfers leadership to nodes
+    /// that have space.
     pub free_bytes_propose_min: u64,
-    /// Below this much free disk, the node stores no records as a follower either. Commands without
-    /// records (settling, deleting) are refused below half of it.
+    /// Free disk space below which the node also rejects records as a follower. Commands without
+    /// records (acknowledgments, deletions) are rejected below half of this value.
     pub free_bytes_append_min: u64,
-    /// Clocks of nodes that differ by no more than this agree. The time of the cluster, by which
-    /// records expire, delays are over and leases end, is that of a quorum of clocks that agree.
-    /// The other ones have no influence, and the log names them.
+    /// Maximum difference between node clocks that still count as agreeing. The cluster time, which
+    /// drives record expiry, delays, and leases, comes from a quorum of agreeing clocks. Other
+    /// clocks are ignored and reported in the log.
     pub clocks_apart_ms_max: u64,
-    /// When live payloads are moved out of segments that are mostly dead.
+    /// Settings for compaction, which moves live payloads out of mostly dead segments.
     pub compaction: kontiki_storage::compaction::Options,
 }
 
@@ -127,15 +132,15 @@ impl Default for Options {
     }
 }
 
-/// A setting that can't work.
+/// A setting has an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("raft.{field} = {value}: {why}")]
 pub struct InvalidOption {
     /// Name of the setting.
     pub field: &'static str,
-    /// What it is set to.
+    /// The configured value.
     pub value: u64,
-    /// What it must be.
+    /// The rule that the value violates.
     pub why: &'static str,
 }
 
@@ -143,7 +148,7 @@ impl Options {
     /// Checks every setting.
     ///
     /// # Errors
-    /// The first setting that can't work, with the rule that it breaks.
+    /// The first invalid setting, with the rule that it violates.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         let rule = |ok: bool, field, value, why| {
             if ok { Ok(()) } else { Err(InvalidOption { field, value, why }) }
@@ -152,36 +157,42 @@ impl Options {
             self.round_trip_ms_max <= 800,
             "round_trip_ms_max",
             self.round_trip_ms_max,
-            "at most 800: a catalog lease must outlast two round trips",
+            "must be at most 800, because a catalog lease must outlast two round trips",
         )?;
-        rule(self.heartbeat_ms >= 10, "heartbeat_ms", self.heartbeat_ms, "at least 10")?;
+        rule(self.heartbeat_ms >= 10, "heartbeat_ms", self.heartbeat_ms, "must be at least 10")?;
         rule(
             self.commit_gather_ms <= 1_000,
             "commit_gather_ms",
             self.commit_gather_ms,
-            "at most 1,000: what isn't known to be committed isn't applied, and is kept in memory",
+            "must be at most 1,000, because followers keep entries in memory until they learn of \
+             the commit",
         )?;
         rule(
             self.election_timeout_ms_min * 2 >= self.heartbeat_ms * 3,
             "election_timeout_ms_min",
             self.election_timeout_ms_min,
-            "at least one and a half times heartbeat_ms: with the lease before it, that is three \
+            "must be at least 1.5 times heartbeat_ms: with the leader lease, that covers three \
              heartbeats, and fewer would depose healthy leaders",
         )?;
         rule(
             self.election_timeout_ms_max > self.election_timeout_ms_min,
             "election_timeout_ms_max",
             self.election_timeout_ms_max,
-            "more than election_timeout_ms_min",
+            "must be greater than election_timeout_ms_min",
         )?;
         rule(
             (10..=60_000).contains(&self.clocks_apart_ms_max),
             "clocks_apart_ms_max",
             self.clocks_apart_ms_max,
-            "10 to 60,000: clocks that are set by NTP differ by less, and the time of the cluster \
-             may be wrong by as much",
+            "must be between 10 and 60,000: NTP keeps clocks closer than that, and the cluster \
+             time may be wrong by this much",
         )?;
-        rule(self.sync_stall_ms >= 1_000, "sync_stall_ms", self.sync_stall_ms, "at least 1,000")?;
+        rule(
+            self.sync_stall_ms >= 1_000,
+            "sync_stall_ms",
+            self.sync_stall_ms,
+            "must be at least 1,000",
+        )?;
         let counts = [
             ("entry_bytes_max", self.entry_bytes_max, 4096),
             ("entry_commands_max", self.entry_commands_max, 1),
@@ -197,24 +208,24 @@ impl Options {
             ("snapshot_part_bytes", self.snapshot_part_bytes, 4096),
         ];
         for (field, value, least) in counts {
-            rule(value >= least, field, value as u64, "too small to work")?;
+            rule(value >= least, field, value as u64, "value is too small")?;
         }
         rule(
             self.free_bytes_propose_min >= self.free_bytes_append_min,
             "free_bytes_propose_min",
             self.free_bytes_propose_min,
-            "not less than free_bytes_append_min",
+            "must be at least free_bytes_append_min",
         )
     }
 
-    /// The time of `count` round trips of `round_trip_ms_max`: a lower bound for a peer timeout.
+    /// Returns `count` times `round_trip_ms_max`, as a lower bound for a peer timeout.
     #[must_use]
     pub fn round_trips_ms(&self, count: u64) -> u64 {
         self.round_trip_ms_max.saturating_mul(count)
     }
 
-    /// The settings in force: timeouts raised to fit the round trip and each other. Promises and
-    /// leases derive from the result, so nodes with different settings stay safe.
+    /// Returns the settings with timeouts raised to fit the round-trip time and each other. Vote
+    /// promises and leases derive from the result, so nodes with different settings stay safe.
     pub(crate) fn effective(mut self) -> Self {
         self.election_timeout_ms_min = self.election_timeout_ms_min.max(self.round_trips_ms(5));
         // Candidates must start more than a round trip apart, or they split the vote.
@@ -222,43 +233,45 @@ impl Options {
         self.append_timeout_ms = self.append_timeout_ms.max(self.round_trips_ms(10));
         if !mutant::is(Mutant::ShortHeartbeatTimeout) {
             // openraft discards a response that takes longer than the interval, and a leader
-            // without responses refuses writes, however long its lease is.
+            // without responses rejects writes, however long its lease is.
             let floor = self.round_trips_ms(2).max(self.election_timeout_ms_min / 3);
             self.heartbeat_ms = self.heartbeat_ms.max(floor);
         }
         self
     }
 
-    /// How long a heartbeat waits for those of other shards.
+    /// Returns the time that a heartbeat is delayed to batch it with those of other shards.
     pub(crate) fn gather_ms(&self) -> u64 {
         self.heartbeat_gather_ms.min(self.heartbeat_ms / 3)
     }
 
-    /// The longest round trip at which heartbeats neither time out nor let the lease lapse.
+    /// Returns the longest round trip at which heartbeats neither time out nor let the lease
+    /// expire.
     pub(crate) fn round_trip_limit_ms(&self) -> u64 {
-        // A heartbeat leaves at openraft's next tick, up to 13/64 of the interval late.
+        // A heartbeat is sent at openraft's next tick, up to 13/64 of the interval late.
         let gap = self.heartbeat_ms.saturating_mul(77) / 64;
         let limit = self.heartbeat_ms.min(self.election_timeout_ms_max.saturating_sub(gap));
         limit.saturating_sub(self.gather_ms())
     }
 
-    /// Below this much free disk, commands without records are refused as well.
+    /// Returns the free disk space below which commands without records are also rejected.
     pub(crate) fn free_bytes_rows_min(&self) -> u64 {
         self.free_bytes_append_min / 2
     }
 
-    /// For how long a follower elects nobody else, at least, after it has answered its leader.
+    /// Returns the vote promise duration: the minimum time after responding to its leader during
+    /// which a follower votes for no other candidate.
     pub(crate) fn promise_ms(&self) -> u64 {
         self.election_timeout_ms_min
     }
 
-    /// How long commits of a shard wait for entries to travel with.
+    /// Returns the time that a shard's commit index update waits to be sent with new entries.
     pub(crate) fn commit_gather(&self, shard: ShardId) -> Duration {
         let at_once = shard == ShardId::CATALOG;
         Duration::from_millis(if at_once { 0 } else { self.commit_gather_ms })
     }
 
-    /// openraft's own settings that follow from these.
+    /// Returns the openraft configuration derived from these settings.
     pub(crate) fn raft(&self, shard: ShardId) -> openraft::Config {
         openraft::Config {
             cluster_name: format!("shard-{shard}"),
@@ -266,8 +279,8 @@ impl Options {
             election_timeout_min: self.election_timeout_ms_min,
             election_timeout_max: self.election_timeout_ms_max,
             max_payload_entries: 1024,
-            // A snapshot is a view of the engine and costs nothing to take; what is purged is
-            // decided by `upkeep`, which knows the followers.
+            // A snapshot is only a view of the engine, so taking one is free. The maintenance task
+            // decides what to purge, based on follower progress.
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(4096),
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.log_entries_keep.max(1),
@@ -276,8 +289,8 @@ impl Options {
             notification_channel_size: Some(4096),
             broadcast_submitted_on_append: Some(true),
             enable_pre_vote: Some(true),
-            // A leader sends entries while it writes them. One that restarts may have lost what a
-            // follower has: if it led on in the same term, it would write others in their place.
+            // A leader replicates entries while it writes them, so after a restart it may lack
+            // entries that a follower has. Leading on in the same term would reuse their log ids.
             enable_leader_restore: Some(false),
             backoff: "100ms".to_owned(),
             ..openraft::Config::default()

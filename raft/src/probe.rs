@@ -1,41 +1,41 @@
-//! For whoever wants to know what replicas do, as they do it: a simulation.
+//! Hooks for observing replica events as they happen, used by the simulation.
 
 use kontiki_storage::id::{ReplicaId, ShardId};
 
 /// An entry that a replica has applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AppliedEntry {
-    /// Its place in the log.
+    /// The log index.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The term in which the entry was proposed.
     pub term: u64,
-    /// Digest of what it says, payloads included; the same wherever a node keeps them.
+    /// Digest of the entry's content, including payloads but not their locations.
     pub entry: u64,
     /// Digest of the replies.
     pub replies: u64,
 }
 
-/// Hears what the replicas of one node do.
+/// Observes the replicas of one node.
 pub trait Probe: Send + Sync {
-    /// Whether anybody wants [`applied`](Self::applied): its digests cost time.
+    /// Whether to call [`applied`](Self::applied), whose digests are costly to compute.
     fn wants_applied(&self) -> bool {
         false
     }
 
-    /// A replica leads, in a term.
+    /// Called when a replica becomes the leader for a term.
     fn leads(&self, _: ShardId, _: ReplicaId, _term: u64) {}
 
-    /// It has applied an entry, and written what that has changed.
+    /// Called after a replica has applied an entry and written the resulting changes.
     fn applied(&self, _: ShardId, _: ReplicaId, _: AppliedEntry) {}
 
-    /// It has taken over a snapshot, and applies the entry at this index next.
+    /// Called after a replica has installed a snapshot; `_next` is the next index to apply.
     fn installed(&self, _: ShardId, _: ReplicaId, _next: u64) {}
 
-    /// It has opened its state, as the disk has it, and applies the entry at this index next.
+    /// Called after a replica has opened its stored state; `_next` is the next index to apply.
     fn opened(&self, _: ShardId, _: ReplicaId, _next: u64) {}
 }
 
-/// Nobody wants to know.
+/// A probe that ignores all events.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoProbe;
 

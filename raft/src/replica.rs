@@ -1,5 +1,5 @@
-//! The state machine of one replica as openraft drives it: applies entries in batches, one engine
-//! write for many, and takes and installs snapshots.
+//! openraft's state machine for one replica: applies entries in batches, with one engine write per
+//! batch, and takes and installs snapshots.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -26,16 +26,17 @@ use crate::types::{
     Entry, EntryPayload, LogId, Replies, SnapshotMeta, StoredMembership, Types, inline_size,
 };
 
-/// Entries applied with one engine write.
+/// The maximum number of entries applied with one engine write.
 const BATCH_ENTRIES: usize = 512;
 
-/// Bytes of entries in rows, after which they are written; the last entry may exceed it.
+/// A batch is written once its entries have this many inline bytes; the last entry may exceed it.
 const BATCH_BYTES: usize = 8 << 20;
 
-/// Held while rows of the shard are written, so that moving a payload and releasing it don't cross.
+/// Held while a shard's rows are written, so that compaction cannot move a payload that is being
+/// released.
 pub type ApplyLock = Arc<Mutex<()>>;
 
-/// What a state machine needs of its node.
+/// The node resources that a state machine uses.
 pub(crate) struct ReplicaContext {
     pub(crate) shard: ShardId,
     pub(crate) replica: ReplicaId,
@@ -48,7 +49,7 @@ pub(crate) struct ReplicaContext {
     pub(crate) lock: ApplyLock,
 }
 
-/// A replica, with all of openraft.
+/// The openraft instance of one replica.
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
 /// One replica's state machine.
@@ -62,7 +63,7 @@ pub(crate) struct StateMachine {
 type Taken = (Entry, Option<ApplyResponder<Types>>);
 
 impl StateMachine {
-    /// Opens the state as it is on disk.
+    /// Opens the stored state.
     pub(crate) fn open(
         context: ReplicaContext,
         mut machine: Box<dyn Machine>,
@@ -84,7 +85,7 @@ impl StateMachine {
         Ok(Self { context, machine, space, applied })
     }
 
-    /// Applies entries and writes their rows at once; then answers.
+    /// Applies entries, writes their rows in one batch, and then sends the replies.
     fn apply_batch(&mut self, taken: Vec<Taken>) -> Result<(), kontiki_storage::Error> {
         let lock = self.context.lock.clone();
         let guard = lock.lock().expect("no code panics while it holds the apply lock");
@@ -167,7 +168,8 @@ impl Drop for StateMachine {
     }
 }
 
-/// Any error stops openraft. Damage must cost only this replica, and not the process.
+/// Records corruption. Any error stops openraft, but corruption must fail only this replica, not
+/// the process.
 fn note_damage(progress: &Progress, error: &io::Error) {
     let cause = error.get_ref().and_then(|it| it.downcast_ref::<kontiki_storage::Error>());
     if let Some(damage) = cause.filter(|cause| cause.is_corrupt()) {
@@ -238,7 +240,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let new = staged.space();
         let applied = read_applied(self.context.engine.as_ref(), new)
             .inspect_err(|error| note_damage(&self.context.progress, error))?;
-        assert_eq!(applied.log_id, meta.last_log_id, "a snapshot is what its meta says");
+        assert_eq!(applied.log_id, meta.last_log_id, "a snapshot's state matches its metadata");
         let switched = self.context.staging.switch(old, staged).await;
         switched.inspect_err(|error| note_damage(&self.context.progress, error))?;
         let view: &dyn View = self.context.engine.as_ref();
@@ -263,8 +265,8 @@ impl RaftStateMachine<Types> for StateMachine {
 }
 
 impl StateMachine {
-    /// An entry may be committed by the other replicas before it is durable here. Its rows may
-    /// refer to payloads, so they are written after the entry itself is durable.
+    /// Applies entries once they are durable on this node. The other replicas may commit an entry
+    /// earlier, but its state rows may refer to payloads that are not synced here yet.
     async fn apply_durable(&mut self, taken: &mut Vec<Taken>) -> io::Result<()> {
         let Some((last, _)) = taken.last() else { return Ok(()) };
         self.context.log.wait_flushed(last.log_id.index).await?;
@@ -273,7 +275,7 @@ impl StateMachine {
     }
 }
 
-/// Takes snapshots: a view of the engine and what has been applied in it.
+/// Builds snapshots: a view of the engine and its applied state.
 pub(crate) struct SnapshotBuilder {
     context: Staging,
     shard: ShardId,

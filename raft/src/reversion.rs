@@ -2,12 +2,12 @@
 //! was started from an older copy of its disk.
 //!
 //! A heartbeat names the last entry that the follower has acknowledged to this leader. A follower
-//! that lacks it takes its replica out of service, durably: its votes would rest on a log and on
-//! promises that it has forgotten. The leader keeps such a conflict from openraft, which asserts
-//! that it cannot happen, and treats the follower as unreachable.
+//! that lacks that entry takes its replica out of service, durably, because its votes would be
+//! based on an incomplete log and lost vote promises. The leader hides the conflict from openraft,
+//! which asserts that it cannot happen, and treats the follower as unreachable.
 //!
-//! A leader that was elected after the loss knows of no acknowledgement, and only catches the
-//! follower up.
+//! A leader that was elected after the loss has no record of the acknowledgment, and simply catches
+//! the follower up.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,8 @@ use crate::types::{LogId, Vote};
 const REASON: &str = "it has lost log entries that it had acknowledged; its node was probably \
     started from an older copy of its data directory";
 
-/// The acknowledgements of a leader's followers, each kept as long as openraft replicates to it.
+/// The acknowledgments of a leader's followers, each kept while openraft replicates to the
+/// follower.
 #[derive(Clone, Default)]
 pub(crate) struct Followers(Arc<Mutex<BTreeMap<ReplicaId, Weak<Acknowledged>>>>);
 
@@ -41,8 +42,8 @@ impl Followers {
 /// The last entry that one follower has acknowledged.
 #[derive(Default)]
 pub(crate) struct Acknowledged {
-    /// The leader's term, and the entry's index. Only that term counts: a leader in between may
-    /// have replaced entries that were not committed.
+    /// The leader's term and the entry's index. The index is valid only in that term: a leader in
+    /// between may have replaced uncommitted entries.
     last: Mutex<Option<(u64, u64)>>,
     reported: AtomicBool,
 }
@@ -58,7 +59,7 @@ impl Acknowledged {
         last.is_some_and(|(term, index)| term == leader.leader_id.term && entry.index <= index)
     }
 
-    /// Logs the loss once, although every heartbeat meets it again.
+    /// Logs the loss only once, although every heartbeat detects it again.
     pub(crate) fn report(&self, shard: ShardId, follower: ReplicaId, missing: LogId) {
         if !self.reported.swap(true, Ordering::Relaxed) {
             tracing::error!(%shard, %follower, index = missing.index,
@@ -68,13 +69,13 @@ impl Acknowledged {
     }
 }
 
-/// Takes a replica out of service that has lost acknowledged entries.
+/// Durably takes a replica that has lost acknowledged entries out of service.
 pub(crate) fn condemn(shard: Shard, commits: CommitQueue) {
     if shard.has_failed() {
         return;
     }
     shard.0.progress.mark_corrupt();
-    // In a task of its own, because the request ends with its connection.
+    // Spawned, because the request's future is dropped when its connection closes.
     tokio::spawn(async move {
         let mut rows = WriteBatch::new();
         rows.put(Family::Log, key::raft_reverted(shard.id()), marker(shard.replica()));
@@ -83,7 +84,7 @@ pub(crate) fn condemn(shard: Shard, commits: CommitQueue) {
     });
 }
 
-/// Refuses to open a replica that was condemned before the node restarted.
+/// Fails for a replica whose log reversion was recorded before the node restarted.
 pub(crate) fn check(view: &dyn View, shard: ShardId, replica: ReplicaId) -> Result<(), Error> {
     if view.get(Family::Log, &key::raft_reverted(shard))? == Some(marker(replica)) {
         return Err(Error::corrupt(format!("replica {replica} of shard {shard}"), REASON));
@@ -91,7 +92,7 @@ pub(crate) fn check(view: &dyn View, shard: ShardId, replica: ReplicaId) -> Resu
     Ok(())
 }
 
-/// Names the replica, so that a late write cannot condemn its successor.
+/// The marker holds the replica id, so that a late write cannot fail the replica's successor.
 fn marker(replica: ReplicaId) -> Bytes {
     Bytes::copy_from_slice(&replica.0.to_be_bytes())
 }

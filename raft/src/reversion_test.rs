@@ -1,4 +1,4 @@
-//! A follower that returns without entries which it has acknowledged.
+//! Tests with a follower that restarts without entries that it has acknowledged.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn eventually(condition: impl Fn() -> bool) {
     tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
 }
 
-/// Starts a node at a new address, and gives that address to the leader.
+/// Starts a node at a new address, and sets that address on the leader.
 async fn start(node: u32, disk: &Disk, leader: Option<&RaftNode>) -> RaftNode {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peers = BTreeMap::from([(NodeId(node), listener.local_addr().unwrap().to_string())]);
@@ -37,7 +37,7 @@ async fn start(node: u32, disk: &Disk, leader: Option<&RaftNode>) -> RaftNode {
     node
 }
 
-/// With `by_append`, there are no heartbeats, and an append meets the shorter log.
+/// With `by_append`, heartbeats are disabled, so an AppendEntries request detects the loss.
 async fn lose_entries(by_append: bool) {
     let (old, new) = (replica(2, 1), replica(2, 2));
     let one = start(1, &Disk::new(), None).await;
@@ -67,7 +67,7 @@ async fn lose_entries(by_append: bool) {
     two.shutdown().await;
 
     let two = start(2, &older, Some(&one)).await;
-    assert!(two.shard(SHARD).is_none(), "it does not vote after a restart");
+    assert!(two.shard(SHARD).is_none(), "the replica stays closed after a restart");
     assert_eq!(two.failed(), [(SHARD, old)]);
     two.drop_replica(SHARD, old).await.unwrap();
     two.create_replica(SHARD, new).await.unwrap();

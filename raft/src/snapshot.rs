@@ -1,8 +1,8 @@
-//! Snapshots: a range copy of a shard's rows at one view of the engine, with their payloads,
-//! streamed in bounded parts into a new generation of the receiver's state.
+//! Snapshots: a copy of a shard's rows and payloads at one engine view, streamed in bounded parts
+//! into a new generation (a separate key prefix) of the receiver's state.
 //!
-//! While a snapshot comes in, the old generation goes on to serve. The switch is one row. Parts
-//! carry a checksum over everything so far.
+//! The old generation keeps serving while a snapshot is received. Switching generations writes one
+//! row. Each part carries a running checksum.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,15 +25,15 @@ use crate::types::CommittedLeaderId;
 pub(crate) type Snapshot =
     openraft::storage::Snapshot<CommittedLeaderId, u64, EmptyNode, SnapshotData>;
 
-/// What a snapshot consists of, on either side.
+/// The data of a snapshot, on the sender or the receiver.
 pub(crate) enum SnapshotData {
-    /// The sender's: a view, and the segments that it refers to kept from removal.
+    /// On the sender: an engine view, with the segments that it refers to pinned.
     Live(Live),
-    /// The receiver's: rows in a generation that is not current yet.
+    /// On the receiver: rows in a generation that is not current yet.
     Staged(Staged),
 }
 
-/// A shard's state at one moment.
+/// A point-in-time view of a shard's state.
 #[derive(Clone)]
 pub(crate) struct Live {
     pub(crate) view: Arc<dyn View>,
@@ -41,8 +41,8 @@ pub(crate) struct Live {
     _pins: [SegmentPin; 2],
 }
 
-/// A received state. Until it is installed or dropped, no other one of its shard can come in: that
-/// would be written to the same generation.
+/// A received snapshot. Until it is installed or dropped, no other snapshot of the shard can be
+/// received, because both would use the same generation.
 pub(crate) struct Staged {
     space: Space,
     _coming: Coming,
@@ -56,7 +56,7 @@ impl Staged {
 
 type Shards = Arc<Mutex<BTreeSet<ShardId>>>;
 
-/// A state of a shard is coming in, or waits to be installed, while this lives.
+/// Reserves a shard's next generation while a snapshot is received or awaits installation.
 struct Coming {
     shard: ShardId,
     all: Shards,
@@ -68,7 +68,7 @@ impl Drop for Coming {
     }
 }
 
-/// The shard's current generation.
+/// Returns the key space of the shard's current generation.
 pub(crate) fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Error> {
     let row = view.get(Family::State, &key::generation(shard))?;
     let generation = match row {
@@ -94,14 +94,14 @@ impl Rows {
         Self { live, payloads, ranges, current, part_bytes }
     }
 
-    /// The same without the rows up to a key, which has no space.
+    /// Skips the rows up to and including `last`, a key without its space prefix.
     pub(crate) fn after(mut self, last: &[u8]) -> Self {
         let last = key::with_space(self.live.space, last);
         self.current = self.current.map(|range| range.after(&last));
         self
     }
 
-    /// The next rows; empty at the end.
+    /// Returns the next rows; empty at the end.
     pub(crate) fn next_part(&mut self) -> Result<Vec<Row>, Error> {
         let mut part = Vec::new();
         let mut bytes = 0;
@@ -142,7 +142,7 @@ impl Rows {
     }
 }
 
-/// Adds rows to the checksum that a part carries.
+/// Extends a running checksum with rows.
 pub(crate) fn checksum(seed: u32, rows: &[Row]) -> u32 {
     rows.iter().fold(seed, |crc, row| {
         let crc = crc32c::crc32c_append(crc, &row.key);
@@ -151,7 +151,7 @@ pub(crate) fn checksum(seed: u32, rows: &[Row]) -> u32 {
     })
 }
 
-/// Where snapshots come in.
+/// The storage used to take, receive, and install snapshots.
 #[derive(Clone)]
 pub(crate) struct Staging {
     pub(crate) engine: Arc<dyn Engine>,
@@ -171,8 +171,8 @@ impl Staging {
         Self { engine, payloads, accounting, queue, coming: Shards::default() }
     }
 
-    /// The state of a shard as it is now. What the view refers to stays: a pin before it keeps what
-    /// is there, and one after it the segments that were begun in between.
+    /// Takes a view of a shard's current state. Two pins keep the referenced segments: one before
+    /// the view for existing segments, and one after it for those created in between.
     pub(crate) fn live(&self, shard: ShardId) -> Result<Live, Error> {
         let before = self.payloads.pin();
         let view = self.engine.snapshot();
@@ -181,9 +181,8 @@ impl Staging {
         Ok(Live { view, space, _pins: [before, after] })
     }
 
-    /// Begins to receive a state: the generation after the current one, cleared of what an
-    /// interrupted transfer has left there. `None`: another one is coming in, or waits to be
-    /// installed.
+    /// Starts receiving a snapshot into the next generation, after clearing any rows left by an
+    /// interrupted transfer. `None` if another snapshot is being received or awaits installation.
     pub(crate) fn begin(&self, shard: ShardId) -> Result<Option<Incoming>, Error> {
         let Some(coming) = self.reserve(shard) else { return Ok(None) };
         let current = current_space(self.engine.as_ref(), shard)?;
@@ -197,8 +196,8 @@ impl Staging {
         is_free.then(|| Coming { shard, all: Arc::clone(&self.coming) })
     }
 
-    /// Removes the state that an interrupted transfer, or a crash during a switch, has left beside
-    /// the current one. The replica must not be created or dropped meanwhile.
+    /// Removes generations left behind by an interrupted transfer or a crash during a switch. The
+    /// replica must not be created or dropped concurrently.
     pub(crate) fn discard_stale(&self, shard: ShardId) -> Result<(), Error> {
         let Some(_coming) = self.reserve(shard) else { return Ok(()) };
         let current = current_space(self.engine.as_ref(), shard)?.generation;
@@ -217,10 +216,10 @@ impl Staging {
         self.accounting.delete_space(self.engine.as_ref(), space)
     }
 
-    /// Makes a received state the current one, durably, and removes the old one.
+    /// Durably makes a received generation the current one, and removes the old one.
     pub(crate) async fn switch(&self, old: Space, staged: Staged) -> io::Result<()> {
         let new = staged.space;
-        assert!(new.generation > old.generation, "a generation takes the place of an older one");
+        assert!(new.generation > old.generation, "the new generation is later than the old one");
         let mut rows = WriteBatch::new();
         rows.put(Family::State, key::generation(new.shard), key::encode_generation(new.generation));
         // Payloads and rows of the new generation become durable no later than the switch.
@@ -229,7 +228,7 @@ impl Staging {
     }
 }
 
-/// A snapshot that comes in.
+/// A snapshot that is being received.
 pub(crate) struct Incoming {
     staging: Staging,
     space: Space,
@@ -238,19 +237,19 @@ pub(crate) struct Incoming {
     rows: u64,
 }
 
-/// Why a snapshot was not taken over.
+/// The reason why receiving a snapshot failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiveError {
-    #[error("checksum of the rows so far is {computed:#010x}, the sender says {stated:#010x}")]
+    #[error("snapshot checksum mismatch: computed {computed:#010x}, expected {stated:#010x}")]
     Checksum { computed: u32, stated: u32 },
-    #[error("{received} rows arrived, the sender says {stated}")]
+    #[error("snapshot row count mismatch: received {received}, expected {stated}")]
     Count { received: u64, stated: u64 },
     #[error(transparent)]
     Storage(#[from] Error),
 }
 
 impl Incoming {
-    /// Stores one part's rows; their payloads go into this node's segments.
+    /// Stores one part's rows, and appends their payloads to this node's segments.
     pub(crate) fn part(&mut self, rows: Vec<Row>, stated: u32) -> Result<(), ReceiveError> {
         self.crc = checksum(self.crc, &rows);
         if self.crc != stated {
@@ -258,8 +257,8 @@ impl Incoming {
         }
         self.rows += rows.len() as u64;
         let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
-        // Nothing refers to them until the rows are written. The append may seal the current
-        // segment and then stall, so that segment is pinned first.
+        // Nothing refers to the payloads until the rows are written. The append may seal the
+        // current segment and then stall, so that segment is pinned first.
         let _before = self.staging.payloads.pin();
         let stored = self.staging.payloads.append(self.space.shard, &payloads)?;
         let _after = self.staging.payloads.pin();
@@ -270,7 +269,7 @@ impl Incoming {
             let value = match row.payload {
                 None => row.value,
                 Some(_) => {
-                    let location = stored.next().expect("every payload has got its location");
+                    let location = stored.next().expect("every payload has a location");
                     let mut moved = BatchRow::decode(&row.value)?;
                     moved.payload = PayloadRef::Stored(location);
                     batch.acquire(location, full_key.clone());
@@ -283,7 +282,7 @@ impl Incoming {
         Ok(())
     }
 
-    /// All parts have come.
+    /// Verifies the row count after the last part and returns the staged snapshot.
     pub(crate) fn finish(self, stated: u64) -> Result<SnapshotData, ReceiveError> {
         if self.rows != stated {
             return Err(ReceiveError::Count { received: self.rows, stated });

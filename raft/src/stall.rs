@@ -1,11 +1,11 @@
 //! Protects one replica, and its shard, while the node's disk is slow or hangs.
 //!
 //! - openraft's core waits for votes and truncations to be synced, and then sends a notification to
-//!   itself. If ticks have filled that channel meanwhile, it waits forever. So a replica whose
-//!   core is blocked gets no ticks, and refuses requests, which would only accumulate.
-//! - A stalled replica *withdraws* if the other voters are a quorum of responsive nodes: it resigns
-//!   as the leader, stands for no election and refuses requests. None of this needs its core.
-//! - Otherwise it is needed, and takes part as fast as its disk allows.
+//!   itself. If ticks have filled that channel meanwhile, it deadlocks. A replica whose core is
+//!   blocked therefore gets no ticks, and rejects requests, which would only accumulate.
+//! - A stalled replica *withdraws* if the other voters are a quorum of responsive nodes: it steps
+//!   down as leader, starts no election, and rejects requests. None of this needs the core.
+//! - Otherwise the quorum depends on the replica, which participates as fast as its disk allows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,18 +21,18 @@ use crate::options::Options;
 use crate::shard::Shard;
 use crate::syncs::{CHECK_INTERVAL, SyncMonitor};
 
-/// During a sync that takes longer, even a replica that is needed refuses requests: openraft keeps
-/// the response to each of them until the sync ends.
+/// During a sync longer than this, even a replica that the quorum needs rejects requests, because
+/// openraft buffers every response until the sync ends.
 const PENDING_MAX: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// The task that handles disk stalls for one replica.
 pub(crate) struct StallGuard {
     shard: Shard,
     syncs: Arc<SyncMonitor>,
-    /// The time that a leader gets to be heard again before this replica stands for election.
-    /// Longer than the pause of a leader without a quorum.
+    /// The time to wait for the leader's heartbeats to resume before this replica may start an
+    /// election. Longer than the heartbeat pause of a leader without a quorum.
     grace: Duration,
-    /// The time that the others get to elect a leader before this replica takes part again.
+    /// The time that the other replicas get to elect a leader before this one rejoins.
     election_wait: Duration,
 }
 
@@ -42,13 +42,13 @@ impl StallGuard {
         Self { shard, syncs, grace: election * 8, election_wait: election * 20 }
     }
 
-    /// Runs until the replica stops. Sleeps while syncs are quick.
+    /// Runs until the replica stops. Idle while syncs are fast.
     pub(crate) async fn run(self) {
         let mut closed = self.shard.0.progress.machine_closed.subscribe();
         let mut delayed = self.syncs.watch_delayed();
         let guard = async {
             loop {
-                // `self` keeps the sender.
+                // Cannot fail: `self` keeps the sender alive.
                 let _ = delayed.wait_for(|delayed| *delayed).await;
                 self.guard_while_delayed().await;
             }
@@ -77,7 +77,7 @@ impl StallGuard {
             let is_withdrawn = self.update_withdrawal(&mut replaceable_since);
             let refuses = is_blocked || is_withdrawn || self.syncs.pending() > PENDING_MAX;
             progress.set_refusing(refuses && is_enabled);
-            // A leader that gets no responses may fall silent; that is no reason to replace it.
+            // A leader without responses may pause its heartbeats; do not replace it for that.
             if refuses || self.is_late_to_acknowledge() {
                 ticks_from = Instant::now() + self.grace;
             }
@@ -104,13 +104,13 @@ impl StallGuard {
         let progress = &self.shard.0.progress;
         let peers = self.syncs.responsive_peers();
         let successor = self.successor(&peers);
-        // Elected after it had rejoined. It resigns again only if the others have shown that they
-        // work, or a shard that needs it would never keep a leader.
+        // This replica was elected after it rejoined. It steps down again only if the others have
+        // acknowledged entries; otherwise a shard that needs it would never keep a leader.
         if self.shard.role().leads && self.successor(&self.followers_among(&peers)).is_some() {
             *replaceable_since = None;
         }
         *replaceable_since = successor.map(|_| replaceable_since.unwrap_or_else(Instant::now));
-        // A responsive node may still be unable to vote: its replica may be damaged.
+        // A responsive node may still be unable to vote, because its replica may be corrupt.
         let is_withdrawn = replaceable_since.is_some_and(|since| {
             let heard = progress.leader_heard_at().map_or(since, |heard| heard.max(since));
             heard.elapsed() < self.election_wait
@@ -121,15 +121,15 @@ impl StallGuard {
         }
         if let Some(to) = successor.filter(|_| has_resigned) {
             tracing::warn!(shard = %self.shard.id(), to = %to.node(),
-                "leadership is transferred because the disk is stalled");
-            // A blocked core sends no heartbeats, so the others don't depend on this request.
+                "transferring leadership because the disk is stalled");
+            // A blocked core sends no heartbeats, so the others elect a leader even if this hangs.
             let raft = self.shard.0.raft.clone();
             tokio::spawn(async move { raft.trigger().transfer_leader(to.0).await.is_ok() });
         }
         is_withdrawn
     }
 
-    /// Those of `peers` that have acknowledged entries of this leader in its current term.
+    /// Returns the `peers` that have acknowledged entries of this leader in its current term.
     fn followers_among(&self, peers: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let receiver = self.shard.0.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -138,7 +138,7 @@ impl StallGuard {
         nodes.filter(|node| peers.contains(node)).collect()
     }
 
-    /// A voter that can take over, if the voters on `peers` are a quorum.
+    /// Returns the best voter to take over, if the voters on `peers` are a quorum.
     fn successor(&self, peers: &BTreeSet<NodeId>) -> Option<ReplicaId> {
         if peers.is_empty() || mutant::is(Mutant::LeadWhileStalled) {
             return None;
@@ -154,7 +154,7 @@ impl StallGuard {
         }
         let matched = |id: &u64| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
         let mut able: Vec<u64> = membership.voter_ids().filter(is_able).collect();
-        // Among equals, consecutive shards go to different nodes.
+        // On a tie, consecutive shards go to different nodes.
         let first = usize::try_from(self.shard.id().0).unwrap_or(0).checked_rem(able.len())?;
         able.rotate_left(first);
         able.into_iter().max_by_key(matched).map(ReplicaId)

@@ -64,7 +64,7 @@ impl TestNode {
     }
 }
 
-/// Nodes with one shard, which the first one leads.
+/// Starts nodes with one shard, whose leader is the first node.
 async fn cluster(count: u32) -> Vec<TestNode> {
     let peers: BTreeMap<NodeId, String> = (1..=count).map(|n| (NodeId(n), n.to_string())).collect();
     let (senders, listeners): (Vec<_>, Vec<_>) = (0..count).map(|_| mpsc::channel(16)).unzip();
@@ -90,7 +90,7 @@ async fn cluster(count: u32) -> Vec<TestNode> {
     nodes
 }
 
-/// Tells stalled nodes about responsive ones, as the cluster layer does.
+/// Reports the responsive nodes to the stalled ones, as the cluster layer does.
 fn exchange_disk_states(nodes: &[TestNode]) {
     let all: Vec<RaftNode> = nodes.iter().map(|node| node.raft.clone()).collect();
     tokio::spawn(async move {
@@ -111,22 +111,23 @@ async fn a_stalled_leader_is_replaced_and_returns_as_a_follower() {
     exchange_disk_states(&nodes);
     let stalled = &nodes[0];
     stalled.delay_syncs(Duration::from_secs(40));
-    let outcome = timeout(SOON, stalled.submit()).await.expect("the caller is released");
+    let outcome = timeout(SOON, stalled.submit()).await.expect("the command fails promptly");
     assert_eq!(outcome, Err(ProposeError::Unknown));
     sleep(Duration::from_secs(3)).await;
-    let leader = nodes.iter().find(|node| node.shard.role().ready).expect("a new leader");
+    let leader =
+        nodes.iter().find(|node| node.shard.role().ready).expect("a new leader was elected");
     let (hint, term) = (Some(leader.shard.replica()), leader.shard.role().term);
     assert_ne!(hint, Some(stalled.shard.replica()));
-    // Across the ends of several slow syncs.
+    // Run long enough for several slow syncs to complete.
     for _ in 0..15 {
-        timeout(SOON, leader.write()).await.expect("the others serve");
+        timeout(SOON, leader.write()).await.expect("the other nodes accept writes");
         assert_eq!(stalled.submit().await, Err(ProposeError::NotLeader { leader: hint }));
         assert_eq!(stalled.shard.read_barrier().await, Err(ReadError::NotLeader { leader: hint }));
         sleep(SOON).await;
     }
     stalled.delay_syncs(Duration::ZERO);
     let caught_up = stalled.shard.wait_applied(leader.write().await.index);
-    timeout(Duration::from_secs(60), caught_up).await.expect("it catches up");
+    timeout(Duration::from_secs(60), caught_up).await.expect("the replica catches up");
     assert!(!stalled.raft.is_disk_stalled() && !stalled.shard.is_withdrawn());
     assert_eq!(leader.shard.role().term, term);
 }
@@ -142,12 +143,12 @@ async fn a_stalled_replica_that_is_elected_after_rejoining_resigns_unless_it_is_
         let guard = StallGuard::new(elected.shard.clone(), syncs, &options);
         let mut replaceable_since = Some(Instant::now());
         sleep(guard.election_wait + SOON).await;
-        assert!(!guard.update_withdrawal(&mut replaceable_since), "it has rejoined");
+        assert!(!guard.update_withdrawal(&mut replaceable_since), "the replica has rejoined");
         if is_needed {
             nodes[2].shard.condemn("a test").await;
         }
         nodes[0].shard.transfer_leader(elected.shard.replica()).await.unwrap();
-        timeout(SOON, elected.write()).await.expect("it is elected");
+        timeout(SOON, elected.write()).await.expect("the replica is elected");
         sleep(SOON).await;
         assert_eq!(guard.update_withdrawal(&mut replaceable_since), !is_needed);
         assert_eq!(elected.shard.role().leads, is_needed);
@@ -176,14 +177,14 @@ async fn a_follower_whose_vote_hangs_for_minutes_works_again() {
     let (leader, stalled) = (&nodes[1], &nodes[2]);
     stalled.delay_syncs(HANG);
     nodes[0].shard.transfer_leader(leader.shard.replica()).await.unwrap();
-    timeout(SOON, leader.write()).await.expect("the others serve");
+    timeout(SOON, leader.write()).await.expect("the other nodes accept writes");
     sleep(SOON).await;
     assert!(stalled.shard.0.progress.is_refusing());
     assert_eq!(stalled.shard.role().leader, Some(leader.shard.replica()));
     stalled.delay_syncs(Duration::ZERO);
     sleep(HANG).await;
     let caught_up = stalled.shard.wait_applied(leader.write().await.index);
-    timeout(SOON, caught_up).await.expect("it catches up");
+    timeout(SOON, caught_up).await.expect("the replica catches up");
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,7 +198,7 @@ async fn a_follower_whose_entries_hang_stops_collecting_requests() {
     stalled.delay_syncs(Duration::ZERO);
     sleep(HANG).await;
     let last = leader.write().await;
-    timeout(SOON, stalled.shard.wait_applied(last.index)).await.expect("it catches up");
+    timeout(SOON, stalled.shard.wait_applied(last.index)).await.expect("the replica catches up");
     assert_eq!(last.term, term);
 }
 
@@ -211,7 +212,7 @@ async fn a_leader_stays_when_all_disks_are_slow() {
             node.delay_syncs(Duration::from_secs(4));
         }
         for _ in 0..10 {
-            let applied = timeout(SOON * 2, nodes[0].write()).await.expect("it makes progress");
+            let applied = timeout(SOON * 2, nodes[0].write()).await.expect("the write completes");
             assert_eq!(applied.term, term, "{count} nodes");
         }
         assert!(nodes[0].raft.is_disk_stalled() && !nodes[0].shard.is_withdrawn());

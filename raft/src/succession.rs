@@ -1,10 +1,11 @@
-//! A leader whose node is gone is replaced as soon as its lease is over, without the wait for one
-//! that is only silent.
+//! Fast failover: when the connection to a leader's node is lost, an election starts as soon as the
+//! leader lease expires.
 //!
-//! A process that ends closes its connections, which the other nodes notice at once. That isn't
-//! proof, so nobody breaks the lease: until it has run out on a quorum, none of them votes for
-//! another leader, and reads that the old one may still serve are current. What is saved is the
-//! election timeout after it, which is there to tell a leader that is late from one that is gone.
+//! A process that exits closes its connections, which its peers notice immediately. That does not
+//! prove that the leader has stopped, so the lease is still honored: no quorum votes for another
+//! candidate before it expires, and reads that the old leader may still serve are current. Only the
+//! election timeout after the lease is skipped, which exists to distinguish a slow leader from a
+//! failed one.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -15,14 +16,14 @@ use tokio::sync::watch;
 use crate::node::{Inner, RaftNode};
 use crate::shard::Shard;
 
-/// Beyond the lease, which the others may have renewed a little later.
+/// An extra wait after the lease, which other followers may have renewed slightly later.
 const AFTER_LEASE: Duration = Duration::from_millis(10);
-/// Between attempts; in each another replica of a shard stands, so that they don't share the votes.
+/// The interval between attempts. Each has a single, different candidate, to avoid split votes.
 const STEP: Duration = Duration::from_millis(60);
-/// How often it is tried; then the replicas' own timers have taken over.
+/// The number of attempts, after which the normal election timers take over.
 const ATTEMPTS: usize = 6;
 
-/// Watches for nodes that are lost, as long as this one runs.
+/// Starts a failover for each lost peer, until this node stops.
 pub(crate) async fn run(node: Weak<Inner>, mut lost: watch::Receiver<Option<NodeId>>) {
     while lost.changed().await.is_ok() {
         let peer = *lost.borrow_and_update();
@@ -45,7 +46,7 @@ async fn succeed(node: RaftNode, lost: NodeId) {
         }
         for shard in orphans {
             if stands(&shard, lost, attempt) {
-                tracing::debug!(shard = %shard.id(), %lost, "its leader's node is gone");
+                tracing::debug!(shard = %shard.id(), %lost, "leader lost; starting election");
                 shard.stand().await;
             }
         }
@@ -57,8 +58,8 @@ fn led_by(shard: &Shard, node: NodeId) -> bool {
     shard.role().leader.is_some_and(|leader| leader.node() == node)
 }
 
-/// Whether it is this replica's turn among those that are left. Each shard begins with another one,
-/// so that one node doesn't get all leaderships.
+/// Whether this replica is the candidate for this attempt. The rotation starts at a different voter
+/// for each shard, which spreads leadership across nodes.
 fn stands(shard: &Shard, lost: NodeId, attempt: usize) -> bool {
     let mut voters: Vec<ReplicaId> = shard.status().voters;
     voters.retain(|voter| voter.node() != lost);

@@ -1,8 +1,8 @@
-//! Ends the process when a task of Raft panics.
+//! Terminates the process when a Raft task panics.
 //!
-//! openraft does not watch its tasks: after a panic of its core, a replication stream or the state
-//! machine, the replica would stay registered and make no progress. Every task that openraft starts
-//! goes through [`Runtime`], and inherits the [`Supervisor`] of the task that started it.
+//! openraft does not monitor its tasks: after a panic of its core, a replication stream or the
+//! state machine, the replica would stay registered and make no progress. Every task that openraft
+//! spawns goes through [`Runtime`], and inherits the [`Supervisor`] of its parent task.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -60,7 +60,7 @@ impl Supervisor {
         tokio::spawn(self.scope(task))
     }
 
-    /// Ends the process.
+    /// Reports a fatal error, which terminates the process.
     pub(crate) fn fail(&self, why: String) {
         (self.fatal)(match self.shard {
             Some(shard) => FatalError::Raft { shard, why },
@@ -79,7 +79,7 @@ impl Supervisor {
     }
 }
 
-/// Tokio, with supervised tasks.
+/// The Tokio runtime for openraft, with supervised tasks.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 

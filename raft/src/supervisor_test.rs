@@ -9,7 +9,7 @@ use super::*;
 use crate::conformance::Stateless;
 use crate::{Shard, Start, testing};
 
-/// The first fatal error of a node after `cause` has been given its only replica.
+/// Runs `cause` on a node's only replica and returns the node's first fatal error.
 async fn fatal_error(cause: impl AsyncFnOnce(&Shard)) -> String {
     let (sender, mut errors) = mpsc::channel(8);
     let node = testing::start(Start {
@@ -42,7 +42,7 @@ async fn a_panic_of_the_state_machine_is_fatal() {
     assert!(error.contains("panicked: in apply"), "{error}");
 }
 
-/// The core starts replication streams in this way.
+/// openraft's core spawns its replication streams this way.
 #[tokio::test(start_paused = true)]
 async fn a_panic_of_a_task_that_the_core_starts_is_fatal() {
     let cause = async |shard: &Shard| {

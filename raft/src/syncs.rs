@@ -1,7 +1,7 @@
-//! Measures the committer's syncs, to tell a stalled disk from a responsive one.
+//! Measures the committer's syncs, to distinguish a stalled disk from a responsive one.
 //!
-//! A hanging disk reports no error, so the committer records when it starts and finishes, and
-//! others read the clock. [`crate::stall`] acts on the result.
+//! A hanging disk reports no error, so the committer records when each commit starts and finishes,
+//! and other tasks check the elapsed time. [`crate::stall`] acts on the result.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
@@ -16,13 +16,14 @@ use crate::options::Options;
 /// The interval of all checks for stalls, and the age at which a commit counts as delayed.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The answer of a replica that takes no requests because of a stall.
+/// The error text of a replica that rejects requests because of a stall. Leaders match on it.
 pub(crate) const REFUSAL: &str = "the replica's disk is stalled";
 
-/// A leader's pause after [`REFUSAL`]: each attempt sends entries over the link of all shards.
+/// A leader's backoff after [`REFUSAL`]: each attempt sends entries over the link that all shards
+/// share.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
-/// Delays the next attempt to replicate if the follower has refused because of a stall.
+/// Delays the next replication attempt if the follower rejected a request because of a stall.
 pub(crate) async fn pause_after(error: String) {
     if error.contains(REFUSAL) {
         tokio::time::sleep(REFUSAL_PAUSE).await;
@@ -33,10 +34,10 @@ pub(crate) async fn pause_after(error: String) {
 pub(crate) struct SyncMonitor {
     /// `raft.sync_stall_ms`.
     limit: Duration,
-    /// A vote that takes longer to sync arrives too late for its election.
+    /// The limit for a fast sync: a vote that takes longer to sync misses its election.
     quick: Duration,
     state: Mutex<State>,
-    /// The disk is stalled, or a commit is older than [`CHECK_INTERVAL`].
+    /// Whether the disk is stalled, or a commit is older than [`CHECK_INTERVAL`].
     delayed: watch::Sender<bool>,
 }
 
@@ -45,9 +46,9 @@ struct State {
     started: Option<Instant>,
     /// The end of the last sync.
     synced: Instant,
-    /// The last sync exceeded the limit. The stall lasts until one doesn't.
+    /// Whether the last sync exceeded the limit. The stall lasts until a sync is within it.
     exceeded: bool,
-    /// The end of the last quick sync.
+    /// The end of the last fast sync.
     quick_at: Option<Instant>,
     responsive_peers: BTreeSet<NodeId>,
 }
@@ -77,7 +78,7 @@ impl SyncMonitor {
         self.lock().started = Some(now);
     }
 
-    /// Only a commit that has `synced` shows that the disk works.
+    /// Records the end of a commit. Only one that has `synced` shows that the disk works.
     pub(crate) fn finish_commit(&self, elapsed: Duration, synced: bool) {
         let mut state = self.lock();
         let Some(started) = state.started.take() else { return };
@@ -95,7 +96,7 @@ impl SyncMonitor {
         }
     }
 
-    /// The age of the commit in progress; zero without one.
+    /// Returns the age of the commit in progress; zero if there is none.
     pub(crate) fn pending(&self) -> Duration {
         self.lock().started.map_or(Duration::ZERO, |started| started.elapsed())
     }
@@ -109,15 +110,15 @@ impl SyncMonitor {
         state.exceeded || state.started.is_some_and(|started| started.elapsed() > self.limit)
     }
 
-    /// Whether a sync was quick recently. The period is shorter than the limit, so that disks which
-    /// become slow together never take each other for responsive.
+    /// Whether a sync was fast recently. The period is shorter than the stall limit, so that nodes
+    /// whose disks slow down together never consider each other responsive.
     pub(crate) fn is_responsive(&self) -> bool {
         let quick_at = self.lock().quick_at;
         quick_at.is_some_and(|at| at.elapsed() < self.limit / 2) && !self.is_stalled()
     }
 
-    /// Whether only an extra sync can show that a stall is over. Not at once: on a disk that is
-    /// merely slow, writes would wait behind it.
+    /// Whether an extra sync is needed to detect the end of a stall. It is delayed, because on a
+    /// merely slow disk, writes would queue behind it.
     pub(crate) fn needs_probe(&self) -> bool {
         let state = self.lock();
         state.exceeded && state.started.is_none() && state.synced.elapsed() >= self.limit
@@ -127,7 +128,7 @@ impl SyncMonitor {
         self.lock().responsive_peers = peers;
     }
 
-    /// The nodes that can take over; none unless this one is stalled.
+    /// Returns the nodes that can take over; empty unless this node is stalled.
     pub(crate) fn responsive_peers(&self) -> BTreeSet<NodeId> {
         if self.is_stalled() { self.lock().responsive_peers.clone() } else { BTreeSet::new() }
     }

@@ -1,4 +1,4 @@
-//! The openraft types, bound once. Nothing outside of this crate names one.
+//! The openraft type configuration and aliases. None of them is used outside this crate.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use openraft::impls::{EmptyNode, leader_id_std};
 
-/// One shard's Raft. `leader_id_std`: at most one leader in a term.
+/// The openraft type configuration of a shard. `leader_id_std` allows at most one leader per term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Types {}
 
@@ -47,11 +47,11 @@ pub(crate) type VoteRequest = openraft::raft::VoteRequest<Types>;
 pub(crate) type VoteResponse = openraft::raft::VoteResponse<Types>;
 pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<Types>;
 
-/// What one Raft entry carries: the commands of many callers, and the leader's time.
+/// The data of one Raft entry: a batch of commands and the leader's timestamp.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Proposal {
-    /// The time of the shard when it was proposed, milliseconds since 1970; clamped when it is
-    /// applied.
+    /// The shard time at proposal, in milliseconds since the Unix epoch. When applied, it is raised
+    /// to at least the previous timestamp.
     pub(crate) time_ms: i64,
     pub(crate) commands: Vec<Command>,
 }
@@ -63,12 +63,12 @@ pub(crate) struct Command {
     pub(crate) payloads: Vec<Payload>,
 }
 
-/// A payload on its way: in memory, in a segment of this node, or both.
+/// A command's payload: in memory, in a segment of this node, or both.
 #[derive(Clone, Debug)]
 pub(crate) struct Payload {
-    /// Present while the entry is in the tail, or when it has been read for a follower.
+    /// Present while the entry is in the tail, or after the payload was loaded for a follower.
     pub(crate) bytes: Option<Bytes>,
-    /// Where this node has stored it; `None` for one that is stored inside the log row.
+    /// The location in this node's segments; `None` if the payload is inline in the log row.
     pub(crate) location: Option<PayloadLocation>,
 }
 
@@ -85,7 +85,7 @@ impl Payload {
         }
     }
 
-    /// As the state machine refers to it.
+    /// Returns the reference to this payload that the state machine stores.
     pub(crate) fn reference(&self) -> PayloadRef {
         match (&self.location, &self.bytes) {
             (Some(location), _) => PayloadRef::Stored(*location),
@@ -95,7 +95,7 @@ impl Payload {
     }
 }
 
-/// Two payloads are equal when their content is: where each node keeps them doesn't matter.
+/// Payloads are compared by content if both are in memory, and otherwise by location.
 impl PartialEq for Payload {
     fn eq(&self, other: &Self) -> bool {
         match (&self.bytes, &other.bytes) {
@@ -106,7 +106,7 @@ impl PartialEq for Payload {
 }
 
 impl Proposal {
-    /// Bytes of the commands and payloads, for limits.
+    /// Returns the bytes of the commands and payloads, as counted against limits.
     pub(crate) fn size(&self) -> usize {
         self.commands.iter().map(Command::size).sum()
     }
@@ -132,7 +132,7 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId { leader_id: CommittedLeaderId::new(term), index }
 }
 
-/// Bytes of an entry that are stored in rows, not in a payload segment.
+/// Returns the bytes of an entry that are stored in rows rather than in a payload segment.
 pub(crate) fn inline_size(entry: &Entry) -> usize {
     let EntryPayload::Normal(proposal) = &entry.payload else { return 0 };
     let inline = |payload: &&Payload| payload.location.is_none();
@@ -143,22 +143,22 @@ pub(crate) fn inline_size(entry: &Entry) -> usize {
     proposal.commands.iter().map(of).sum()
 }
 
-/// How much disk space entries need, which decides whether they are refused on a disk that is
-/// nearly full.
+/// The class of disk space that entries need, which determines whether a nearly full disk rejects
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SpaceNeed {
-    /// Almost none; without these entries a new leader could not serve reads.
+    /// Almost no space. Never rejected, because a new leader needs these entries to serve reads.
     Minimal,
-    /// A few rows. Commands that free space are among them.
+    /// A few rows. Includes the commands that free space.
     Rows,
-    /// Payloads.
+    /// Space for record payloads.
     Payloads,
 }
 
-/// What a follower needs for a request.
+/// Returns the disk space that a follower needs to accept an AppendEntries request.
 ///
-/// A new leader serves nothing before it has committed an entry of its own term. So its uncommitted
-/// entries are taken whatever they carry: they are few, since few may be in flight.
+/// A new leader serves nothing until it has committed an entry of its own term. Until then, its
+/// uncommitted entries are accepted whatever they carry; the in-flight limit keeps them few.
 pub(crate) fn append_need(request: &AppendRequest) -> SpaceNeed {
     let AppendRequest { vote, entries, leader_commit, .. } = request;
     if leader_commit.is_some_and(|id| id.leader_id.term == vote.leader_id.term) {
@@ -168,7 +168,7 @@ pub(crate) fn append_need(request: &AppendRequest) -> SpaceNeed {
     space_need(&entries[..committed])
 }
 
-/// The highest need of any entry.
+/// Returns the largest space need among the entries.
 fn space_need(entries: &[Entry]) -> SpaceNeed {
     let of = |entry: &Entry| match &entry.payload {
         EntryPayload::Blank | EntryPayload::Membership(_) => SpaceNeed::Minimal,
@@ -180,7 +180,7 @@ fn space_need(entries: &[Entry]) -> SpaceNeed {
     entries.iter().map(of).max().unwrap_or(SpaceNeed::Minimal)
 }
 
-/// Bytes that an entry holds in memory.
+/// Returns the bytes that an entry occupies in memory.
 pub(crate) fn entry_size(entry: &Entry) -> usize {
     const OVERHEAD: usize = 96;
     match &entry.payload {
@@ -231,10 +231,26 @@ mod tests {
                 leader_commit: Some(log_id(committed.0, committed.1)),
             })
         };
-        assert_eq!(need((1, 8), (1, 7)), SpaceNeed::Minimal, "left by the former leader");
-        assert_eq!(need((2, 10), (1, 7)), SpaceNeed::Minimal, "sent with its first entry");
-        assert_eq!(need((1, 7), (1, 7)), SpaceNeed::Payloads, "the follower only catches up");
-        assert_eq!(need((2, 10), (2, 9)), SpaceNeed::Payloads, "the leader serves already");
+        assert_eq!(
+            need((1, 8), (1, 7)),
+            SpaceNeed::Minimal,
+            "uncommitted entry of the former leader"
+        );
+        assert_eq!(
+            need((2, 10), (1, 7)),
+            SpaceNeed::Minimal,
+            "sent with the new leader's first entry"
+        );
+        assert_eq!(
+            need((1, 7), (1, 7)),
+            SpaceNeed::Payloads,
+            "committed entry for a lagging follower"
+        );
+        assert_eq!(
+            need((2, 10), (2, 9)),
+            SpaceNeed::Payloads,
+            "the leader has committed in its term"
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Once a second: purges logs, frees memory, and moves live payloads out of sparse segments.
+//! Background maintenance, once a second: purges logs, frees memory, and compacts sparse segments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -14,10 +14,10 @@ use crate::shard::Shard;
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Rounds between searches for the rows of abandoned snapshots.
+/// The number of maintenance rounds between sweeps for the rows of abandoned snapshots.
 const DISCARD_ROUNDS: u32 = 15;
 
-/// With low disk space, logs keep no more than this; followers that lag more need a snapshot.
+/// The log retention limit with low disk space; followers that lag further need a snapshot.
 const LOW_ENTRIES_KEEP: u64 = 1_000;
 const LOW_BYTES_KEEP: u64 = 16 << 20;
 
@@ -69,8 +69,8 @@ fn report(node: &RaftNode, shards: &[Shard]) {
     metrics.applied.set(shards.iter().map(|shard| shard.applied().0).sum());
 }
 
-/// Purges what is applied and beyond what followers may still need, and drops from memory what all
-/// followers have. Returns the entries that stay only for followers that are catching up.
+/// Purges applied entries that no follower needs, and evicts from memory those that all followers
+/// have. Returns the number of entries retained only for followers that are catching up.
 async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leaders: usize) -> u64 {
     let (log, bytes_max) = (&shard.0.log, catch_up_bytes_max(node, leaders));
     let status = log_status(node, shard, bytes_max);
@@ -81,8 +81,8 @@ async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leader
     for follower in &decision.overrun {
         node.0.metrics.catch_up_overruns.inc();
         tracing::warn!(shard = %shard.id(), %follower, bytes_max,
-            "a follower catches up too slowly for the log that can be kept, and needs a new \
-             snapshot; raise raft.log_bytes_catch_up_max, free disk space, or reduce the writes");
+            "follower is catching up too slowly for the retained log and needs a new snapshot; \
+             raise raft.log_bytes_catch_up_max, free disk space, or reduce the write rate");
     }
     // openraft purges only up to its last snapshot, which costs nothing to take.
     let snapshot = shard.0.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
@@ -96,13 +96,13 @@ async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leader
         done = done.and(trigger.snapshot().await);
     }
     if let Err(error) = done {
-        tracing::debug!(shard = %shard.id(), %error, "the replica stops");
+        tracing::debug!(shard = %shard.id(), %error, "log purge skipped: replica is stopping");
     }
     decision.held
 }
 
-/// The log that one of `leaders` shards may keep for a follower. Together they leave half of the
-/// space that is free before the disk counts as filling up.
+/// Returns the log bytes that each of `leaders` shards may retain for a lagging follower. Together
+/// they use at most the free space above the disk's warning threshold.
 fn catch_up_bytes_max(node: &RaftNode, leaders: usize) -> u64 {
     let options = &node.0.options;
     let filling = options.free_bytes_propose_min.saturating_mul(2);
@@ -140,21 +140,21 @@ fn discard_stale(node: &RaftNode) {
     let Ok(_turn) = node.0.turn.try_lock() else { return };
     for shard in node.shards().iter().filter(|shard| !shard.has_failed()) {
         if let Err(error) = node.0.staging.discard_stale(shard.id()) {
-            tracing::warn!(shard = %shard.id(), %error, "removing an abandoned snapshot failed");
+            tracing::warn!(shard = %shard.id(), %error, "failed to remove an abandoned snapshot");
         }
     }
 }
 
-/// The sealed segments that no log refers to, and all replicas. `None` if no segment is sealed, or
-/// if the references are not known yet.
+/// Returns the sealed segments that no log refers to, and all replicas. `None` if no segment is
+/// sealed, or if the references are not known yet.
 fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
-    // The list first: what is appended from here on is in later segments.
+    // List the segments first: anything appended after this goes to later segments.
     let sealed = node.0.staging.payloads.segments().into_iter().filter(|segment| segment.sealed);
     let mut candidates: BTreeSet<SegmentId> = sealed.map(|segment| segment.id).collect();
     if candidates.is_empty() {
         return None;
     }
-    // A replica that is being dropped is not listed any more, but its log is still stored.
+    // A replica that is being dropped is no longer listed, but its log is still stored.
     let shards = node.0.turn.try_lock().ok().map(|_turn| node.shards())?;
     if node.has_unopened_log() {
         return None;
@@ -162,7 +162,7 @@ fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
     let mut is_complete = true;
     for shard in &shards {
         let referenced = shard.0.log.segments().unwrap_or_else(|error| {
-            tracing::error!(shard = %shard.id(), %error, "a log can't be read");
+            tracing::error!(shard = %shard.id(), %error, "failed to read the log");
             None
         });
         is_complete &= referenced.is_some();
@@ -173,12 +173,12 @@ fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
     is_complete.then_some((candidates, shards))
 }
 
-/// Moves on with compaction by one bounded step.
+/// Runs one bounded step of compaction.
 async fn compact(node: &RaftNode, compactor: &mut Compactor) {
     let Some((candidates, shards)) = candidates(node) else {
-        // Otherwise an unreadable log would block compaction for ever.
+        // Otherwise an unreadable log would block compaction forever.
         for shard in node.shards().iter().filter(|it| it.0.log.is_corrupt() && !it.has_failed()) {
-            shard.suspend("its log is damaged or unreadable").await;
+            shard.suspend("its log is corrupt or unreadable").await;
         }
         return;
     };
@@ -195,7 +195,7 @@ async fn compact(node: &RaftNode, compactor: &mut Compactor) {
             node.0.metrics.compacted_bytes.inc_by(progress.moved_bytes);
             for shard in progress.damaged {
                 if let Some(shard) = node.shard(shard) {
-                    shard.suspend("a payload is damaged or unreadable").await;
+                    shard.suspend("a payload is corrupt or unreadable").await;
                 }
             }
         }

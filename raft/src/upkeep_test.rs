@@ -1,4 +1,5 @@
-//! Segments return without further writes, and never while a stored log entry refers to them.
+//! Segments are reclaimed without further writes, but never while a stored log entry refers to
+//! them.
 
 use bytes::Bytes;
 use kontiki_storage::id::NodeId;
@@ -13,15 +14,15 @@ use crate::{Options, testing};
 const QUIET: ShardId = ShardId(1);
 const BUSY: ShardId = ShardId(2);
 
-/// Keeps no payload, as if each record were deleted at once.
+/// A state machine that keeps no payload, as if each record were deleted immediately.
 const DISCARD: Stateless = Stateless(|_| Ok(Bytes::new()));
 
-/// A node that leads two shards. Each segment holds one payload.
+/// Starts a node that leads two shards. Each segment holds one payload.
 async fn start(disk: &Disk, options: Options) -> RaftNode {
     let mut parts = testing::parts(NodeId(1), disk);
     parts.payloads = MemoryPayloads::open(disk, memory::Options { segment_bytes: 8 << 10 });
     parts.machines = Arc::new(DISCARD);
-    // A crash fails the node that is still running.
+    // A simulated crash raises a fatal error on the node that is still running.
     parts.fatal = Arc::new(|_| {});
     parts.options = options;
     let node = testing::start(parts);
@@ -77,7 +78,7 @@ async fn a_damaged_applied_entry_is_purged_without_suspending_its_replica() {
     drop(node);
     disk.faults().crash(Keep::SYNCED);
     let node = start(&disk, Options::default()).await;
-    // The log isn't searched before a segment is sealed.
+    // The log is not searched until a segment is sealed.
     assert_eq!(sealed_after(&node, 1).await, 0);
     let mut batch = WriteBatch::new();
     batch.put(Family::Log, key::raft_entries(QUIET, 10, 11).start, "damaged");
@@ -96,7 +97,7 @@ async fn a_purge_that_waits_for_the_committer_releases_no_segment() {
     disk.faults().set_sync_delay(Device::Payloads, Duration::from_secs(60));
     let commits = node.commits().clone();
     tokio::spawn(async move { commits.write(WriteBatch::new(), true).await });
-    assert_eq!(sealed_after(&node, 50).await, 4, "a crash would bring the entries back");
+    assert_eq!(sealed_after(&node, 50).await, 4, "a crash would restore the entries");
     assert_eq!(sealed_after(&node, 30).await, 0);
 }
 
@@ -111,7 +112,7 @@ async fn the_rows_of_an_abandoned_snapshot_are_removed() {
     staging.engine.write(batch).unwrap();
     let has = |key: Bytes| staging.engine.get(Family::State, &key).unwrap().is_some();
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert!(has(key::level(next)), "it is still coming in");
+    assert!(has(key::level(next)), "the snapshot is still being received");
     drop(incoming);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(!has(key::level(next)) && has(key::applied(current)));

@@ -1,32 +1,32 @@
-//! What several clocks say together: pure functions of what was measured.
+//! Computes the cluster time from the clock readings of several nodes. Pure functions.
 
-/// A quorum corrects the cluster's time by one part in so many of what has passed, at most.
+/// Limits clock slewing: a correction is at most the elapsed time divided by this value.
 pub(crate) const SLEW: i64 = 8;
 
-/// What a clock shows at this moment, as far as another node can tell.
+/// An estimate of a clock's current value, with its measurement uncertainty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reading {
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub(crate) at_ms: i64,
-    /// It may show so much less, or more: half of what the question and its answer took.
+    /// Uncertainty in either direction: half the round-trip time.
     pub(crate) within_ms: i64,
 }
 
-/// Everything that a node knows of the clocks of its cluster.
+/// This node's current readings of all clocks in the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
-    /// A majority of all nodes.
+    /// The number of nodes that form a majority.
     pub(crate) quorum: usize,
-    /// Wall clocks that were heard of lately, this node's among them.
+    /// Recent wall clock readings, including this node's own.
     pub(crate) walls: Vec<Reading>,
-    /// The cluster's time, as the other nodes that know it keep it.
+    /// The cluster time as reported by the peers that have established it.
     pub(crate) times: Vec<Reading>,
-    /// Clocks that differ by no more than this agree.
+    /// The maximum difference between two clocks that count as agreeing.
     pub(crate) apart_ms_max: i64,
 }
 
 impl Reading {
-    /// A clock of this node.
+    /// Creates a reading without uncertainty, for a local clock.
     pub(crate) fn exact(at_ms: i64) -> Self {
         Self { at_ms, within_ms: 0 }
     }
@@ -39,21 +39,20 @@ impl Reading {
         self.at_ms.saturating_add(self.within_ms)
     }
 
-    /// A later moment, or the same one by another scale.
+    /// Returns the reading with `ms` added, to advance it or to change its time base.
     pub(crate) fn shifted(self, ms: i64) -> Self {
         Self { at_ms: self.at_ms.saturating_add(ms), ..self }
     }
 
-    /// This time, where it can't be told from the reading; else the earliest that the reading
-    /// allows.
+    /// Returns `ms` if it is within the reading's uncertainty, otherwise the reading's lower bound.
     fn or_earliest(self, ms: i64) -> i64 {
         let possible = self.earliest_ms()..=self.latest_ms();
         if possible.contains(&ms) { ms } else { self.earliest_ms() }
     }
 }
 
-/// What a quorum of clocks says, if so many agree: the middle between those of them that are
-/// furthest apart. Where several groups agree, the largest one counts.
+/// Finds the largest group of at least `quorum` clocks that agree, and returns the midpoint between
+/// its earliest and latest reading.
 pub(crate) fn agreed(readings: &[Reading], quorum: usize, apart_ms_max: i64) -> Option<Reading> {
     let mut sorted = readings.to_vec();
     sorted.sort_unstable_by_key(|reading| reading.at_ms);
@@ -61,27 +60,27 @@ pub(crate) fn agreed(readings: &[Reading], quorum: usize, apart_ms_max: i64) -> 
     sizes.flat_map(|size| sorted.windows(size)).find_map(|group| {
         let earliest = group.iter().map(|reading| reading.latest_ms()).min()?;
         let latest = group.iter().map(|reading| reading.earliest_ms()).max()?;
-        // Less than nothing: there is a time that all of them may show.
+        // Negative if the uncertainty intervals of all readings overlap.
         let apart = latest.saturating_sub(earliest);
         let at_ms = earliest.saturating_add(apart / 2);
-        // Clocks that truly differ have a middle, and all nodes shall come to the same one.
+        // If the intervals do not overlap, the midpoint is exact, so all nodes converge on it.
         let within_ms = (-apart / 2).max(0);
         (apart <= apart_ms_max).then_some(Reading { at_ms, within_ms })
     })
 }
 
-/// The latest time that a quorum has surely reached.
+/// Returns the latest time that a quorum of the readings has certainly reached.
 fn reached(readings: &[Reading], quorum: usize) -> Option<i64> {
     let mut earliest: Vec<i64> = readings.iter().map(|reading| reading.earliest_ms()).collect();
     earliest.sort_unstable_by(|one, other| other.cmp(one));
     earliest.get(quorum.checked_sub(1)?).copied()
 }
 
-/// The cluster's time as of now, by this node. `time` is what it was taken for so far, `wall` this
-/// node's clock, and `elapsed_ms` has passed since the last correction.
+/// Returns this node's new estimate of the cluster time. `time` is the previous estimate, `wall`
+/// the local wall clock, and `elapsed_ms` the time since the last correction.
 ///
-/// A node that has just started takes it from those that run, and only where none does, from a
-/// quorum of clocks that agree. From then on a wall clock can't move it, only change its pace.
+/// A starting node adopts the time of the running nodes or, if there are none, of a quorum of
+/// agreeing wall clocks. After that, wall clocks can only slew the time, never step it.
 pub(crate) fn corrected(
     time: Option<i64>,
     wall: i64,
@@ -95,7 +94,7 @@ pub(crate) fn corrected(
         let middle = running.get(running.len().saturating_sub(1) / 2).copied();
         return middle.or(agreed).map(|reading| reading.or_earliest(wall));
     };
-    // A node that has stood still (a virtual machine that was stopped) is behind the others.
+    // Catch up with the quorum if this node was suspended (for example, a paused VM).
     let mut times = heard.times.clone();
     times.push(Reading::exact(time));
     let time = reached(&times, heard.quorum).map_or(time, |others| others.max(time));
@@ -114,7 +113,7 @@ mod tests {
 
     const HOUR: i64 = 3_600_000;
     const DAY: i64 = 24 * HOUR;
-    /// Now, as it truly is.
+    /// The true current time.
     const NOW: i64 = 20_000 * DAY;
 
     fn heard(members: usize, off: &[i64], running: &[i64]) -> Heard {
@@ -131,7 +130,7 @@ mod tests {
         }
     }
 
-    /// What a node that starts takes for the time, less what it is.
+    /// Returns the error of the cluster time that a starting node adopts.
     fn at_start(members: usize, off: &[i64], running: &[i64]) -> Option<i64> {
         let found = corrected(None, NOW + off[0], &heard(members, off, running), 0);
         found.map(|time| time - NOW)
@@ -140,15 +139,15 @@ mod tests {
     #[test]
     fn a_cluster_that_starts_takes_the_time_of_a_quorum_that_agrees() {
         let cases: [(usize, &[i64], Option<i64>); 14] = [
-            (1, &[5 * DAY], Some(5 * DAY)), // there is no other clock
-            (3, &[0], None),                // nobody was heard of
+            (1, &[5 * DAY], Some(5 * DAY)), // single node
+            (3, &[0], None),                // no peer readings
             (3, &[0, 0], Some(0)),
-            (3, &[8 * DAY, 0], None), // which one is right?
+            (3, &[8 * DAY, 0], None), // two clocks disagree, no majority
             (3, &[8 * DAY, 0, 0], Some(-3)),
             (3, &[0, 8 * DAY, 0], Some(0)),
-            (3, &[0, -NOW, 0], Some(0)), // a dead battery
+            (3, &[0, -NOW, 0], Some(0)), // a peer's clock was reset to the epoch
             (3, &[-NOW, 0, 0], Some(-3)),
-            (3, &[0, HOUR, 8 * DAY], None), // two are wrong, each in its way
+            (3, &[0, HOUR, 8 * DAY], None), // two clocks are wrong by different amounts
             (3, &[0, 900, 0], Some(0)),
             (2, &[0, HOUR], None),
             (5, &[0, 0, 0], Some(0)),
@@ -161,7 +160,7 @@ mod tests {
                 (Some(found), Some(expected)) => (found - expected).abs() <= 500,
                 (found, expected) => found == expected,
             };
-            assert!(near, "{members} nodes, {off:?}: {found:?} and not {expected:?}");
+            assert!(near, "{members} nodes, {off:?}: got {found:?}, expected {expected:?}");
         }
     }
 
@@ -169,7 +168,7 @@ mod tests {
     fn a_node_that_starts_takes_the_time_of_those_that_run() {
         assert_eq!(at_start(3, &[8 * DAY, 8 * DAY], &[0]), Some(-3));
         assert_eq!(at_start(3, &[8 * DAY, 8 * DAY, 8 * DAY], &[0, 0]), Some(-3));
-        // One of them has stood still: the later time is taken as soon as a quorum has it.
+        // One peer was suspended: its earlier time is adopted until a quorum has the later one.
         assert_eq!(at_start(3, &[0, 0, 0], &[-DAY, 0]), Some(-DAY - 3));
         assert_eq!(at_start(3, &[1, 0, 0], &[0, 0]), Some(1));
     }
@@ -178,14 +177,16 @@ mod tests {
     fn wall_clocks_only_change_the_pace() {
         let next = |off: &[i64], running: &[i64]| {
             let heard = heard(3, off, running);
-            corrected(Some(NOW), NOW + off[0], &heard, 1_000).expect("it was known") - NOW
+            corrected(Some(NOW), NOW + off[0], &heard, 1_000)
+                .expect("the time was already established")
+                - NOW
         };
         assert_eq!(next(&[0, 0, 0], &[0, 0]), 0);
         assert_eq!(next(&[8 * DAY, 0, 0], &[0, 0]), 0);
-        // All are set by the same bad server.
+        // All clocks follow the same wrong NTP server.
         assert_eq!(next(&[8 * DAY, 8 * DAY, 8 * DAY], &[0, 0]), 125);
         assert_eq!(next(&[-HOUR, -HOUR, 0], &[0, 0]), -125);
-        // They don't agree: no correction.
+        // No quorum of clocks agrees, so there is no correction.
         assert_eq!(next(&[HOUR, 0, 8 * DAY], &[0, 0]), 0);
         assert_eq!(next(&[40, 40, 40], &[0, 0]), 40);
     }

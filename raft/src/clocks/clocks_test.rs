@@ -4,11 +4,11 @@ const SECOND: i64 = 1_000;
 const HOUR: i64 = 3_600 * SECOND;
 const DAY: i64 = 24 * HOUR;
 
-/// The greatest distance from the true time, where all know a time.
+/// Returns the largest error of any node's cluster time. Panics if a node has none yet.
 fn off(nodes: &Nodes) -> i64 {
     let off = nodes.off();
-    let known = off.values().map(|off| off.expect("it is known").abs());
-    known.max().expect("there are nodes")
+    let known = off.values().map(|off| off.expect("the cluster time is established").abs());
+    known.max().expect("there is at least one node")
 }
 
 #[tokio::test(start_paused = true)]
@@ -45,14 +45,14 @@ async fn a_clock_that_is_set_wrong_later_has_no_influence() {
 async fn nodes_that_are_started_one_after_the_other_take_no_time_from_wrong_clocks() {
     let mut nodes = Nodes::of(&[0, 0, 0]);
     nodes.meet().await;
-    // All follow the same server, which is wrong.
+    // All clocks follow the same wrong NTP server.
     (0..3).for_each(|number| nodes.jump(number, 8 * DAY));
     for number in [0, 1, 2, 0, 1, 2] {
         nodes.restart(number);
         nodes.meet().await;
         nodes.pass(1_000).await;
     }
-    // It becomes faster, and doesn't jump.
+    // The cluster time slews toward the wall clocks and does not step.
     assert!(off(&nodes) <= 6 * 130 + 10, "{:?}", nodes.off());
 }
 
@@ -61,7 +61,7 @@ async fn clocks_of_a_cluster_that_starts_must_agree() {
     let nodes = Nodes::of(&[0, HOUR, 8 * DAY]);
     nodes.meet().await;
     assert!(nodes.off().values().all(Option::is_none));
-    // One of them is set.
+    // Correcting one clock creates an agreeing quorum.
     nodes.jump(2, -8 * DAY);
     nodes.meet().await;
     assert!(off(&nodes) <= 2, "{:?}", nodes.off());
@@ -77,7 +77,7 @@ async fn offsets_are_measured() {
         let found: Vec<_> =
             offsets.iter().map(|offset| (offset.node.0, offset.offset_ms)).collect();
         for ((node, found), expected) in found.iter().zip([0, HOUR, -SECOND]) {
-            // Clocks that are a second apart agree, and the time is in between.
+            // Clocks one second apart still agree, so the cluster time lies between them.
             assert!((found - expected).abs() <= SECOND / 2 + 3, "node {node}: {found}");
         }
         assert_eq!(found.len(), 3);
@@ -91,7 +91,7 @@ async fn who_does_not_answer_does_not_count() {
     tokio::time::advance(std::time::Duration::from_secs(20)).await;
     nodes.clocks(0).tick();
     assert_eq!(nodes.clocks(0).offsets().len(), 1);
-    assert!(off(&nodes) <= 2, "the time goes on: {:?}", nodes.off());
+    assert!(off(&nodes) <= 2, "the cluster time keeps advancing: {:?}", nodes.off());
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,7 +101,10 @@ async fn a_step_of_the_majority_shows_as_skew_and_leaves_the_time_alone() {
         nodes.meet().await;
         nodes.jump(0, step);
         nodes.pass(3_000).await;
-        assert!((0..3).all(|number| nodes.clocks(number).skew_ms() == 0), "one clock has no say");
+        assert!(
+            (0..3).all(|number| nodes.clocks(number).skew_ms() == 0),
+            "one clock causes no skew"
+        );
         nodes.jump(1, step);
         nodes.meet().await;
         assert!((0..3).all(|number| (nodes.clocks(number).skew_ms() - step).abs() <= 5));
@@ -141,7 +144,10 @@ async fn a_wall_time_is_converted_to_the_time_that_the_cluster_has_then() {
         nodes.jump(0, step);
         let due_ms = nodes.clocks(0).time_at_wall_ms(nodes.now_ms() + step + 80 * SECOND);
         nodes.pass(80_000).await;
-        let time_ms = nodes.clocks(0).time_ms().expect("it is known");
-        assert!((time_ms - due_ms).abs() <= 2, "{time_ms} and not {due_ms}, after {step}");
+        let time_ms = nodes.clocks(0).time_ms().expect("the cluster time is established");
+        assert!(
+            (time_ms - due_ms).abs() <= 2,
+            "got {time_ms}, expected {due_ms}, after a step of {step}"
+        );
     }
 }

@@ -1,15 +1,15 @@
-//! The clocks of the nodes, and the time of the cluster that follows from them.
+//! Derives the cluster time from the wall clocks of all nodes.
 //!
-//! Every second each node asks the others what their clocks show, over the links that there are
-//! anyway. Every node that runs keeps the cluster's time with its monotonic clock. A quorum of wall
-//! clocks that agree can make it a little faster or slower; a single one has no say, and none makes
-//! it jump. The leaders of shards stamp commands with it: see
-//! [`ShardClock`](crate::shard::ShardClock).
+//! Every second, each node polls the clocks of its peers over the existing Raft links. A running
+//! node advances the cluster time with its monotonic clock. A quorum of agreeing wall clocks can
+//! slew the time slightly; a single clock has no effect, and no wall clock can step it. Shard
+//! leaders use it to timestamp commands: see [`ShardClock`](crate::shard::ShardClock).
 //!
-//! When a majority of the wall clocks steps (a laptop has slept), that time lags for hours. Times
-//! that are exchanged with clients use [`Clocks::skew_ms`] to follow the step at once.
+//! When a majority of the wall clocks steps (for example, after a laptop resumes), the cluster time
+//! lags for hours. Times that are exchanged with clients use [`Clocks::skew_ms`] to follow the step
+//! immediately.
 //!
-//! `agree` has the rules, `report` says which clock is wrong.
+//! `agreement` computes the time; `report` logs which clocks are wrong.
 
 mod agree;
 mod report;
@@ -31,58 +31,58 @@ use self::report::{Line, Told};
 use crate::host::Clock;
 use crate::metrics::Metrics;
 
-/// How often the others are asked, and the time is corrected.
+/// The interval at which peer clocks are polled and the cluster time is corrected.
 pub(crate) const EVERY: Duration = Duration::from_secs(1);
-/// A clock that was not heard of for so long doesn't count.
+/// Peer clock readings older than this are ignored.
 const SILENT_MS: i64 = 10_000;
-/// Only readings younger than this can show a step: an older one may be of a wrong clock that has
-/// been set since, and would then make a majority with the next wrong one.
+/// The maximum age of readings used to detect a step. An older reading may come from a wrong clock
+/// that has since been corrected, and would form a false majority with another wrong clock.
 const FRESH_MS: i64 = 2_500;
-/// What a measurement loses in accuracy while it ages: one part in so many.
+/// Assumed clock drift: a reading's uncertainty grows by its age divided by this value.
 const AGEING: i64 = 1_000;
-/// The cluster's time isn't known yet.
+/// Sentinel for a time offset that has no value yet.
 const UNKNOWN: i64 = i64::MIN;
 
-/// How far the clock of a node is from the time of the cluster.
+/// The offset of a node's wall clock from the cluster time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockOffset {
-    /// Whose clock.
+    /// The node that the clock belongs to.
     pub node: NodeId,
-    /// Milliseconds that it is ahead; behind where that is negative.
+    /// Milliseconds that the clock is ahead; negative if it is behind.
     pub offset_ms: i64,
-    /// The offset may be so much less or more: the messages that it was measured with took a while.
+    /// Measurement uncertainty in either direction, caused by network latency.
     pub within_ms: i64,
 }
 
-/// See the module.
+/// Tracks the clocks of all nodes and maintains this node's estimate of the cluster time.
 pub(crate) struct Clocks {
     own: NodeId,
     wall: Clock,
     apart_ms_max: i64,
     metrics: Metrics,
-    /// Where the monotonic clock begins.
+    /// The zero point of the monotonic clock.
     begun: Instant,
-    /// The cluster's time less the monotonic clock; or [`UNKNOWN`].
+    /// The cluster time minus the monotonic clock, or [`UNKNOWN`].
     ahead_ms: AtomicI64,
-    /// The majority's wall time less the monotonic clock; [`UNKNOWN`] while it agrees with the
-    /// cluster's time.
+    /// The majority's wall time minus the monotonic clock; [`UNKNOWN`] while that wall time agrees
+    /// with the cluster time.
     stepped_ms: AtomicI64,
-    /// This node is the only member, so its clock is the majority.
+    /// Whether this node is the only member, in which case its own clock is the majority.
     is_alone: AtomicBool,
     known: Mutex<Known>,
 }
 
 #[derive(Default)]
 struct Known {
-    /// All nodes of the cluster, as far as they are known.
+    /// All known nodes of the cluster.
     members: BTreeSet<NodeId>,
     peers: BTreeMap<NodeId, Peer>,
-    /// By the monotonic clock.
+    /// The monotonic time of the last correction.
     corrected_ms: i64,
     told: Told,
 }
 
-/// Clocks of another node, less the monotonic one of this node.
+/// A peer's clock readings, as offsets from this node's monotonic clock.
 #[derive(Clone, Copy)]
 struct Peer {
     wall: Reading,
@@ -114,26 +114,26 @@ impl Clocks {
         self.known.lock().expect("nothing panics under this lock")
     }
 
-    /// Milliseconds by the monotonic clock.
+    /// Converts an instant to milliseconds on the monotonic clock.
     fn monotonic_ms(&self, at: Instant) -> i64 {
         let since = at.saturating_duration_since(self.begun);
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
     }
 
-    /// What this node's own clock shows, right or wrong.
+    /// Returns this node's uncorrected wall clock time.
     pub(crate) fn wall_ms(&self) -> i64 {
         (self.wall)()
     }
 
-    /// The time of the cluster, milliseconds since 1970; `None` until those that run have told it,
-    /// or a quorum of clocks agrees.
+    /// Returns the cluster time in milliseconds since the Unix epoch. `None` until a running peer
+    /// has reported it or a quorum of wall clocks agrees.
     pub(crate) fn time_ms(&self) -> Option<i64> {
         let ahead = self.ahead_ms.load(Ordering::Acquire);
         (ahead != UNKNOWN).then(|| ahead.saturating_add(self.monotonic_ms(Instant::now())))
     }
 
-    /// How far the wall clocks of a majority are ahead of the cluster's time; negative if behind.
-    /// Exactly 0 while the two agree, so that measurement noise never shows.
+    /// Returns how far the majority's wall clocks are ahead of the cluster time; negative if
+    /// behind. Exactly 0 while the two agree, which hides measurement noise.
     pub(crate) fn skew_ms(&self) -> i64 {
         if self.is_alone.load(Ordering::Acquire) {
             let skew_ms = self.time_ms().map_or(0, |time| self.wall_ms().saturating_sub(time));
@@ -145,17 +145,17 @@ impl Clocks {
         }
     }
 
-    /// The time that the cluster will have when the wall clocks show `wall_ms`.
+    /// Returns the cluster time at the moment when the wall clocks reach `wall_ms`.
     pub(crate) fn time_at_wall_ms(&self, wall_ms: i64) -> i64 {
         let skew_ms = self.skew_ms();
         let at_ms = wall_ms.saturating_sub(skew_ms);
         let wait_ms = self.time_ms().map_or(0, |time| at_ms.saturating_sub(time).max(0));
-        // Until then the cluster's time makes up for a part of the skew.
+        // Slewing removes part of the skew during the wait.
         at_ms.saturating_add(skew_ms.clamp(-wait_ms / SLEW, wait_ms / SLEW))
     }
 
-    /// Compares the majority's wall time with the cluster's. Without a majority, the last result
-    /// stays.
+    /// Compares the majority's wall time with the cluster time. Keeps the previous result if no
+    /// majority agrees.
     fn detect_step(&self, known: &Known) {
         let is_alone = known.members.len() == 1 && known.members.contains(&self.own);
         self.is_alone.store(is_alone, Ordering::Release);
@@ -169,15 +169,15 @@ impl Clocks {
         self.stepped_ms.store(stepped_ms, Ordering::Release);
     }
 
-    /// These nodes are in the cluster, and maybe others: a copy of the catalog that is old may not
-    /// know all of them, and a majority of some is none.
+    /// Adds cluster members without removing any. A stale copy of the catalog may list only a
+    /// subset, and a majority of a subset is not a quorum.
     pub(crate) fn add_members(&self, members: impl Iterator<Item = NodeId>) {
         let mut known = self.lock();
         known.members.extend(members);
         self.begin(&mut known);
     }
 
-    /// These are all nodes of the cluster.
+    /// Replaces the member list with the complete set of cluster nodes.
     pub(crate) fn set_members(&self, members: impl Iterator<Item = NodeId>) {
         let mut known = self.lock();
         known.members = members.collect();
@@ -186,15 +186,15 @@ impl Clocks {
         self.begin(&mut known);
     }
 
-    /// What another node is told.
+    /// Returns the local clock reading to send to a peer.
     pub(crate) fn reading(&self) -> ClockReading {
         ClockReading { wall_ms: self.wall_ms(), time_ms: self.time_ms() }
     }
 
-    /// What another node has answered to a question that was `asked` then.
+    /// Records a peer's response to a clock request that was sent at `sent`.
     pub(crate) fn heard(&self, peer: NodeId, asked: Instant, answer: ClockReading) {
         let (asked, now) = (self.monotonic_ms(asked), self.monotonic_ms(Instant::now()));
-        // It has looked at its clock at some time in between; and both round.
+        // The peer read its clock at some point in the round trip; 1 ms is added for rounding.
         let within_ms = (now - asked) / 2 + 1;
         let read = |ms: i64| Reading { at_ms: ms, within_ms }.shifted(-(asked + now) / 2);
         let new =
@@ -208,7 +208,7 @@ impl Clocks {
         self.begin(&mut known);
     }
 
-    /// What is known by now, at this time of the monotonic clock.
+    /// Returns the readings younger than `age_ms_max`, projected to the monotonic time `now`.
     fn all_heard(&self, known: &Known, now: i64, age_ms_max: i64) -> Heard {
         let peers = known.peers.values().filter(|peer| now - peer.heard_ms < age_ms_max);
         let (walls, times): (Vec<Reading>, Vec<Option<Reading>>) =
@@ -222,7 +222,7 @@ impl Clocks {
         }
     }
 
-    /// The time may be known from now on.
+    /// Establishes the cluster time if it is still unknown, and checks for a clock step.
     fn begin(&self, known: &mut Known) {
         if self.ahead_ms.load(Ordering::Acquire) == UNKNOWN {
             self.correct(known);
@@ -240,11 +240,11 @@ impl Clocks {
         let Some(time_ms) = corrected(time, wall_ms, &heard, elapsed) else { return };
         self.ahead_ms.store(time_ms.saturating_sub(now), Ordering::Release);
         if time.is_none() {
-            tracing::info!(time_ms, wall_ms, "the time of the cluster is known");
+            tracing::info!(time_ms, wall_ms, "cluster time established");
         }
     }
 
-    /// Corrects the time, and says whose clock is wrong.
+    /// Corrects the cluster time and logs clocks that became wrong or recovered.
     pub(crate) fn tick(&self) {
         let mut known = self.lock();
         self.correct(&mut known);
@@ -260,7 +260,8 @@ impl Clocks {
         lines.iter().for_each(Line::log);
     }
 
-    /// How far the clock of each node is from the time of the cluster, where both are known.
+    /// Returns the offset of each recently measured clock from the cluster time. Empty while the
+    /// cluster time is unknown.
     pub(crate) fn offsets(&self) -> Vec<ClockOffset> {
         let time = self.time_ms();
         time.map_or_else(Vec::new, |time| self.offsets_from(&self.lock(), time))
@@ -283,7 +284,7 @@ impl Clocks {
 }
 
 impl Peer {
-    /// This measurement, a little aged, where it is still better than a new one that agrees.
+    /// Returns this reading with drift added, if it agrees with `new` and is still more precise.
     fn refined(&self, new: Self) -> Option<Self> {
         let age = new.heard_ms - self.heard_ms;
         let aged = |reading: Reading| Reading {
@@ -303,7 +304,7 @@ impl Peer {
     }
 }
 
-/// Corrects the time every second, as long as there is a node.
+/// Corrects the cluster time every second until the node is dropped.
 pub(crate) async fn run(clocks: Weak<Clocks>) {
     loop {
         tokio::time::sleep(EVERY).await;

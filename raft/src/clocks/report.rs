@@ -1,4 +1,4 @@
-//! Says in the log whose clock is wrong: once when it begins and once when it is over.
+//! Logs wrong clocks: once when a clock becomes wrong, and once when it recovers.
 
 use std::collections::BTreeSet;
 
@@ -6,27 +6,28 @@ use kontiki_storage::id::NodeId;
 
 use super::ClockOffset;
 
-/// What the log has been told.
+/// The clock problems that have already been logged.
 #[derive(Debug, Default)]
 pub(super) struct Told {
     wrong: BTreeSet<NodeId>,
     undecided: bool,
 }
 
-/// Something to be logged.
+/// A change in clock health that must be logged.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Line {
-    /// The clock of a node is wrong.
+    /// A node's clock differs too much from the cluster time.
     Wrong(ClockOffset),
-    /// It is right again.
+    /// A node's clock agrees with the cluster time again.
     Right(ClockOffset),
-    /// The time isn't known, for no quorum of clocks agrees: how far they are from this node's.
+    /// No quorum of clocks agrees, so the cluster time is unknown. The offsets are relative to this
+    /// node's clock.
     Undecided(Vec<ClockOffset>),
 }
 
 impl Told {
-    /// What is new. `offsets` are from the cluster's time or, where that isn't `known`, from this
-    /// node's clock.
+    /// Returns the changes since the last call. `offsets` are relative to the cluster time if it is
+    /// `known`, otherwise to this node's clock.
     pub(super) fn look(
         &mut self,
         offsets: &[ClockOffset],
@@ -35,7 +36,7 @@ impl Told {
         apart_ms_max: i64,
     ) -> Vec<Line> {
         if !known {
-            // A node by itself hasn't heard of its cluster yet.
+            // With too few readings, the node has not reached its peers yet: no disagreement.
             let undecided = offsets.len() >= quorum.max(2);
             let before = std::mem::replace(&mut self.undecided, undecided);
             let new = undecided && !before;
@@ -62,13 +63,12 @@ impl Line {
             Self::Wrong(offset) => tracing::warn!(
                 node = %offset.node,
                 offset_ms = offset.offset_ms,
-                "the clock of node {} is {}; the cluster goes on without it. Set that clock (is \
-                 its NTP service running?)",
+                "clock of node {} is {} and is ignored; correct that clock (check its NTP service)",
                 offset.node,
                 said(offset.offset_ms),
             ),
             Self::Right(offset) => {
-                tracing::info!(node = %offset.node, "the clock of node {} is right", offset.node);
+                tracing::info!(node = %offset.node, "clock of node {} recovered", offset.node);
             }
             Self::Undecided(offsets) => {
                 let clocks = offsets.iter().map(|clock| {
@@ -77,9 +77,8 @@ impl Line {
                 let clocks = clocks.collect::<Vec<_>>().join(", ");
                 tracing::warn!(
                     %clocks,
-                    "the clocks of the nodes don't agree, and no quorum tells the time: it goes on \
-                     from the last command of each shard. Set the clocks that are wrong (compared \
-                     with this node's: {clocks})",
+                    "no quorum of node clocks agrees; each shard continues from the time of its \
+                     last command; correct the wrong clocks (offsets from this node: {clocks})",
                 );
             }
         }
@@ -92,7 +91,7 @@ fn seconds(ms: i64) -> f64 {
 
 fn said(offset_ms: i64) -> String {
     let way = if offset_ms > 0 { "ahead of" } else { "behind" };
-    format!("{:.3} s {way} the time of the cluster", seconds(offset_ms.saturating_abs()))
+    format!("{:.3} s {way} the cluster time", seconds(offset_ms.saturating_abs()))
 }
 
 #[cfg(test)]
@@ -129,7 +128,7 @@ mod tests {
 
     #[test]
     fn the_offset_is_said_in_words() {
-        assert_eq!(said(691_200_000), "691200.000 s ahead of the time of the cluster");
-        assert_eq!(said(-1_500), "1.500 s behind the time of the cluster");
+        assert_eq!(said(691_200_000), "691200.000 s ahead of the cluster time");
+        assert_eq!(said(-1_500), "1.500 s behind the cluster time");
     }
 }

@@ -1,4 +1,4 @@
-//! For tests: the clocks of some nodes that can ask each other.
+//! Test fixture: the clocks of several nodes, which exchange readings without a network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ fn id(number: usize) -> NodeId {
 }
 
 impl Nodes {
-    /// Each clock is off by so much. None has heard of another one yet.
+    /// Creates one node per wall clock offset, in milliseconds. No readings are exchanged yet.
     pub(crate) fn of(off: &[i64]) -> Self {
         let off: Vec<_> = off.iter().map(|off| Arc::new(AtomicI64::new(*off))).collect();
         let (nodes, met) = (Vec::new(), AtomicBool::default());
@@ -47,7 +47,7 @@ impl Nodes {
         Arc::clone(&self.nodes[number])
     }
 
-    /// The true time.
+    /// Returns the true time.
     pub(crate) fn now_ms(&self) -> i64 {
         true_ms(self.begun)
     }
@@ -56,12 +56,12 @@ impl Nodes {
         self.off[number].fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// The process ends and starts again.
+    /// Simulates a process restart: the node loses its cluster time and all readings.
     pub(crate) fn restart(&mut self, number: usize) {
         self.nodes[number] = self.new_clocks(number);
     }
 
-    /// How far the time that each node knows is from the true one.
+    /// Returns each node's cluster time minus the true time.
     pub(crate) fn off(&self) -> BTreeMap<u32, Option<i64>> {
         let now = self.now_ms();
         let off = |(number, node): (usize, &Arc<Clocks>)| {
@@ -70,7 +70,7 @@ impl Nodes {
         self.nodes.iter().enumerate().map(off).collect()
     }
 
-    /// Each asks each other one; an answer takes two milliseconds.
+    /// Exchanges readings between all pairs of nodes, with a round trip of 2 ms.
     pub(crate) async fn meet(&self) {
         self.met.store(true, Ordering::Relaxed);
         let asked = Instant::now();
@@ -86,8 +86,8 @@ impl Nodes {
         }
     }
 
-    /// Time passes. Every second, nodes that have [met](Self::meet) before ask each other and
-    /// correct the time.
+    /// Advances the time. Once [readings were exchanged](Self::meet), the nodes also poll each
+    /// other and correct the cluster time every second.
     pub(crate) async fn pass(&self, ms: u64) {
         let end = Instant::now() + Duration::from_millis(ms);
         while self.met.load(Ordering::Relaxed) && Instant::now() + EVERY <= end {

@@ -1,4 +1,4 @@
-//! The dialling side of a link: keeps one stream to a peer, and matches answers to calls.
+//! The client side of a link: maintains one stream to each peer and matches responses to requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -18,22 +18,23 @@ use crate::lease;
 use crate::mutant::{self, Mutant};
 use crate::supervisor::Supervisor;
 
-/// Waits between attempts to connect.
+/// The initial reconnect backoff.
 const RETRY_MIN: Duration = Duration::from_millis(50);
-/// An empty node listens for longer than this before it founds a cluster.
+/// The maximum reconnect backoff. An empty node waits longer than this for peers to connect before
+/// it bootstraps a cluster.
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// How long promises to leaders last on a peer that doesn't say so: those that don't know how to
-/// say it have this by default. Too little costs leaders a question to a quorum, too much the
-/// truth.
+/// The vote promise duration assumed for a peer that sends none: the default of the releases that
+/// predate the field. Too low a value costs leaders a quorum round trip; too high allows stale
+/// reads.
 const UNSAID_PROMISE_MS: u32 = 300;
-/// How long a peer may take to accept a link.
+/// The time that a peer may take to accept a link.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A round trip is the shortest of this many, so that a pause or a burst of data does not count.
+/// The round-trip time is the minimum of this many samples, which filters out pauses and bursts.
 const ROUND_TRIP_SAMPLES: usize = 4;
 
-/// The peer can't be reached now.
+/// A peer is currently unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("node {node} can't be reached: {why}")]
+#[error("node {node} is unreachable: {why}")]
 pub(crate) struct Unreachable {
     pub(crate) node: NodeId,
     pub(crate) why: String,
@@ -51,28 +52,28 @@ pub(crate) struct Links {
     message_bytes_max: usize,
     gather: Duration,
     connect_timeout: Duration,
-    /// How long this node's own promises to leaders last.
+    /// This node's vote promise duration; see [`crate::lease`].
     promise_ms: u32,
-    /// The shortest promise of this node and of those that it has a link to.
+    /// The shortest vote promise duration of this node and its peers.
     shortest_ms: AtomicU64,
     links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
-    /// Peers whose links are lost, as it happens.
+    /// Publishes the peer whose link was lost most recently.
     lost: watch::Sender<Option<NodeId>>,
 }
 
-/// One peer.
+/// The outgoing link to one peer.
 pub(crate) struct Link {
     pub(crate) node: NodeId,
     address: watch::Sender<String>,
-    /// The address that the peer gave when it last dialled this node.
+    /// The address that the peer advertised when it last connected to this node.
     advertised: Mutex<Option<String>>,
     connection: Mutex<Option<Connection>>,
     sessions: AtomicU64,
-    /// How long its promises to leaders last; the longest time until it has said so.
+    /// The peer's vote promise duration; `u32::MAX` until the peer has sent it.
     promise_ms: AtomicU32,
     frames_max: usize,
     pub(crate) message_bytes_max: usize,
-    /// Heartbeats of all shards that leave together soon.
+    /// Buffered heartbeats of all shards, to be sent in one batch.
     beats: Mutex<Vec<Frame>>,
     gather: Duration,
 }
@@ -84,7 +85,7 @@ struct Connection {
     round_trips: VecDeque<Duration>,
 }
 
-/// A stream of appends over a link.
+/// A stream of AppendEntries requests over a link.
 pub(crate) struct AppendSession {
     link: Arc<Link>,
     pub(crate) id: u64,
@@ -119,13 +120,13 @@ impl Links {
         })
     }
 
-    /// The peer whose link was lost last. Who looks in time sees each; a peer that is missed is
-    /// stood in for a little later, as one that is silent.
+    /// Subscribes to lost links. A slow receiver may miss a peer; the shards led by that peer then
+    /// fail over after the normal election timeout.
     pub(crate) fn lost(&self) -> watch::Receiver<Option<NodeId>> {
         self.lost.subscribe()
     }
 
-    /// The cluster that this node belongs to; links are opened from then on.
+    /// Sets this node's cluster id. Links connect only after it is set.
     pub(crate) fn set_cluster(&self, id: &str) {
         id.clone_into(&mut self.cluster.write().expect("nothing panics under this lock"));
     }
@@ -134,20 +135,20 @@ impl Links {
         self.cluster.read().expect("nothing panics under this lock").clone()
     }
 
-    /// How long this node's promises to leaders last.
+    /// Returns this node's vote promise duration.
     pub(crate) fn promise_ms(&self) -> u32 {
         self.promise_ms
     }
 
-    /// How long a leader on this node may rely on answers of a quorum, whichever it is.
+    /// Returns the leader lease duration that is safe with any quorum of peers.
     pub(crate) fn lease(&self) -> Duration {
         lease::relied_on(self.shortest_ms.load(Ordering::SeqCst))
     }
 
-    /// A peer has said how long its promises last. Known before it answers anything on this link.
+    /// Records a peer's vote promise duration. Called before any response arrives on the link.
     pub(crate) fn promised(&self, link: &Link, promise_ms: u32) {
         let promise_ms = if promise_ms == 0 { UNSAID_PROMISE_MS } else { promise_ms };
-        // Changed under the lock only, so that no older answer gets the last word.
+        // The write lock keeps a concurrent update from storing a stale minimum.
         let links = self.links.write().expect("nothing panics under this lock");
         link.promise_ms.store(promise_ms, Ordering::SeqCst);
         let peers = links.values().map(|link| link.promise_ms.load(Ordering::SeqCst));
@@ -155,7 +156,7 @@ impl Links {
         self.shortest_ms.store(u64::from(shortest), Ordering::SeqCst);
     }
 
-    /// The longest promise of a connected peer.
+    /// Returns the longest vote promise duration of any connected peer.
     pub(super) fn longest_promise(&self) -> Duration {
         let connected = self.all().into_iter().filter(|link| link.is_up());
         let longest = connected.map(|link| link.promise_ms.load(Ordering::SeqCst)).max();
@@ -181,7 +182,7 @@ impl Links {
         self.links.read().expect("nothing panics under this lock").get(&node).cloned()
     }
 
-    /// Opens links to new peers, closes those to peers that are gone, and redials moved ones.
+    /// Opens links to new peers, closes links to removed peers, and reconnects on address changes.
     pub(crate) fn set_peers(self: &Arc<Self>, peers: &BTreeMap<NodeId, String>) {
         if let Some(address) = peers.get(&self.own) {
             self.own_address.write().expect("nothing panics under this lock").clone_from(address);
@@ -190,7 +191,7 @@ impl Links {
         links.retain(|node, link| {
             let wanted = peers.contains_key(node);
             if !wanted {
-                // The task that keeps the link holds it too: it has to be told.
+                // The link's task also holds a reference; an empty address makes it exit.
                 link.address.send_replace(String::new());
             }
             wanted
@@ -229,7 +230,7 @@ impl Links {
     }
 }
 
-/// Keeps a link connected until its peer is forgotten.
+/// Keeps a link connected until its peer is removed.
 async fn keep(
     links: Arc<Links>,
     link: std::sync::Weak<Link>,
@@ -254,13 +255,13 @@ async fn keep(
                             why = received => why,
                             () = ask_clock(&links, &link), if tells_time => String::new(),
                         };
-                        tracing::info!(peer = %link.node, %why, "link to a peer is lost");
+                        tracing::info!(peer = %link.node, %why, "link to peer lost");
                         link.disconnect();
                         links.lost.send_replace(Some(link.node));
                     }
                     Err(why) => {
-                        tracing::debug!(peer = %link.node, %target, %why, "peer doesn't answer");
-                        // A channel stays connected to whatever refused the link.
+                        tracing::debug!(peer = %link.node, %target, %why, "connect failed");
+                        // A cached channel would stay connected to the node that rejected the link.
                         links.redial(&target);
                     }
                 }
@@ -272,7 +273,7 @@ async fn keep(
     }
 }
 
-/// Returns the peer's answers, and whether it tells what its clock shows.
+/// Opens the link. Returns the response stream, and whether the peer supports clock requests.
 async fn connect(
     links: &Links,
     link: &Arc<Link>,
@@ -296,17 +297,17 @@ async fn connect(
     let call = client.link(super::outgoing(Some(hello), frames));
     let response = tokio::time::timeout(LOOKUP_TIMEOUT + links.connect_timeout, call)
         .await
-        .map_err(|_| "no answer in time".to_owned())?
+        .map_err(|_| "connect timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?;
     let mut answers = response.into_inner();
-    // The peer greets back: only then is it known to be the right one.
+    // Only the peer's `Hello` confirms that the address leads to the right node.
     let greeted = tokio::time::timeout(links.connect_timeout, answers.message())
         .await
-        .map_err(|_| "no greeting in time".to_owned())?
+        .map_err(|_| "handshake timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?;
-    let greeting = greeted.and_then(|frames| frames.hello).ok_or("the peer doesn't greet")?;
+    let greeting = greeted.and_then(|frames| frames.hello).ok_or("peer sent no handshake")?;
     links.promised(link, greeting.promise_ms);
-    // Before a vote can be won over this link: a leader has heard of the clocks of a quorum.
+    // Recorded before the link carries votes, so a leader has clock readings from a quorum.
     if let Some(clock) = greeting.clock {
         links.clocks.heard(link.node, asked, clock);
     }
@@ -317,11 +318,11 @@ async fn connect(
         round_trips: VecDeque::new(),
     };
     *link.lock() = Some(connection);
-    tracing::info!(peer = %link.node, address, "link to a peer is up");
+    tracing::info!(peer = %link.node, address, "link to peer established");
     Ok((answers, greeting.clock.is_some()))
 }
 
-/// Asks a peer what its clock shows, again and again; to be dropped when the link is lost.
+/// Polls a peer's clock forever. The caller drops the future when the link is lost.
 async fn ask_clock(links: &Links, link: &Link) {
     loop {
         tokio::time::sleep(clocks::EVERY).await;
@@ -348,12 +349,12 @@ async fn receive(
             biased;
             message = answers.message() => match message {
                 Ok(Some(frames)) => link.deliver(frames.frames),
-                Ok(None) => return "the peer has closed it".to_owned(),
+                Ok(None) => return "closed by the peer".to_owned(),
                 Err(status) => return status.message().to_owned(),
             },
             changed = address.changed() => {
                 let moved = changed.is_ok() && !address.borrow().is_empty();
-                let why = if moved { "the peer has moved" } else { "not needed any more" };
+                let why = if moved { "peer address changed" } else { "peer removed" };
                 return why.to_owned();
             }
         }
@@ -377,7 +378,7 @@ impl Link {
         self.advertised.lock().expect("nothing panics under this lock")
     }
 
-    /// `None` until the connection has enough samples.
+    /// Returns the recent round-trip time; `None` until the connection has enough samples.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         let guard = self.lock();
         let samples = &guard.as_ref()?.round_trips;
@@ -392,7 +393,7 @@ impl Link {
     }
 
     fn disconnect(&self) {
-        // Calls and streams that wait learn it by their senders' end.
+        // Dropping the senders fails all pending calls and streams.
         drop(self.lock().take());
     }
 
@@ -401,7 +402,7 @@ impl Link {
         let Some(connection) = guard.as_mut() else { return };
         for frame in frames {
             if let Some(stream) = connection.streams.get(&frame.session) {
-                // Never full: the window is smaller than the channel.
+                // Never full: the in-flight window is smaller than the channel's capacity.
                 let _ = stream.try_send(frame);
             } else if let Some(call) = connection.calls.remove(&frame.session) {
                 let _ = call.send(frame);
@@ -413,15 +414,15 @@ impl Link {
         Unreachable { node: self.node, why: why.to_owned() }
     }
 
-    /// One question, one answer. The frame's session is set here.
+    /// Sends one request and waits for its response. Assigns the frame's session id.
     pub(crate) async fn call(&self, frame: Frame) -> Result<Frame, Unreachable> {
         let (frame, frames, receiver) = self.expect_answer(frame)?;
         let forget = Forget { link: self, session: frame.session };
-        frames.send(frame).await.map_err(|_| self.unreachable("the connection is lost"))?;
+        frames.send(frame).await.map_err(|_| self.unreachable("connection lost"))?;
         self.answer(receiver, forget).await
     }
 
-    /// The same for a heartbeat, which may wait a moment for those of other shards.
+    /// Like [`call`](Self::call), but delays a heartbeat briefly to batch it with other shards'.
     pub(crate) async fn beat(self: &Arc<Self>, frame: Frame) -> Result<Frame, Unreachable> {
         if self.gather.is_zero() {
             return self.call(frame).await;
@@ -437,10 +438,11 @@ impl Link {
             let link = self.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(link.gather).await;
-                let beats =
-                    std::mem::take(&mut *link.beats.lock().expect("nothing panics under it"));
+                let beats = std::mem::take(
+                    &mut *link.beats.lock().expect("nothing panics under this lock"),
+                );
                 for frame in beats {
-                    // Whoever waits for an answer learns from the end of the connection.
+                    // On failure, the closed connection fails the pending call.
                     let _ = frames.send(frame).await;
                 }
             });
@@ -455,7 +457,7 @@ impl Link {
         frame.session = self.sessions.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
         let mut guard = self.lock();
-        let connection = guard.as_mut().ok_or_else(|| self.unreachable("no connection"))?;
+        let connection = guard.as_mut().ok_or_else(|| self.unreachable("not connected"))?;
         connection.calls.insert(frame.session, sender);
         Ok((frame, connection.frames.clone(), receiver))
     }
@@ -465,7 +467,7 @@ impl Link {
         receiver: oneshot::Receiver<Frame>,
         forget: Forget<'_>,
     ) -> Result<Frame, Unreachable> {
-        let answer = receiver.await.map_err(|_| self.unreachable("the connection is lost"))?;
+        let answer = receiver.await.map_err(|_| self.unreachable("connection lost"))?;
         drop(forget);
         if answer.kind == FrameKind::Error as i32 {
             return Err(self.unreachable(&String::from_utf8_lossy(&answer.body)));
@@ -473,7 +475,7 @@ impl Link {
         Ok(answer)
     }
 
-    /// Opens a stream of appends; `window` answers may wait.
+    /// Opens an AppendEntries stream that buffers up to `window` responses.
     pub(crate) fn open(
         self: &Arc<Self>,
         shard: u32,
@@ -484,7 +486,7 @@ impl Link {
         let id = self.sessions.fetch_add(1, Ordering::Relaxed);
         let (sender, answers) = mpsc::channel(window + 1);
         let mut guard = self.lock();
-        let connection = guard.as_mut().ok_or_else(|| self.unreachable("no connection"))?;
+        let connection = guard.as_mut().ok_or_else(|| self.unreachable("not connected"))?;
         connection.streams.insert(id, sender);
         let close = Frame {
             kind: FrameKind::Close as i32,
@@ -502,7 +504,7 @@ impl Link {
 impl AppendSession {
     pub(crate) async fn send(&self, frame: Frame) -> Result<(), Unreachable> {
         let sent = self.frames.send(frame).await;
-        sent.map_err(|_| self.link.unreachable("the connection is lost"))
+        sent.map_err(|_| self.link.unreachable("connection lost"))
     }
 
     pub(crate) fn lost(&self, why: &str) -> Unreachable {
@@ -515,12 +517,12 @@ impl Drop for AppendSession {
         if let Some(connection) = self.link.lock().as_mut() {
             connection.streams.remove(&self.id);
         }
-        // Where the queue is full, the peer's side of the session ends with the connection.
+        // If the queue is full, the peer's side of the session ends with the connection.
         let _ = self.frames.try_send(std::mem::take(&mut self.close));
     }
 }
 
-/// Removes a call that nobody waits for any more.
+/// Removes a pending call from its connection when dropped.
 struct Forget<'a> {
     link: &'a Link,
     session: u64,

@@ -1,5 +1,5 @@
-//! Nodes of another cluster that tried to open a link to this node: evidence that such a cluster
-//! exists, and that it has a member with this node's number at this node's address.
+//! Records nodes of another cluster that tried to open a link to this node. Such an attempt shows
+//! that the other cluster exists and has a member with this node's id and address.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -7,34 +7,35 @@ use std::sync::{Mutex, MutexGuard};
 use kontiki_proto::node::Hello;
 use kontiki_storage::id::NodeId;
 
-/// More callers add no evidence.
+/// The maximum number of recorded callers; more would add no information.
 const CALLERS_MAX: usize = 32;
 
-/// A node whose link was refused because this node was not in its cluster.
+/// A node whose link was rejected because this node is not in the caller's cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForeignCaller {
-    /// Its number.
+    /// The caller's node id.
     pub node: NodeId,
-    /// Its cluster.
+    /// The caller's cluster id.
     pub cluster_id: String,
-    /// Its peer address; releases before feature level 8 do not send it.
+    /// The caller's peer address; releases before feature level 8 do not send it.
     pub peer_address: Option<String>,
 }
 
 struct Entry {
     caller: ForeignCaller,
-    /// It has called since the last [`ForeignCallers::take_recent`].
+    /// Whether the node has called since the last [`ForeignCallers::take_recent`].
     recent: bool,
     logged: bool,
 }
 
-/// The latest attempt of each such node. Entries do not expire: a cluster that has gone silent
-/// still exists.
+/// The latest connection attempt of each node of another cluster. Entries do not expire, because a
+/// cluster that stops calling may still exist.
 #[derive(Default)]
 pub struct ForeignCallers(Mutex<BTreeMap<NodeId, Entry>>);
 
 impl ForeignCallers {
-    /// With `is_member`, this node has a cluster of its own, and the caller is logged once.
+    /// Records an attempt. If this node already belongs to a cluster (`is_member`), also logs each
+    /// caller once.
     pub(crate) fn record(&self, hello: &Hello, is_member: bool) {
         let (node, mut entries) = (NodeId(hello.from_node), self.lock());
         if entries.len() >= CALLERS_MAX && !entries.contains_key(&node) {
@@ -52,13 +53,13 @@ impl ForeignCallers {
         entries.insert(node, Entry { caller, recent: true, logged: logged || is_member });
     }
 
-    /// All of them since the process started.
+    /// Returns all callers recorded since the process started.
     #[must_use]
     pub fn list(&self) -> Vec<ForeignCaller> {
         self.lock().values().map(|entry| entry.caller.clone()).collect()
     }
 
-    /// Those that have called since this was last asked.
+    /// Returns the callers that have connected since the last call of this method.
     #[must_use]
     pub fn take_recent(&self) -> Vec<ForeignCaller> {
         let take = |it: &mut Entry| std::mem::take(&mut it.recent).then(|| it.caller.clone());

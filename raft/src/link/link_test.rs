@@ -1,4 +1,4 @@
-//! Links between real nodes: stale names and partial partitions.
+//! Link tests between real nodes: stale DNS names and partial network partitions.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::is_misdirected;
 use crate::{Dialer, RaftNode, Start, testing};
 
-/// Like a real dialer, it resolves a name once for each channel.
+/// A dialer that, like the real one, resolves a name once per channel.
 #[derive(Default)]
 struct Resolver {
     names: Mutex<BTreeMap<String, String>>,
@@ -53,7 +53,7 @@ fn parts(node: u32) -> Start {
     testing::parts(NodeId(node), &Disk::new())
 }
 
-/// A node without peers, and its address.
+/// Starts a node without peers and returns it with its address.
 async fn start(parts: Start) -> (RaftNode, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -92,7 +92,7 @@ async fn another_node_or_cluster_refuses_a_call_and_the_next_call_is_dialled_aga
 #[tokio::test]
 async fn a_node_learns_the_address_of_a_peer_that_dials_it() {
     let ((one, first), (two, second)) = (start(parts(1)).await, start(parts(2)).await);
-    // The old address of node 2 is now that of node 1.
+    // Node 1 has taken over the old address of node 2.
     one.set_peers(&BTreeMap::from([(NodeId(2), first.clone())]));
     two.set_peers(&BTreeMap::from([(NodeId(1), first), (NodeId(2), second.clone())]));
     eventually(|| one.advertised_addresses().get(&NodeId(2)) == Some(&second)).await;

@@ -1,8 +1,8 @@
-//! Raft between nodes: one gRPC stream for each direction of a pair carries the messages of all
-//! shards. Frames that wait leave together, so the heartbeats of many shards share a message.
+//! The Raft transport: one gRPC stream in each direction between two nodes carries the messages of
+//! all shards. Queued frames are batched, so the heartbeats of many shards share a message.
 //!
-//! `client` dials and calls; `server` answers; `snapshot` has a stream of its own for each
-//! transfer, so that it doesn't delay heartbeats.
+//! `client` connects and sends requests; `server` responds. `snapshot` uses a separate stream for
+//! each transfer, so that snapshots do not delay heartbeats.
 
 mod client;
 mod foreign;
@@ -28,20 +28,20 @@ pub(crate) use self::quorum_probe::QuorumProbe;
 pub use self::recipient::{PeerChannel, RecipientCheck, is_misdirected};
 pub use self::server::RaftService;
 
-/// Of the messages on a link.
+/// The version of the link protocol.
 pub(crate) const VERSION: u32 = 1;
 
-/// Frames leave together up to this many bytes.
+/// A batch of frames is sent once it reaches this many bytes.
 const TOGETHER_BYTES: usize = 1 << 20;
 
-/// Frames leave together up to this many.
+/// The maximum number of frames in one batch.
 const TOGETHER_FRAMES: usize = 512;
 
 fn frame_bytes(frame: &Frame) -> usize {
     64 + frame.body.len() + frame.payloads.iter().map(Bytes::len).sum::<usize>()
 }
 
-/// The sending half of a link: gathers what waits.
+/// Returns the outgoing stream of a link, which batches queued frames.
 fn outgoing(
     hello: Option<Hello>,
     frames: mpsc::Receiver<Frame>,
@@ -62,7 +62,7 @@ fn outgoing(
     })
 }
 
-/// An answer to a frame: same shard, session and sequence, the other way round.
+/// Builds the response to a frame: same shard, session, and sequence; sender and recipient swapped.
 fn answer(to: &Frame, kind: FrameKind, body: Bytes) -> Frame {
     Frame {
         kind: kind as i32,

@@ -1,5 +1,5 @@
-//! openraft's view of the network: one [`Network`] per shard and follower, all over the peers'
-//! shared links.
+//! Implements openraft's network traits: one [`Network`] per shard and follower, multiplexed over
+//! the shared peer links.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -40,7 +40,7 @@ use crate::types::{
 type RpcError = RPCError<Types>;
 type Answers<'s> = BoxStream<'s, Result<AppendResult, RpcError>>;
 
-/// Makes networks for one shard's replica.
+/// Creates the network clients of one replica.
 #[derive(Clone)]
 pub(crate) struct NetworkFactory {
     pub(crate) shard: ShardId,
@@ -64,14 +64,14 @@ impl NetworkFactory {
     }
 }
 
-/// From one replica to another of the same shard.
+/// The RPC client from one replica to another replica of the same shard.
 pub(crate) struct Network {
     factory: NetworkFactory,
     target: ReplicaId,
     acknowledged: Arc<Acknowledged>,
-    /// Heartbeats are single calls: they don't wait behind entries.
+    /// Whether this client sends heartbeats, which are unary calls so they bypass queued entries.
     heartbeat: bool,
-    /// For heartbeats: when this replica began to lead the target.
+    /// For a heartbeat client, the time at which this replica became the target's leader.
     created: Instant,
 }
 
@@ -99,7 +99,7 @@ impl Network {
     fn link(&self) -> Result<Arc<Link>, RpcError> {
         let node = self.target.node();
         self.factory.links.get(node).ok_or_else(|| {
-            let why = "its address is not known".to_owned();
+            let why = "address unknown".to_owned();
             rpc_error(&super::client::Unreachable { node, why })
         })
     }
@@ -126,13 +126,13 @@ impl Network {
             Ok(answer) => answer.map_err(|error| rpc_error(&error)),
             Err(_) => {
                 let node = self.target.node();
-                let why = "no answer in time".to_owned();
+                let why = "request timed out".to_owned();
                 Err(rpc_error(&super::client::Unreachable { node, why }))
             }
         }
     }
 
-    /// A heartbeat: its `prev_log_id` is an entry that the follower has acknowledged.
+    /// Sends a heartbeat. Its `prev_log_id` is an entry that the follower has acknowledged.
     async fn append_once(
         &self,
         request: AppendRequest,
@@ -151,11 +151,11 @@ impl Network {
 
     fn reverted(&self, missing: LogId) -> RpcError {
         self.acknowledged.report(self.factory.shard, self.target, missing);
-        let why = format!("it has lost entry {}, which it had acknowledged", missing.index);
+        let why = format!("follower has lost acknowledged entry {}", missing.index);
         rpc_error(&super::client::Unreachable { node: self.target.node(), why })
     }
 
-    /// Turns a conflict about an acknowledged entry into an error, see [`crate::reversion`].
+    /// Turns a conflict at an acknowledged entry into an error; see [`crate::reversion`].
     async fn check_reversion(
         &self,
         vote: Vote,
@@ -167,7 +167,7 @@ impl Network {
                 if self.acknowledged.includes(vote, missing)
                     && !mutant::is(Mutant::TrustOlderDisk) =>
             {
-                // The follower cannot tell this append from a search for the end of its log.
+                // Only a heartbeat reveals the loss to the follower; appends look like log probing.
                 let heartbeat = AppendRequest {
                     vote,
                     prev_log_id: Some(missing),
@@ -182,7 +182,7 @@ impl Network {
         Ok(result)
     }
 
-    /// Sends as requests come, up to the window, and passes answers on in order.
+    /// Pipelines requests up to the window size and yields the responses in order.
     fn pipeline<'s, S>(&'s self, session: AppendSession, input: S) -> Answers<'s>
     where
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
@@ -221,15 +221,15 @@ impl Network {
     }
 }
 
-/// What was sent and not answered, and answers that openraft may not have yet.
+/// Tracks in-flight requests, and responses that are withheld from openraft.
 ///
-/// It takes the answer to a request also for that of those without entries behind it, since they
-/// name the same entry, and begins the leader's lease when the last of these was sent. So an answer
-/// waits until they are answered, too: they may have been sent long after what it answers, and
-/// never have come.
+/// openraft treats a response as also acknowledging the empty requests that follow its request,
+/// because they name the same entry, and starts the leader lease at the send time of the last one.
+/// Those requests may have been sent much later and may never arrive, so a response is withheld
+/// until they have responses too.
 #[derive(Default)]
 struct Unanswered {
-    /// Whether they have entries.
+    /// For each in-flight request, whether it carries entries.
     under_way: VecDeque<bool>,
     answered: VecDeque<AppendResult>,
 }
@@ -244,7 +244,7 @@ impl Unanswered {
         self.answered.push_back(answer);
     }
 
-    /// The next answer that openraft may have.
+    /// Returns the next response that is safe to pass to openraft.
     fn pass_on(&mut self) -> Option<AppendResult> {
         let covers_more = self.under_way.front() == Some(&false);
         let refused = self.answered.back().is_some_and(Result::is_err);
@@ -252,23 +252,23 @@ impl Unanswered {
     }
 }
 
-/// The appends of one session, in order.
+/// The ordered AppendEntries requests of one session.
 ///
-/// openraft asks for a request of its own for each commit, without entries. With one record after
-/// the other that is every second message between two nodes. So its next request is asked for when
-/// there are entries to send, and otherwise only when none have come for a while: a commit is told
-/// with the entries after it.
+/// openraft creates an empty request for every commit index change. With sequential writes, that
+/// would be every second message. The pipeline therefore polls openraft for a request only when
+/// there are entries to send or after an idle period, so the commit index is piggybacked on
+/// entries.
 struct Pipeline<'s, S> {
     network: &'s Network,
     session: AppendSession,
     input: futures_util::stream::Fuse<S>,
-    /// The last entry of the log.
+    /// The index of the last entry in the leader's log.
     appended: watch::Receiver<u64>,
     unanswered: Unanswered,
     timer: Pin<Box<Sleep>>,
     sequence: u64,
     sent_at: Instant,
-    /// The index up to which entries were sent.
+    /// The index of the last entry that was sent or probed.
     reached: u64,
     /// The last entry that was sent.
     last: Option<LogId>,
@@ -283,7 +283,7 @@ where
     async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
         let factory = &self.network.factory;
         if self.sequence > 0 && self.reached < factory.log.purge_requested() {
-            let behind = self.session.lost("it is further behind than the log is kept");
+            let behind = self.session.lost("follower lags behind the retained log");
             return Some(Err(rpc_error(&behind)));
         }
         let mut late_at = Instant::now() + factory.timeout;
@@ -300,7 +300,8 @@ where
             let quiet_at = self.sent_at + factory.commit_gather;
             let asks = open && (self.has_entries() || quiet_at <= Instant::now());
             let wake_at = if open && !asks { quiet_at.min(late_at) } else { late_at };
-            // A timer that ends too early is looked at then; one that is set costs something.
+            // Resetting a timer is costly, so one that fires too early is only rearmed when it
+            // fires.
             if self.timer.is_elapsed() || wake_at < self.timer.deadline() {
                 self.timer.as_mut().reset(wake_at);
             }
@@ -311,7 +312,7 @@ where
                         self.unanswered.answered(answer);
                         late_at = Instant::now() + factory.timeout;
                     }
-                    // Answers that wait end with the session: what they said is asked for anew.
+                    // Withheld responses are dropped with the session; openraft retries them.
                     Err(error) => return Some(Err(error)),
                 },
                 request = self.input.next(), if asks => {
@@ -322,11 +323,11 @@ where
                     }
                     late_at = Instant::now() + factory.timeout;
                 }
-                // Its sender is this shard's log, which outlives its replication.
+                // Never fails: the sender is the shard's log, which outlives replication.
                 _ = self.appended.changed(), if open && !asks => {}
                 () = self.timer.as_mut(), if waits || open && !asks => {
                     if waits && late_at <= Instant::now() {
-                        let late = self.session.lost("no answer to appends in time");
+                        let late = self.session.lost("AppendEntries timed out");
                         return Some(self.failed(rpc_error(&late)));
                     }
                 }
@@ -334,8 +335,8 @@ where
         }
     }
 
-    /// Whether there is something to send. The first two requests of a session may be all there
-    /// are of it, and only openraft knows.
+    /// Whether there may be entries to send. Always true for the first two requests of a session,
+    /// because only openraft knows whether the session has more.
     fn has_entries(&mut self) -> bool {
         self.sequence < 2 || *self.appended.borrow_and_update() > self.reached
     }
@@ -367,7 +368,7 @@ where
 
     fn answer(&self, answer: Option<Frame>) -> Result<AppendResult, RpcError> {
         let Some(answer) = answer else {
-            return self.failed(rpc_error(&self.session.lost("the connection is lost")));
+            return self.failed(rpc_error(&self.session.lost("connection lost")));
         };
         if answer.kind == FrameKind::Error as i32 {
             let why = String::from_utf8_lossy(&answer.body);
@@ -404,7 +405,7 @@ impl RaftNetworkV2<Types> for Network {
                 };
                 let factory = &self.factory;
                 if factory.quorum_probe.is_paused(self.created.elapsed(), &factory.links) {
-                    let why = "heartbeats are paused, as no quorum responds".to_owned();
+                    let why = "heartbeats are paused because no quorum responds".to_owned();
                     let node = self.target.node();
                     return Err(rpc_error(&super::client::Unreachable { node, why }));
                 }
@@ -419,8 +420,8 @@ impl RaftNetworkV2<Types> for Network {
             match opened {
                 Ok(session) => Ok(self.pipeline(session, input)),
                 Err(error) => {
-                    // openraft waits between attempts inside of its input: who fails without
-                    // asking it for a request is called again at once, and so forever.
+                    // openraft's backoff runs inside the input stream. Failing without polling the
+                    // stream would cause a busy retry loop.
                     let _ = input.next().await;
                     Err(error)
                 }
@@ -468,7 +469,7 @@ impl RaftNetworkV2<Types> for Network {
                 }
                 Err(error) => {
                     tracing::warn!(shard = %self.factory.shard, to = %self.target, %error,
-                        "a snapshot was not taken over");
+                        "snapshot transfer failed");
                     Err(StreamingError::Unreachable(Unreachable::new(&error)))
                 }
             },
@@ -480,8 +481,8 @@ impl RaftNetworkV2<Types> for Network {
         request: TransferRequest,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
-        // Whoever hears of this doesn't wait for the lease to end, whether the transfer was asked
-        // for here or openraft steps down by itself.
+        // A replica that receives this request votes without waiting for the lease to expire, so
+        // give up the lease first. This also covers transfers that openraft starts by itself.
         if !mutant::is(Mutant::TransferWithinLease) {
             self.factory.progress.hand_over(request.from_leader().leader_id.term);
         }

@@ -1,4 +1,4 @@
-//! Addresses, channels and round trips of peers, for the layers above Raft.
+//! Peer addresses, channels, and round-trip times, for the layers above Raft.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,27 +11,27 @@ use super::{PeerChannel, RecipientCheck};
 use crate::node::RaftNode;
 
 impl RaftNode {
-    /// The address of a member: that of its working link, which the catalog may not know yet, or
-    /// else the `recorded` one.
+    /// Returns the address of a member's connected link, which may be newer than the catalog's, or
+    /// `recorded` if the link is down.
     #[must_use]
     pub fn peer_address(&self, node: NodeId, recorded: &str) -> String {
         let link = self.0.links.get(node).filter(|link| link.is_up());
         link.map_or_else(|| recorded.to_owned(), |link| link.address())
     }
 
-    /// Restricts `channel`, which was dialled to `address`, to calls that only `node` accepts.
+    /// Wraps `channel`, which was dialed to `address`, so that only `node` accepts its calls.
     #[must_use]
     pub fn peer_channel(&self, node: NodeId, address: &str, channel: Channel) -> PeerChannel {
         PeerChannel::new(&self.0.links, node, address, channel)
     }
 
-    /// The interceptor for services that are called through a [`PeerChannel`].
+    /// Returns the interceptor for services that are called through a [`PeerChannel`].
     #[must_use]
     pub fn recipient_check(&self) -> RecipientCheck {
         RecipientCheck { node: self.0.node, links: Arc::clone(&self.0.links) }
     }
 
-    /// The addresses that peers gave when they last dialled this node.
+    /// Returns the addresses that peers advertised when they last connected to this node.
     #[must_use]
     pub fn advertised_addresses(&self) -> BTreeMap<NodeId, String> {
         let links = self.0.links.all();
@@ -51,7 +51,7 @@ impl RaftNode {
         Duration::from_millis(self.0.options.round_trip_limit_ms())
     }
 
-    /// The time of `count` round trips of `raft.round_trip_ms_max`.
+    /// Returns `count` times `raft.round_trip_ms_max`.
     #[must_use]
     pub fn round_trips(&self, count: u64) -> Duration {
         Duration::from_millis(self.0.options.round_trips_ms(count))

@@ -1,13 +1,13 @@
-//! A leader without a quorum pauses its heartbeats, so that the others can replace it.
+//! A leader without a quorum pauses its heartbeats, so that the other replicas can elect a new one.
 //!
-//! A follower that receives heartbeats votes for nobody else. With four or more voters, a leader
-//! that reaches only a minority could thus withhold the deciding vote from a connected majority
-//! forever. Pauses alternate with probes, which find a quorum that has returned. Promises and
-//! leases are not affected: a pause is like lost messages.
+//! A follower that receives heartbeats votes for no other candidate. With four or more voters, a
+//! leader that reaches only a minority could thus withhold the deciding vote from a connected
+//! majority forever. Pauses alternate with probing periods, which detect a recovered quorum. Vote
+//! promises and leases are not affected: a pause is equivalent to lost messages.
 //!
-//! openraft's `quorum_loss_probe_interval` does the same, but pauses as soon as the lease ends.
-//! Our lease lasts two heartbeats, so one late response would depose a sound leader, also in a
-//! group of three, which needs no pause.
+//! openraft's `quorum_loss_probe_interval` does the same, but pauses as soon as the lease expires.
+//! The lease here lasts two heartbeats, so one late response would depose a healthy leader, even in
+//! a group of three, which needs no pause.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -19,15 +19,16 @@ use super::Links;
 use crate::mutant::{self, Mutant};
 use crate::replica::Raft;
 
-/// Leases without a quorum before the first pause, and between pauses.
+/// The time without a quorum before the first pause, and between pauses, in lease durations.
 const PROBE_LEASES: u128 = 3;
-/// Leases of a pause: the followers' lease, their election timeout, and further rounds of votes.
+/// The length of a pause in lease durations. It covers the followers' lease, their election
+/// timeout, and additional voting rounds.
 const PAUSE_LEASES: u128 = 6;
 
-/// The time since a quorum last responded; zero in a group that needs no pauses.
+/// Returns the time since a quorum last responded; zero in a group that needs no pauses.
 type QuorumAge = Box<dyn Fn() -> Duration + Send + Sync>;
 
-/// Decides when the leader of one shard pauses.
+/// Decides when the leader of one shard pauses its heartbeats.
 pub(crate) struct QuorumProbe {
     lease: Duration,
     quorum_age: OnceLock<QuorumAge>,

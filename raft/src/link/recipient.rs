@@ -1,8 +1,8 @@
-//! Calls between nodes name their recipient, and any other node refuses them.
+//! Calls between nodes name their intended recipient, and any other node rejects them.
 //!
-//! An address can lead to another node or cluster for a while (stale DNS, reused IP addresses),
-//! and a channel keeps its connection for as long as it works. A refused caller therefore drops
-//! the channel. Earlier releases ignore the headers; only their Raft link checks the recipient.
+//! An address can temporarily lead to another node or cluster (stale DNS, reused IP addresses), and
+//! a channel keeps its connection for as long as it works. A rejected caller therefore drops the
+//! channel. Earlier releases ignore the headers; only their Raft link checks the recipient.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ use super::Links;
 
 const TO_NODE: &str = "kontiki-to-node";
 const TO_CLUSTER: &str = "kontiki-to-cluster";
-/// Marks the refusal of a call that was meant for another node.
+/// The response header that marks a call as rejected because it reached the wrong node.
 const MISDIRECTED: &str = "kontiki-misdirected";
 
 /// Whether a call reached the wrong node, which did not execute it.
@@ -53,7 +53,8 @@ impl PeerChannel {
         }
     }
 
-    /// For a channel that the dialer does not cache: a refusal sets the flag instead.
+    /// Makes a misdirected call set the flag instead of evicting the channel. For channels that the
+    /// dialer does not cache.
     #[must_use]
     pub fn reporting_to(self, is_misdirected: Arc<AtomicBool>) -> Self {
         Self { is_misdirected: Some(is_misdirected), ..self }
@@ -90,7 +91,7 @@ impl Service<http::Request<Body>> for PeerChannel {
     }
 }
 
-/// Refuses calls that name another node or cluster as their recipient.
+/// Rejects calls that name another node or cluster as their recipient.
 #[derive(Clone)]
 pub struct RecipientCheck {
     pub(super) node: NodeId,
@@ -103,7 +104,7 @@ impl RecipientCheck {
         let Some(to_node) = header(TO_NODE) else { return Ok(()) };
         let (node, cluster) = (self.node, self.links.cluster());
         let to_cluster = header(TO_CLUSTER).unwrap_or(&cluster);
-        // A node that has not joined yet has no data to answer from.
+        // A node that has not joined a cluster yet has no data that it could wrongly serve.
         let is_own_cluster = cluster.is_empty() || to_cluster == cluster;
         if is_own_cluster && to_node.parse::<u32>() == Ok(node.0) {
             return Ok(());

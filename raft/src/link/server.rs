@@ -1,4 +1,4 @@
-//! The answering side of links: takes frames apart and hands them to the shards.
+//! The server side of links: decodes frames and dispatches them to the shards.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -28,16 +28,16 @@ use crate::snapshot::Snapshot;
 use crate::syncs;
 use crate::types::{AppendRequest, AppendResult, SpaceNeed, Types, append_need};
 
-/// How long a peer may take to say who it is.
+/// The time that a peer may take to send its `Hello`.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Appends of one session that wait for their shard; more than a peer's window.
+/// The maximum queued AppendEntries requests per session; larger than a peer's window.
 const SESSION_APPENDS: usize = 1_024;
 
-/// Single calls of one link under way; more are left unread.
+/// The maximum in-flight unary calls per link; at the limit, the link is not read.
 const CALLS_MAX: usize = 4_096;
 
-/// Parts of a snapshot between syncs.
+/// The number of snapshot parts between two syncs.
 const SNAPSHOT_PARTS_UNSYNCED: u32 = 32;
 
 /// Node-to-node Raft over gRPC.
@@ -55,7 +55,7 @@ impl RaftService {
         if hello.version != VERSION {
             let (theirs, ours) = (hello.version, VERSION);
             return Err(Status::failed_precondition(format!(
-                "the link speaks version {theirs}, this node speaks {ours}"
+                "link protocol version mismatch: the caller uses {theirs}, the receiver uses {ours}"
             )));
         }
         self.check_cluster(&hello.cluster_id).inspect_err(|_| {
@@ -64,14 +64,14 @@ impl RaftService {
                 self.node.0.foreign_callers.record(hello, is_member);
             }
         })?;
-        // Also from a link for another node: after a rotation of addresses there are no others.
+        // Recorded even if the link is misdirected: after addresses rotate, all links are.
         if let Some(link) = self.node.0.links.get(NodeId(hello.from_node)) {
             *link.advertised() = Some(hello.peer_address.clone()).filter(|at| !at.is_empty());
         }
         if hello.to_node != self.node.node().0 {
             let (theirs, ours) = (hello.to_node, self.node.node());
             return Err(Status::failed_precondition(format!(
-                "node {theirs} was expected at this address, it is node {ours}; check the \
+                "expected node {theirs} at this address, but found node {ours}; check the \
                  advertised addresses"
             )));
         }
@@ -85,11 +85,11 @@ impl RaftService {
         }
         let ours = if ours.is_empty() { "no cluster yet" } else { &ours };
         Err(Status::failed_precondition(format!(
-            "the peer belongs to cluster {theirs}, this node to {ours}"
+            "cluster mismatch: the caller belongs to cluster {theirs}, the receiver to {ours}"
         )))
     }
 
-    /// The shard that a frame is for.
+    /// Returns the running replica that a frame is addressed to.
     fn shard_of(&self, shard: u32, to: u64) -> Result<Shard, String> {
         let shard = ShardId(shard);
         let Some(found) = self.node.shard(shard) else {
@@ -97,7 +97,9 @@ impl RaftService {
         };
         if found.replica().0 != to {
             let ours = found.replica();
-            return Err(format!("replica {to} of shard {shard} is gone, {ours} is here"));
+            return Err(format!(
+                "replica {to} of shard {shard} does not exist; this node has {ours}"
+            ));
         }
         if found.has_failed() {
             return Err(format!("replica {to} of shard {shard} has failed"));
@@ -117,10 +119,10 @@ impl RaftRpc for RaftService {
         let mut incoming = request.into_inner();
         let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("the peer doesn't say who it is"))??;
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the handshake"))??;
         let hello = first.and_then(|frames| frames.hello);
         let hello =
-            hello.ok_or_else(|| Status::invalid_argument("the first message is no hello"))?;
+            hello.ok_or_else(|| Status::invalid_argument("first message is not a handshake"))?;
         let from = self.check_hello(&hello)?;
         let greeting = Hello {
             version: VERSION,
@@ -151,9 +153,10 @@ impl RaftRpc for RaftService {
         self.node.recipient_check().check(request.metadata())?;
         let mut parts = request.into_inner();
         let head = parts.message().await?.and_then(|part| part.head);
-        let head = head.ok_or_else(|| Status::invalid_argument("the first part has no head"))?;
+        let head =
+            head.ok_or_else(|| Status::invalid_argument("first snapshot part has no header"))?;
         if head.version != VERSION {
-            return Err(Status::failed_precondition("another version of snapshots"));
+            return Err(Status::failed_precondition("unsupported snapshot protocol version"));
         }
         self.check_cluster(&head.cluster_id)?;
         let shard = self.shard_of(head.shard, head.to).map_err(Status::failed_precondition)?;
@@ -164,19 +167,19 @@ impl RaftRpc for RaftService {
         let vote = codec::decode_vote(head.vote).map_err(damaged)?;
         let meta = codec::decode_meta(head.meta).map_err(damaged)?;
         if self.node.0.intake.free_bytes() < self.node.0.options.free_bytes_append_min {
-            return Err(Status::resource_exhausted("the disk is nearly full"));
+            return Err(Status::resource_exhausted("disk is nearly full"));
         }
         let begun = self.node.0.staging.begin(shard.id());
         let mut receiver = begun
             .map_err(|error| Status::internal(error.to_string()))?
-            .ok_or_else(|| Status::aborted("another snapshot of the shard is coming in already"))?;
+            .ok_or_else(|| Status::aborted("another snapshot of the shard is in progress"))?;
         tracing::info!(shard = %shard.id(), from = %ReplicaId(head.from), at = ?meta.last_log_id,
-            "a snapshot comes in");
+            "receiving snapshot");
         let refused = |error: ReceiveError| Status::internal(error.to_string());
         let mut unsynced = 0;
         let total = loop {
             let part = parts.message().await?;
-            let part = part.ok_or_else(|| Status::aborted("the snapshot ends too early"))?;
+            let part = part.ok_or_else(|| Status::aborted("snapshot stream ended early"))?;
             receiver.part(part.rows, part.crc).map_err(refused)?;
             if part.last {
                 break part.rows_total;
@@ -192,14 +195,14 @@ impl RaftRpc for RaftService {
         let snapshot = Snapshot { meta, snapshot: data };
         let installed = shard.0.raft.install_full_snapshot(vote, snapshot).await;
         let response = installed.map_err(|error| Status::unavailable(error.to_string()))?;
-        tracing::info!(shard = %shard.id(), rows = total, "a snapshot was installed");
+        tracing::info!(shard = %shard.id(), rows = total, "snapshot installed");
         Ok(Response::new(SnapshotDone { reply: codec::encode_vote(&response.vote) }))
     }
 }
 
 type Call = Pin<Box<dyn Future<Output = Frame> + Send>>;
 
-/// Reads one link's frames.
+/// Reads and dispatches the frames of one incoming link.
 struct Reader {
     service: RaftService,
     peer: NodeId,
@@ -231,7 +234,7 @@ impl Reader {
 
     fn take(&mut self, frame: Frame) {
         if ReplicaId(frame.from).node() != self.peer {
-            tracing::warn!(peer = %self.peer, "a frame in another node's name is dropped");
+            tracing::warn!(peer = %self.peer, "dropping frame with a mismatched sender");
             return;
         }
         let kind = FrameKind::try_from(frame.kind).unwrap_or(FrameKind::Unspecified);
@@ -268,7 +271,7 @@ impl Reader {
             | FrameKind::TransferLeaderReply
             | FrameKind::Clock
             | FrameKind::ClockReply
-            | FrameKind::Error => self.refuse(&frame, "not a request".to_owned()),
+            | FrameKind::Error => self.refuse(&frame, "frame is not a request".to_owned()),
         }
     }
 
@@ -276,8 +279,8 @@ impl Reader {
         self.calls.push(Box::pin(call));
     }
 
-    /// A call that may wait for the disk. It ends when its sender has given up, or the calls of a
-    /// stalled shard would use up [`CALLS_MAX`] and block the link.
+    /// Starts a call that may wait for the disk. It times out when the sender would, or the calls
+    /// to a stalled shard would use up [`CALLS_MAX`] and block the link.
     fn call_shard<F>(&mut self, frame: Frame, call: impl FnOnce(Frame) -> F)
     where
         F: Future<Output = Frame> + Send + 'static,
@@ -287,7 +290,8 @@ impl Reader {
         self.call(tokio::time::timeout(limit, call(frame)).map(|reply| reply.unwrap_or(late)));
     }
 
-    /// See [`crate::stall`].
+    /// Rejects a request to a stalled replica, but records a heartbeat's leader; see
+    /// [`crate::stall`].
     fn refuse_stalled(&mut self, shard: &Shard, kind: FrameKind, frame: &Frame) {
         if kind == FrameKind::Append
             && frame.sequence == 0
@@ -304,7 +308,7 @@ impl Reader {
         self.call(std::future::ready(refusal));
     }
 
-    /// Refuses entries for which the disk has too little space.
+    /// Rejects entries if the disk has too little free space for them.
     fn check_disk(&self, need: SpaceNeed) -> Result<(), String> {
         let node = &self.service.node.0;
         let limit = match need {
@@ -317,10 +321,12 @@ impl Reader {
             return Ok(());
         }
         let node = node.node;
-        Err(format!("{free} bytes are free on the disk of node {node}, {limit} must stay free"))
+        Err(format!(
+            "disk of node {node} is nearly full: {free} bytes are free, {limit} must stay free"
+        ))
     }
 
-    /// An append of a stream: in the order of its session.
+    /// Queues a streamed AppendEntries request in its session, preserving order.
     fn append(&mut self, shard: Shard, mut frame: Frame) {
         let payloads = std::mem::take(&mut frame.payloads);
         let request = match codec::decode_append(frame.body.clone(), payloads) {
@@ -339,12 +345,12 @@ impl Reader {
             sender
         });
         if sender.try_send(request).is_err() {
-            self.refuse(&frame, "the session has ended".to_owned());
+            self.refuse(&frame, "append session has ended".to_owned());
         }
     }
 }
 
-/// Answers the appends of one session, in their order.
+/// Serves the AppendEntries requests of one session and responds in order.
 async fn serve(
     shard: Shard,
     mut first: Frame,
@@ -370,7 +376,8 @@ async fn serve(
                     continue;
                 };
                 let mut appended = append(shard.clone(), request).boxed();
-                // It takes its place in the shard's queue now, before the next one is looked at.
+                // Poll once to enqueue the request in openraft before the next one, preserving
+                // order.
                 under_way.push_back(match futures_util::poll!(appended.as_mut()) {
                     Poll::Ready(result) => std::future::ready(result).boxed(),
                     Poll::Pending => appended,
@@ -382,7 +389,7 @@ async fn serve(
 
 type Appended = Result<AppendResult, RaftError<Types>>;
 
-/// Not as one of openraft's streams, which would have a task of its own between here and its core.
+/// Calls openraft directly; its streaming API would add a task between this one and the Raft core.
 async fn append(shard: Shard, request: AppendRequest) -> Appended {
     let prev = request.prev_log_id;
     let last = request.entries.last().map(|entry| entry.log_id).or(prev);
@@ -401,7 +408,7 @@ fn error(frame: &Frame, why: &str) -> Frame {
     answer(frame, FrameKind::Error, Bytes::copy_from_slice(why.as_bytes()))
 }
 
-/// An append outside of a session: a heartbeat.
+/// Handles a heartbeat: an AppendEntries request outside of a session.
 async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame) -> Frame {
     let payloads = std::mem::take(&mut frame.payloads);
     let request = match codec::decode_append(frame.body.clone(), payloads) {
@@ -413,7 +420,7 @@ async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame) -> Frame {
         && !mutant::is(Mutant::TrustOlderDisk)
     {
         reversion::condemn(shard, node.commits().clone());
-        return error(&frame, "this replica has lost entries that it had acknowledged");
+        return error(&frame, "replica has lost log entries that it had acknowledged");
     }
     append_reply(&frame, &result)
 }

@@ -1,4 +1,4 @@
-//! Sends one snapshot of one shard, on a connection of its own.
+//! Sends one snapshot of one shard over a dedicated connection.
 
 use std::time::Duration;
 
@@ -13,29 +13,29 @@ use crate::codec;
 use crate::snapshot::{Rows, Snapshot, SnapshotData, checksum};
 use crate::types::Vote;
 
-/// A snapshot may take any time, but not this long for one part, or for its installation. It keeps
-/// deleted rows and segments on the disk meanwhile.
+/// The timeout for one snapshot part and for the installation; the whole transfer has none. A
+/// running transfer keeps deleted rows and segments on disk.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Why a snapshot was not taken over.
+/// The reason why sending a snapshot failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
     #[error("node {0} has no known address")]
     NoAddress(NodeId),
     #[error("only a snapshot of this node's own state can be sent")]
     NotLive,
-    #[error("node {node} refused it: {why}")]
+    #[error("node {node} rejected the snapshot: {why}")]
     Refused { node: NodeId, why: String },
-    #[error("the answer of node {node} doesn't decode: {source}")]
+    #[error("invalid response from node {node}: {source}")]
     Answer { node: NodeId, source: codec::DecodeError },
-    #[error("it can't be read: {0}")]
+    #[error("failed to read the snapshot: {0}")]
     Read(kontiki_storage::Error),
-    #[error("node {0} has accepted no part of it for {STALL_TIMEOUT:?}")]
+    #[error("node {0} has accepted no snapshot data for {STALL_TIMEOUT:?}")]
     Stalled(NodeId),
 }
 
-/// Parts of the snapshot, with the checksum so far. A read error ends the stream early and is kept
-/// for the sender.
+/// Produces snapshot parts with a running checksum. A read error ends the stream early and is
+/// stored for the sender.
 struct Parts {
     rows: Rows,
     head: Option<Head>,
@@ -111,7 +111,7 @@ pub(crate) async fn send(
         .max_encoding_message_size(link.message_bytes_max)
         .max_decoding_message_size(link.message_bytes_max);
     tracing::info!(shard = %factory.shard, to = %target, at = ?snapshot.meta.last_log_id,
-        "sending a snapshot");
+        "sending snapshot");
     let progress = transfer.clone();
     let parts = parts.map(move |part| {
         progress.advance();

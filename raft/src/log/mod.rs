@@ -1,8 +1,8 @@
 //! The Raft log of one shard on the node-wide log store.
 //!
 //! [`ShardLog`] is shared by openraft's writer (`store`), its readers (`reader`) and the committer.
-//! Recent entries stay in memory (`tail`), so that replication and apply don't read what was just
-//! written. Rows are written by the committer only.
+//! Recent entries stay in memory (`tail`), so that replication and apply do not read them back from
+//! disk. Only the committer writes rows.
 
 mod reader;
 pub(crate) mod retention;
@@ -29,10 +29,10 @@ use crate::types::{Entry, LogId, Vote};
 use tail::Tail;
 use transfers::Transfers;
 
-/// Scans of stored entries in one search for the segments that they refer to.
+/// The maximum log scans per call when searching stored entries for segment references.
 const SEARCH_SCANS: usize = 8;
 
-/// What all logs of a node share.
+/// The resources shared by all logs of a node.
 #[derive(Clone)]
 pub(crate) struct LogContext {
     pub(crate) engine: Arc<dyn Engine>,
@@ -50,20 +50,20 @@ pub(crate) struct ShardLog {
     inner: Mutex<Inner>,
     /// Held from writing payloads until the entries that refer to them are in the tail.
     storing: Mutex<()>,
-    /// Entries from before the log was opened whose segments are not known yet.
+    /// Entries stored before the log was opened that have not been searched for segment references.
     unsearched: Mutex<Range<u64>>,
-    /// A failure of that search has been logged.
+    /// Whether a failure of the search for segment references has been logged.
     search_failed: AtomicBool,
     pub(crate) transfers: Transfers,
-    /// The last index that openraft was asked to purge.
+    /// The last index for which a purge was requested from openraft.
     purge_requested: AtomicU64,
-    /// Rows were found damaged.
+    /// Whether corrupt or unreadable log data was found.
     corrupt: AtomicBool,
-    /// The damage is a failed read.
+    /// Whether a read of the log has failed with an I/O error.
     unreadable: AtomicBool,
     /// The highest index whose entry is durable on this node.
     flushed: watch::Sender<u64>,
-    /// The highest index whose entry is here, durable or not.
+    /// The highest appended index, durable or not.
     appended: watch::Sender<u64>,
 }
 
@@ -75,10 +75,10 @@ struct Inner {
 }
 
 impl ShardLog {
-    /// Opens the log as it is on disk.
+    /// Opens the stored log of a shard.
     ///
     /// # Errors
-    /// Storage errors; rows that don't decode are corruption.
+    /// Storage errors; a row that fails to decode is reported as corruption.
     pub(crate) fn open(shard: ShardId, context: LogContext) -> std::io::Result<Arc<Self>> {
         let view: &dyn View = context.engine.as_ref();
         let get = |key: &[u8]| view.get(Family::Log, key).map_err(crate::error::io);
@@ -117,12 +117,12 @@ impl ShardLog {
         self.inner.lock().expect("no code panics while it holds the log's lock")
     }
 
-    /// The vote as it is on disk.
+    /// Returns the persisted vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.lock().vote
     }
 
-    /// The committer has made entries up to this index durable.
+    /// Records that the committer has made the entries up to `index` durable.
     pub(crate) fn set_flushed(&self, index: u64) {
         self.flushed.send_if_modified(|flushed| {
             let newer = index > *flushed;
@@ -132,12 +132,12 @@ impl ShardLog {
         self.lock().tail.evict(index);
     }
 
-    /// The index of the last entry that was appended; changes as entries come.
+    /// Subscribes to the index of the last appended entry.
     pub(crate) fn appended(&self) -> watch::Receiver<u64> {
         self.appended.subscribe()
     }
 
-    /// Waits until the entry at this index is durable here.
+    /// Waits until the entry at `index` is durable on this node.
     pub(crate) async fn wait_flushed(&self, index: u64) -> std::io::Result<()> {
         if *self.flushed.borrow() >= index {
             return Ok(());
@@ -147,24 +147,24 @@ impl ShardLog {
         waited.map(|_| ()).map_err(|_| std::io::Error::other("the log is closed"))
     }
 
-    /// Last index, and the first that is still there.
+    /// Returns the first unpurged index and the last index.
     pub(crate) fn bounds(&self) -> (u64, u64) {
         let inner = self.lock();
         let last = inner.last.map_or(0, |id| id.index);
         (inner.purged.map_or(0, |id| id.index + 1), last)
     }
 
-    /// The index up to which the log may be purged so that about `bytes_keep` bytes and about
-    /// `entries_keep` entries before `applied` remain.
+    /// Returns the index up to which the log may be purged so that at most about `bytes` bytes, and
+    /// at most about `entries` entries before `applied`, remain.
     pub(crate) fn purge_target(&self, applied: u64, entries: u64, bytes: u64) -> u64 {
         let by_count = applied.saturating_sub(entries);
-        // Purging a few entries is not worth a row.
+        // Round down: purging only a few entries is not worth a write.
         let by_count = by_count - by_count % tail::SAMPLE_EVERY;
         by_count.max(self.lock().tail.index_before(bytes)).min(applied)
     }
 
-    /// The last index that is to be purged. openraft postpones a purge for as long as it streams
-    /// earlier entries to a follower, so such a stream has to be ended.
+    /// Returns the last index requested for purging. openraft postpones a purge while it streams
+    /// earlier entries to a follower, so such a stream must be ended.
     pub(crate) fn purge_requested(&self) -> u64 {
         self.purge_requested.load(Ordering::Relaxed)
     }
@@ -173,7 +173,7 @@ impl ShardLog {
         self.purge_requested.fetch_max(index, Ordering::Relaxed);
     }
 
-    /// Lets go of the tail's memory up to an index: nobody is expected to need it.
+    /// Drops durable entries up to `index` from memory; no reader is expected to need them.
     pub(crate) fn trim_tail(&self, index: u64) {
         let flushed = *self.flushed.borrow();
         self.lock().tail.trim(index.min(flushed));
@@ -182,12 +182,12 @@ impl ShardLog {
     /// The segments that entries of this log refer to, including entries whose purge has not been
     /// written yet. Segments that were begun after the call are not considered.
     ///
-    /// `None`: not known yet, since each call reads only some of the entries that were stored
-    /// before the log was opened, or since one of them is damaged and has not been purged yet.
+    /// Returns `None` while the result is incomplete: each call reads only some of the entries
+    /// stored before the log was opened, and a corrupt entry blocks the search until it is purged.
     pub(crate) fn segments(&self) -> std::io::Result<Option<Vec<SegmentId>>> {
-        // Whoever has stored payloads before has put their entries into the tail after this.
+        // Barrier: an append that has stored its payloads has also added its entries to the tail.
         drop(self.storing.lock().expect("no code panics while it stores payloads"));
-        // Not from memory: a purge may still be waiting for the committer.
+        // Read from the engine, because a purge may still be queued in the committer.
         let purged = self.context.engine.get(Family::Log, &key::raft_purged(self.shard));
         let purged = purged.map_err(|error| self.io(error))?.map(codec::decode_log_id);
         let purged = purged.transpose().map_err(|error| self.damaged(&error))?;
@@ -203,7 +203,7 @@ impl ShardLog {
                 Err(error) => {
                     if !self.search_failed.swap(true, Ordering::Relaxed) {
                         tracing::warn!(shard = %self.shard, %error,
-                            "a log entry can't be read; segments are kept until it is purged");
+                            "failed to read a log entry; segments are kept until it is purged");
                     }
                     break;
                 }
@@ -212,10 +212,10 @@ impl ShardLog {
         Ok(unsearched.is_empty().then(|| self.lock().tail.segments_from(first)))
     }
 
-    /// Notes the segments of the first entries of a range, and returns the next index.
+    /// Records the segments referenced by the first entries of a range, and returns the next index.
     ///
-    /// A failure doesn't mark the log as damaged: a suspended replica would never purge the entry.
-    /// If apply or replication needs it, they find the damage themselves.
+    /// A failure does not mark the log as corrupt, because a suspended replica would never purge
+    /// the entry. Apply and replication detect the corruption themselves if they need the entry.
     fn search(&self, indexes: &Range<u64>) -> std::io::Result<u64> {
         let mut next = indexes.end;
         for (_, row) in self.rows(indexes.start, indexes.end).map_err(crate::error::io)? {
@@ -227,8 +227,8 @@ impl ShardLog {
         Ok(next)
     }
 
-    /// For [`Mutant::ApplyTwiceAfterCrash`]: the log id before another, where its entry and the
-    /// one before are still here.
+    /// For [`Mutant::ApplyTwiceAfterCrash`]: returns the log id that precedes `id`, or `id` itself
+    /// if that entry is not available.
     pub(crate) fn before(&self, id: Option<LogId>) -> Option<LogId> {
         let id = id?;
         let (first, _) = self.bounds();
@@ -246,7 +246,7 @@ impl ShardLog {
         view.scan(Family::Log, key::raft_entries(self.shard, from, to), Order::Forward, limit)
     }
 
-    /// Notes whether an error means that this log is damaged.
+    /// Converts a storage error, and records whether it means that this log is corrupt.
     fn io(&self, error: kontiki_storage::Error) -> std::io::Error {
         self.unreadable.fetch_or(error.is_unreadable(), Ordering::AcqRel);
         if error.is_corrupt() {
@@ -260,12 +260,12 @@ impl ShardLog {
         crate::error::corrupt("log row", error)
     }
 
-    /// A read of this log has failed, and may succeed later.
+    /// Whether a read of this log has failed with an I/O error, which may be transient.
     pub(crate) fn is_unreadable(&self) -> bool {
         self.unreadable.load(Ordering::Acquire)
     }
 
-    /// Rows of this log were found damaged.
+    /// Whether corrupt or unreadable data was found in this log.
     pub(crate) fn is_corrupt(&self) -> bool {
         self.corrupt.load(Ordering::Acquire)
     }
@@ -279,5 +279,5 @@ fn last_row(view: &dyn View, shard: ShardId) -> std::io::Result<Option<LogId>> {
     last.transpose().map_err(|error| crate::error::corrupt("last log row", &error))
 }
 
-/// Entries and where they are on this node.
+/// A run of consecutive log entries.
 type Entries = Vec<Entry>;

@@ -15,13 +15,13 @@ use super::{Entries, ShardLog};
 use crate::codec;
 use crate::types::{Entry, EntryPayload, Types, Vote, entry_size};
 
-/// Entries read at once for apply.
+/// The maximum number of entries per read when applying.
 const APPLY_ENTRIES: usize = 512;
 
 #[derive(Clone)]
 pub(crate) struct LogReader(pub(crate) Arc<ShardLog>);
 
-/// How much to read at once.
+/// The limits of one read.
 #[derive(Clone, Copy)]
 struct Limit {
     entries: usize,
@@ -29,8 +29,8 @@ struct Limit {
 }
 
 impl LogReader {
-    /// The entries of `[from, to)` that the log holds, from the first on, up to a limit (one at
-    /// least). With `payloads`, those that are in segments are read too.
+    /// Reads the leading entries of `[from, to)` up to `limit`, but at least one. With `payloads`,
+    /// also loads the payloads that are stored in segments.
     fn read(&self, from: u64, to: u64, limit: Limit, payloads: bool) -> io::Result<Entries> {
         let (older_to, mut newer) = {
             let inner = self.0.lock();
@@ -51,7 +51,7 @@ impl LogReader {
         }
         let older = self.read_rows(from, older_to, limit, payloads)?;
         if older.is_empty() && older_to < to {
-            // The log begins in the tail.
+            // All remaining entries are in the in-memory tail.
             return self.read(older_to, to, limit, payloads);
         }
         Ok(older)
@@ -73,7 +73,7 @@ impl LogReader {
             {
                 let shard = self.0.shard;
                 let after = before.log_id.index;
-                let text = format!("log of shard {shard} has a hole after index {after}");
+                let text = format!("log of shard {shard} has a gap after index {after}");
                 self.0.corrupt.store(true, Ordering::Release);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }

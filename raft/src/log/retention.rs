@@ -1,7 +1,7 @@
 //! Decides how far one shard's log is purged. It does no I/O.
 //!
-//! A log keeps a window of entries and bytes. It keeps more for a follower that is catching up, and
-//! less once all members have had its entries for a while.
+//! A log retains a window of entries and bytes. It retains more for a follower that is catching up,
+//! and less once all members have had its entries for `log_keep_ms`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,31 +13,31 @@ use super::transfers::Transfers;
 use crate::mutant::{self, Mutant};
 use crate::options::Options;
 
-/// A follower that was sent a snapshot keeps its entries for this long without progress, even if
-/// it is unreachable: another snapshot would cost far more than the wait.
+/// After a snapshot, the entries that the follower needs are retained for this long without
+/// progress, even if it is unreachable: another snapshot would cost far more than the wait.
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Purges by age are at least this far apart, since each leaves a range tombstone.
+/// The minimum interval between purges by age, since each leaves a range tombstone.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Another replica of the shard, voter or learner.
 #[derive(Clone, Copy)]
 pub(crate) struct Member {
     pub(crate) id: ReplicaId,
-    /// Its last entry. Only a leader knows it, and only once the member has answered.
+    /// The member's match index. Known only on the leader, once the member has responded.
     pub(crate) matched: Option<u64>,
     pub(crate) reachable: bool,
 }
 
-/// A log at one moment. Indexes to purge are inclusive, and 0 means none.
+/// The current state of a log. Purge indexes are inclusive, and 0 means none.
 pub(crate) struct LogStatus {
     pub(crate) leads: bool,
-    /// Purged, or about to be.
+    /// The last index that is purged or requested for purging.
     pub(crate) purged: u64,
     pub(crate) applied: u64,
-    /// Purging up to here leaves the normal window.
+    /// The purge index that retains exactly the normal window.
     pub(crate) window: u64,
-    /// Purging up to here leaves as much as a follower that catches up may hold.
+    /// The purge index that retains the maximum allowed for a follower that is catching up.
     pub(crate) bound: u64,
     pub(crate) is_disk_low: bool,
     pub(crate) members: Vec<Member>,
@@ -46,9 +46,9 @@ pub(crate) struct LogStatus {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Decision {
     pub(crate) purge: u64,
-    /// Entries beyond the window that stay for followers.
+    /// The number of entries retained beyond the window for lagging followers.
     pub(crate) held: u64,
-    /// Followers that make progress, but have fallen behind the bound.
+    /// Followers that make progress, but lag by more than the catch-up limit.
     pub(crate) overrun: Vec<ReplicaId>,
 }
 
@@ -60,14 +60,14 @@ struct Progress {
 #[derive(Default)]
 pub(crate) struct Retention {
     progress: BTreeMap<ReplicaId, Progress>,
-    /// The last index that all members had, at some recent times.
+    /// Recent samples of the last index that all members had.
     checkpoints: VecDeque<(Instant, u64)>,
-    /// The same, `log_keep_ms` ago.
+    /// The last index that all members had `log_keep_ms` ago.
     expired: u64,
 }
 
 impl Retention {
-    /// To be called about once a second.
+    /// Returns how far to purge the log. Call about once a second.
     pub(crate) fn decide(
         &mut self,
         log: &LogStatus,
@@ -90,7 +90,7 @@ impl Retention {
             } else if member.reachable {
                 log.applied
             } else {
-                // This replica may lead when the member returns.
+                // This replica may be the leader when the member returns.
                 log.purged
             };
             let mut is_active = member.reachable && idle <= timeout;
@@ -100,7 +100,7 @@ impl Retention {
                 is_active = idle <= REBUILD_TIMEOUT;
             }
             if has < log.purged {
-                // It needs a new snapshot whatever is kept.
+                // The member needs a new snapshot regardless of what is retained.
                 continue;
             }
             if is_active || idle < Duration::from_millis(absent_keep) {
@@ -118,7 +118,7 @@ impl Retention {
         Decision { purge: window.max(expired), held: log.window - window, overrun }
     }
 
-    /// Time since a member last made progress, or had no need to.
+    /// Returns the time since a member last made progress or was up to date.
     fn idle(&mut self, log: &LogStatus, member: &Member) -> Duration {
         let now = Instant::now();
         let seen = self.progress.entry(member.id).or_insert(Progress { matched: None, at: now });
@@ -134,7 +134,7 @@ impl Retention {
         now - seen.at
     }
 
-    /// The last index that all members have had for `keep`, and still have.
+    /// Returns the last index that all members have had for `keep`, and still have.
     fn expire(&mut self, shared: u64, keep: Duration) -> u64 {
         let is_due = self
             .checkpoints

@@ -1,4 +1,4 @@
-//! The purge policy, second by second, with default settings.
+//! Tests of the purge policy in one-second steps, with default settings.
 
 use super::*;
 
@@ -25,7 +25,7 @@ impl Scene {
         Self { retention: Retention::default(), transfers: Transfers::default(), log }
     }
 
-    /// The last decision of so many seconds.
+    /// Runs the policy for `seconds` and returns its last decision.
     async fn after(&mut self, seconds: u32) -> Decision {
         let mut decision = Decision::default();
         for _ in 0..seconds {
@@ -104,7 +104,7 @@ async fn an_absent_member_keeps_the_window_for_a_while_unless_the_disk_is_low() 
 
         let mut scene = Scene::new(matched, false);
         (scene.log.leads, scene.log.window) = (leads, 900);
-        assert_eq!(scene.after(1).await.purge, 900, "but no more than the window");
+        assert_eq!(scene.after(1).await.purge, 900, "at most the window is retained");
     }
 }
 

@@ -14,11 +14,11 @@ use crate::committer::{Done, Op};
 use crate::mutant::{self, Mutant};
 use crate::types::{Entry, EntryPayload, LogId, Types, Vote};
 
-/// Appends, truncates, purges; all through the node's committer.
+/// Appends, truncates, and purges log entries through the node's committer.
 pub(crate) struct LogStore(pub(crate) Arc<ShardLog>);
 
 impl LogStore {
-    /// Puts the payloads that are too large for a log row into segments.
+    /// Writes payloads that are too large for a log row to segments. Returns whether it wrote any.
     fn store_payloads(&self, entries: &mut [Entry]) -> io::Result<bool> {
         let inline_max = self.0.context.inline_bytes_max;
         let mut large: Vec<Bytes> = Vec::new();
@@ -34,12 +34,12 @@ impl LogStore {
         }
         let locations = match self.0.context.payloads.append(self.0.shard, &large) {
             Ok(locations) => locations,
-            // The entries were accepted before the disk was full. Their payloads are stored in
-            // the log rows instead, for which the engine has a reserve.
+            // The entries were accepted before the disk filled up. Their payloads are stored in the
+            // log rows instead, for which the engine has reserved space.
             Err(error) if error.is_full() => return Ok(false),
             Err(error) => return Err(crate::error::io(error)),
         };
-        assert_eq!(locations.len(), large.len(), "every payload has got its location");
+        assert_eq!(locations.len(), large.len(), "every payload has a location");
         let mut locations = locations.into_iter();
         for_each_payload(entries, |payload| {
             if payload.location.is_none()
@@ -51,8 +51,8 @@ impl LogStore {
         Ok(true)
     }
 
-    /// Puts entries into the tail, and their payloads into segments; returns their rows, with the
-    /// rows' size, and whether payloads must be synced.
+    /// Adds entries to the tail and writes their payloads to segments. Returns the log rows, their
+    /// size, and whether payloads must be synced.
     fn store(&self, mut entries: Vec<Entry>, last: LogId) -> io::Result<(WriteBatch, usize, bool)> {
         let _storing = self.0.storing.lock().expect("no code panics while it stores payloads");
         let payloads = self.store_payloads(&mut entries)?;

@@ -1,6 +1,6 @@
-//! The newest entries of a log in memory, inside a budget that all shards of the node share.
+//! An in-memory cache of a log's newest entries, within a budget shared by all shards of the node.
 //!
-//! Entries that are not durable yet are always here; durable ones as long as the budget allows.
+//! Entries that are not durable yet are always cached; durable ones while the budget allows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use kontiki_storage::id::SegmentId;
 
 use crate::types::{Entry, entry_size};
 
-/// Bytes of entries that all tails of a node hold.
+/// The memory budget shared by all log tails of a node, in bytes.
 #[derive(Debug)]
 pub(crate) struct TailBudget {
     used: AtomicUsize,
@@ -31,19 +31,19 @@ impl TailBudget {
     }
 }
 
-/// Every so many entries, or bytes, the log's size so far is noted.
+/// The log's cumulative size is sampled at this entry interval, and every `SAMPLE_BYTES`.
 pub(super) const SAMPLE_EVERY: u64 = 256;
 const SAMPLE_BYTES: u64 = 4 << 20;
 
 pub(crate) struct Tail {
     budget: Arc<TailBudget>,
     entries: VecDeque<Entry>,
-    /// Index of the first entry in memory, or of the next one to come.
+    /// The index of the first entry in memory, or of the next entry if there is none.
     first: u64,
-    /// Bytes appended since the log was opened, and that count at some indexes.
+    /// Bytes appended since the log was opened. `samples` holds this value at selected indexes.
     appended_bytes: u64,
     samples: VecDeque<(u64, u64)>,
-    /// Segments that entries of the log refer to, in memory or not, each with the last such index.
+    /// For each segment that the log refers to, the last referring index (in memory or not).
     segments: BTreeMap<SegmentId, u64>,
 }
 
@@ -64,10 +64,10 @@ impl Tail {
     pub(crate) fn push(&mut self, entry: Entry) {
         let index = entry.log_id.index;
         if self.entries.is_empty() {
-            // After a snapshot or a purge of everything, the log goes on at another index.
+            // After a snapshot or a full purge, the log continues at a different index.
             self.first = index;
         }
-        assert_eq!(index, self.next(), "a log has no holes");
+        assert_eq!(index, self.next(), "a log has no gaps");
         let size = entry_size(&entry);
         self.budget.used.fetch_add(size, Ordering::Relaxed);
         let before = self.appended_bytes;
@@ -80,7 +80,7 @@ impl Tail {
         self.entries.push_back(entry);
     }
 
-    /// Notes the segments that an entry refers to.
+    /// Records the segments that an entry refers to.
     pub(crate) fn note_segments(&mut self, entry: &Entry) {
         let crate::types::EntryPayload::Normal(proposal) = &entry.payload else { return };
         let payloads = proposal.commands.iter().flat_map(|command| &command.payloads);
@@ -90,7 +90,7 @@ impl Tail {
         }
     }
 
-    /// The segments that entries from `first` on refer to. Forgets the others.
+    /// Returns the segments referenced by entries from `first` on, and stops tracking the others.
     pub(crate) fn segments_from(&mut self, first: u64) -> Vec<SegmentId> {
         self.segments.retain(|_, last| *last >= first);
         self.segments.keys().copied().collect()
@@ -133,13 +133,13 @@ impl Tail {
         while self.samples.back().is_some_and(|(index, _)| *index >= from) {
             self.samples.pop_back();
         }
-        // A quiet log might never be purged up to the indexes that it had.
+        // Clamp the references: an idle log might never be purged up to the truncated indexes.
         for last in self.segments.values_mut() {
             *last = from.saturating_sub(1).min(*last);
         }
     }
 
-    /// Forgets samples up to an index that has been purged.
+    /// Drops the entries and samples up to a purged index.
     pub(crate) fn purged(&mut self, upto: u64) {
         self.trim(upto);
         while self.samples.front().is_some_and(|(index, _)| *index <= upto) {
@@ -147,7 +147,7 @@ impl Tail {
         }
     }
 
-    /// The last sampled index with more than `bytes` appended after it; 0 where there is none.
+    /// Returns the last sampled index with more than `bytes` appended after it; 0 if there is none.
     pub(crate) fn index_before(&self, bytes: u64) -> u64 {
         let Some(limit) = self.appended_bytes.checked_sub(bytes) else { return 0 };
         let after = self.samples.partition_point(|(_, at)| *at <= limit);
@@ -161,7 +161,7 @@ impl Drop for Tail {
     }
 }
 
-/// Bytes that an entry takes on disk, about.
+/// Returns the approximate size of an entry on disk.
 fn entry_bytes(entry: &Entry) -> u64 {
     match &entry.payload {
         crate::types::EntryPayload::Normal(proposal) => proposal.size() as u64 + 64,

@@ -1,4 +1,4 @@
-//! The tail's memory and its window on the log.
+//! Tests of the log tail: eviction, truncation, and purging.
 
 use super::*;
 use crate::types::{Command, EntryPayload, Payload, Proposal, log_id};
@@ -26,7 +26,7 @@ fn only_durable_entries_leave_and_only_over_budget() {
     assert_eq!(tail.first(), 6);
     tail.evict(20);
     assert!(budget.used() <= 10_000, "{} bytes", budget.used());
-    assert_eq!(indexes(&tail, 20, 21), [20], "the newest stay as long as there is room");
+    assert_eq!(indexes(&tail, 20, 21), [20], "the newest entries stay within the budget");
     drop(tail);
     assert_eq!(budget.used(), 0);
 }
@@ -43,7 +43,11 @@ fn a_truncated_tail_goes_on_where_the_log_does() {
     assert_eq!((tail.first(), tail.next(), budget.used()), (1, 1, 0));
     tail.push(entry(1, 10));
     tail.truncate(0);
-    assert_eq!((tail.first(), tail.next(), budget.used()), (0, 0, 0), "the very first too");
+    assert_eq!(
+        (tail.first(), tail.next(), budget.used()),
+        (0, 0, 0),
+        "truncation includes index 0"
+    );
     tail.push(entry(1, 10));
     assert_eq!(indexes(&tail, 1, 2), [1]);
 }
@@ -59,7 +63,7 @@ fn a_purge_of_everything_lets_the_log_go_on_elsewhere() {
 }
 
 #[test]
-#[should_panic(expected = "no holes")]
+#[should_panic(expected = "no gaps")]
 fn a_hole_is_a_bug() {
     let mut tail = Tail::new(TailBudget::new(usize::MAX), 1);
     tail.push(entry(1, 10));
@@ -75,7 +79,7 @@ fn the_log_is_purged_by_bytes() {
     }
     assert_eq!(tail.index_before(u64::MAX), 0, "everything fits");
     let kept = 2_560 - tail.index_before(1_000_000);
-    assert!((1_000..1_600).contains(&kept), "about a megabyte of 1,000 each stays: {kept}");
+    assert!((1_000..1_600).contains(&kept), "about 1 MB of 1,000-byte entries stays: {kept}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
-//! Snapshots that were sent to followers which have not caught up yet.
+//! Tracks snapshots sent to followers that have not caught up yet.
 //!
-//! openraft purges the log regardless of them, so the purge policy looks them up here.
+//! openraft ignores snapshot transfers when it purges the log, so the purge policy checks them
+//! here.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,16 +10,16 @@ use std::time::Duration;
 use kontiki_storage::id::ReplicaId;
 use tokio::time::Instant;
 
-/// The newest snapshot for one follower.
+/// The latest snapshot transfer to one follower.
 #[derive(Clone)]
 pub(crate) struct Transfer {
-    /// The follower needs the entries after this one.
+    /// The snapshot's last index; the follower needs the entries after it.
     pub(crate) index: u64,
     progress_at: Arc<Mutex<Instant>>,
 }
 
 impl Transfer {
-    /// Notes that the connection has accepted another part.
+    /// Records that the connection has accepted another snapshot part.
     pub(crate) fn advance(&self) {
         *self.progress_at.lock().expect("nothing panics under this lock") = Instant::now();
     }

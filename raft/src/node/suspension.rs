@@ -1,7 +1,7 @@
 //! Replicas that are out of service after a failed read, and whose data may still be intact.
 //!
-//! A suspended replica counts as failed. Its owner either confirms the damage, so that it is
-//! rebuilt, or resumes it, which is to Raft the same as a restart of the node.
+//! A suspended replica counts as failed. The caller either confirms the corruption, so that the
+//! replica is rebuilt, or resumes it, which Raft treats like a node restart.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -19,16 +19,16 @@ use crate::shard::Progress;
 /// A replica that is out of service after a failed read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Suspension {
-    /// Its shard.
+    /// The replica's shard.
     pub shard: ShardId,
-    /// Its id.
+    /// The replica's id.
     pub replica: ReplicaId,
-    /// The time of the failure, or of the last attempt to resume it.
+    /// The time of the failure, or of the last attempt to resume the replica.
     pub since: Instant,
 }
 
 impl RaftNode {
-    /// Those of the [failed](Self::failed) replicas that are only suspended.
+    /// Returns the [failed](Self::failed) replicas that are only suspended.
     #[must_use]
     pub fn suspended(&self) -> Vec<Suspension> {
         let suspension = |(shard, replica): (ShardId, ReplicaId)| {
@@ -41,28 +41,28 @@ impl RaftNode {
         self.failed().into_iter().filter_map(suspension).collect()
     }
 
-    /// Gives up a suspended replica: it stays failed until it is dropped.
+    /// Marks a suspended replica as permanently corrupt: it stays failed until it is dropped.
     pub fn confirm_damage(&self, shard: ShardId) {
         self.set_suspended(shard, None);
     }
 
-    /// Opens a suspended replica again, under its id. Does nothing if it isn't suspended.
+    /// Reopens a suspended replica under the same id. Does nothing if it is not suspended.
     ///
-    /// Waits for the disk. Not cancel-safe: a replica that is half opened would keep running.
+    /// Waits for the disk. Not cancel-safe: a partially opened replica would keep running.
     ///
     /// # Errors
-    /// It can't be opened. It stays suspended, unless its data has turned out to be corrupt.
+    /// The replica failed to open. It stays suspended, unless its data turned out to be corrupt.
     pub async fn resume_replica(&self, shard: ShardId) -> Result<(), ControlError> {
         let _turn = self.turn().await.ok_or(ControlError::Stopped)?;
         let found = self.suspended().into_iter().find(|it| it.shard == shard);
         let Some(Suspension { replica, .. }) = found else { return Ok(()) };
-        // The old handle stays registered until it is replaced: its log protects segments.
+        // The old handle stays registered until it is replaced, because its log pins segments.
         if let Some(old) = self.shard(shard) {
             stop(&old).await;
             let mut closed = old.0.progress.machine_closed.subscribe();
             let _ = closed.wait_for(|closed| *closed).await;
         }
-        // Its last votes and entries may still be queued.
+        // The old replica's last votes and entries may still be queued in the committer.
         self.commits().write(WriteBatch::new(), true).await.map_err(ControlError::Storage)?;
         let bound_until = Instant::now() + Duration::from_millis(self.0.options.promise_ms());
         match self.open(shard, replica, bound_until).await {
@@ -80,8 +80,8 @@ impl RaftNode {
         }
     }
 
-    /// Whether a replica may be resumed whose log is not open. The segments that it refers to are
-    /// not known, so none may be removed.
+    /// Whether a suspended replica's log could not be opened. The segments that such a log refers
+    /// to are unknown, so no segment may be removed.
     pub(crate) fn has_unopened_log(&self) -> bool {
         let shards: Vec<ShardId> = self.unopened().keys().copied().collect();
         shards.iter().any(|shard| self.broken().contains_key(shard))
@@ -102,7 +102,7 @@ impl RaftNode {
     }
 }
 
-/// Restores the cause of a failed start, of which openraft returns only the text.
+/// Recovers the typed cause of a failed start, because openraft returns only the error text.
 pub(super) fn start_error(
     shard: ShardId,
     log: &ShardLog,

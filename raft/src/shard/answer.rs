@@ -1,11 +1,12 @@
-//! How openraft answers a proposal: one call, no task and no channel per entry.
+//! The openraft responder for proposals: a callback, which avoids a task and a channel per entry.
 
 use openraft::OptionalSend;
 use openraft::raft::responder::Responder;
 
 use crate::types::Types;
 
-/// Called once with the outcome. Dropped without a call, it means that the outcome is unknown.
+/// A callback that receives a proposal's outcome. If it is dropped uncalled, the outcome is
+/// unknown.
 pub struct Answer<T>(Box<dyn FnOnce(T) + Send + Sync>);
 
 impl<T> Answer<T> {

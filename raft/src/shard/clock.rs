@@ -1,9 +1,9 @@
-//! The time of a shard: what its leader stamps commands with.
+//! The shard time, which a leader uses to timestamp commands.
 //!
-//! It is the time of the cluster, which no single clock decides on: see [`clocks`](crate::clocks).
-//! It never goes back. Where the last command has a later time (a former release let a clock that
-//! was ahead decide), it goes on more slowly until the cluster's time has caught up. While that one
-//! isn't known, it goes on steadily from the last command.
+//! The shard time follows the cluster time (see [`clocks`](crate::clocks)) and never decreases. If
+//! the last command has a later timestamp (an earlier release trusted a clock that was ahead), the
+//! shard time runs slower until the cluster time catches up. While the cluster time is unknown, the
+//! shard time advances at normal speed from the last command.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,10 +14,11 @@ use super::Progress;
 use crate::clocks::{Clocks, SLEW};
 use crate::mutant::{self, Mutant};
 
-/// A shard that is ahead is looked at anew so often: its pace is exact over this time.
+/// The interval at which a shard that is ahead moves its anchor. Its rate is exact over this
+/// period.
 const COMPARED: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// A monotonic clock for one shard that follows the cluster time.
 pub(crate) struct ShardClock {
     clocks: Arc<Clocks>,
     progress: Arc<Progress>,
@@ -36,13 +37,13 @@ impl ShardClock {
         Self { clocks, progress, anchor: Mutex::new(None) }
     }
 
-    /// The time of the shard, as this replica would stamp a command now; milliseconds since 1970.
+    /// Returns the timestamp that a command would get now, in milliseconds since the Unix epoch.
     pub(crate) fn now_ms(&self) -> i64 {
         let term = self.progress.role.borrow().term;
         let (applied, now) = (self.progress.applied_ms(), Instant::now());
         let mut anchor = self.anchor.lock().expect("nothing panics under this lock");
         let known = anchor.filter(|known| known.term == term).unwrap_or_else(|| {
-            // A shard without any command has nothing that could be lost.
+            // A shard without commands has no data that a wrong clock could expire.
             let time_ms = self.progress.time_ms().unwrap_or_else(|| self.clocks.wall_ms());
             Anchor { term, time_ms, at: now }
         });
@@ -54,7 +55,7 @@ impl ShardClock {
         } else {
             self.clocks.time_ms()
         };
-        // The least that it has to be, by what it was.
+        // The lower bound, extrapolated from the anchor.
         let least = if cluster.is_some() { steady - elapsed_ms / SLEW } else { steady };
         let time_ms = cluster.unwrap_or(least).max(least).max(applied);
         let follows = time_ms > least || elapsed >= COMPARED;
@@ -73,7 +74,7 @@ mod tests {
     const MINUTE: i64 = 60_000;
     const DAY: i64 = 24 * 60 * MINUTE;
 
-    /// A replica on the first of some nodes.
+    /// The clock of a replica on the first of several nodes.
     struct Scene {
         nodes: Nodes,
         progress: Arc<Progress>,
@@ -87,7 +88,7 @@ mod tests {
             Self { nodes, progress, clock }
         }
 
-        /// How far the time of the shard is from what it truly is.
+        /// Returns the shard time minus the true time.
         fn off(&self) -> i64 {
             self.clock.now_ms() - self.nodes.now_ms()
         }
@@ -110,7 +111,7 @@ mod tests {
         for ahead in [MINUTE, 60 * MINUTE, 8 * DAY] {
             let scene = Scene::of(Nodes::of(&[ahead, 0, 0]));
             scene.progress.set_applied_ms(scene.nodes.now_ms() - 10);
-            // Nobody was heard of: it goes on from the last command.
+            // Without peer readings, the time continues from the last command.
             assert_eq!(scene.off(), -10);
             scene.nodes.pass(5_000).await;
             assert_eq!(scene.off(), -10);

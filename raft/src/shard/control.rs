@@ -1,4 +1,4 @@
-//! Changes of a shard's members and of its leadership.
+//! Membership changes, elections, and leadership transfers of a shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,34 +13,34 @@ use crate::error::ControlError;
 use crate::types::{Types, VoteRequest, VoteResponse};
 
 impl Shard {
-    /// Stands for election: the others vote once their leases have run out, and if they would
-    /// rather have this one.
+    /// Starts an election. The other replicas grant their votes only after the leader lease has
+    /// expired, and only if this replica's log is up to date.
     pub(crate) async fn stand(&self) {
         if self.is_withdrawn() || self.0.promise.is_some_and(|promise| !promise.is_over()) {
             return;
         }
-        // A replica that has ended is reported elsewhere.
+        // The observer reports a replica that has stopped.
         let _ = self.0.raft.trigger().elect(true).await;
     }
 
-    /// Answers a replica that wants to lead or, with `pre`, asks whether it could.
+    /// Handles a RequestVote request or, with `pre`, a pre-vote request.
     pub(crate) async fn vote(
         &self,
         request: VoteRequest,
         pre: bool,
     ) -> Result<VoteResponse, RaftError<Types>> {
         if let Some(promise) = self.0.promise.filter(|promise| promise.forbids(&request)) {
-            // Not refused: whoever is refused asks again an election timeout later.
+            // Delay instead of rejecting: a rejected candidate waits a full election timeout.
             promise.over().await;
         }
         let raft = &self.0.raft;
         if pre { raft.pre_vote(request).await } else { raft.vote(request).await }
     }
 
-    /// Makes a replica a learner, and doesn't wait for it: it may not even be made yet.
+    /// Adds a replica as a learner without waiting for it to catch up; it need not exist yet.
     ///
     /// # Errors
-    /// Not the leader, or another change is under way.
+    /// This replica is not the leader, or another membership change is in progress.
     pub async fn admit_learner(&self, replica: ReplicaId) -> Result<(), ControlError> {
         let change = ChangeMembers::AddNodes(BTreeMap::from([(replica.0, EmptyNode::default())]));
         let unchanged = self.still_member()?;
@@ -48,13 +48,13 @@ impl Shard {
         added.map(|_| ()).map_err(|error| control_error(&error))
     }
 
-    /// Makes exactly these replicas the voters. Those that were voters and aren't listed leave, or
-    /// stay as learners where `retain` says so. New ones should be learners that have caught up.
-    /// Where an earlier change to other voters was left halfway, all stay as learners: let go of
-    /// them afterwards.
+    /// Replaces the set of voters. Removed voters leave the group, or stay as learners if `retain`
+    /// is set. New voters should be learners that have caught up. If an earlier change to a
+    /// different set is still in its joint configuration, all removed voters stay as learners;
+    /// remove them afterwards.
     ///
     /// # Errors
-    /// Not the leader, or another change is under way.
+    /// This replica is not the leader, or another membership change is in progress.
     pub async fn change_voters(
         &self,
         voters: BTreeSet<ReplicaId>,
@@ -68,10 +68,10 @@ impl Shard {
         changed.map(|_| ()).map_err(|error| control_error(&error))
     }
 
-    /// Lets a learner go.
+    /// Removes a learner.
     ///
     /// # Errors
-    /// Not the leader, or another change is under way.
+    /// This replica is not the leader, or another membership change is in progress.
     pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), ControlError> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([replica.0]));
         let unchanged = self.still_member()?;
@@ -79,9 +79,9 @@ impl Shard {
         changed.map(|_| ()).map_err(|error| control_error(&error))
     }
 
-    /// A leader that was removed leads until another one does. openraft takes further changes of
-    /// members from it, and then fails an assertion. The result makes a change conditional on the
-    /// members that were looked at.
+    /// Checks that this replica is still a member, and returns a precondition that the membership
+    /// is unchanged. A removed leader stays in office until it is replaced, and openraft would
+    /// accept further membership changes from it and then fail an assertion.
     fn still_member(&self) -> Result<Precondition<Types>, ControlError> {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -92,9 +92,9 @@ impl Shard {
         Ok(Precondition::LastMembershipLogId { last_membership_log_id: *members.log_id() })
     }
 
-    /// Whether a change from some voters to others was left halfway, and these are neither. Then
-    /// openraft goes on from the second set to this one, in two steps: a leader that is in none of
-    /// the two sets would be removed by the first step, and fail an assertion in the other.
+    /// Whether the membership is a joint configuration and `voters` is neither of its sets.
+    /// openraft then moves from the second set to `voters` in two steps: a leader in neither of
+    /// those would be removed by the first step and fail an assertion in the second.
     fn is_third(&self, voters: &BTreeSet<u64>) -> bool {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -102,11 +102,11 @@ impl Shard {
         sets.len() > 1 && !sets.contains(voters)
     }
 
-    /// Asks another voter to take over. Returns when it has been asked: watch the role. It is no
-    /// error where the leader is to be this replica, which leads already.
+    /// Starts a leadership transfer to another voter and returns without waiting for it; watch the
+    /// role for the result. Succeeds if `to` is this replica and already the leader.
     ///
     /// # Errors
-    /// Not the leader, not a voter, or stopped.
+    /// This replica is not the leader or has stopped, or `to` is not a voter.
     pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), ControlError> {
         let status = self.status();
         if !self.role().leads {
@@ -116,7 +116,7 @@ impl Shard {
             return Ok(());
         }
         if !status.voters.contains(&to) {
-            let text = format!("replica {to} is no voter of shard {}", status.shard);
+            let text = format!("replica {to} is not a voter of shard {}", status.shard);
             return Err(ControlError::Refused(text));
         }
         let asked = self.0.raft.trigger().transfer_leader(to.0).await;

@@ -1,4 +1,4 @@
-//! Three nodes on memory, with real connections between them.
+//! Membership tests on three in-memory nodes with real connections.
 
 use futures_util::FutureExt as _;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -14,7 +14,7 @@ const ONE: ReplicaId = ReplicaId(1 << 32 | 1);
 const TWO: ReplicaId = ReplicaId(2 << 32 | 1);
 const THREE: ReplicaId = ReplicaId(3 << 32 | 1);
 
-/// A node with an empty replica.
+/// Starts a node with an empty replica.
 async fn begin(
     replica: ReplicaId,
     listener: TcpListener,
@@ -25,7 +25,7 @@ async fn begin(
     (node, shard)
 }
 
-/// Asks again while an earlier change is under way.
+/// Retries a membership change while an earlier one is in progress.
 async fn insist(change: impl AsyncFn() -> Result<(), ControlError>) -> Result<(), ControlError> {
     loop {
         let changed = change().await;
@@ -58,13 +58,13 @@ async fn a_leader_that_is_to_go_takes_another_order_halfway() {
     for learner in [TWO, THREE] {
         insist(async || shard.admit_learner(learner).await).await.unwrap();
     }
-    // Asked for, and given up before the second of its two steps.
+    // Start a change and abandon it before the second step of joint consensus.
     assert!(shard.change_voters([TWO].into(), false).now_or_never().is_none());
-    // It is no voter any more then, and another one leads before or after it has answered.
+    // The leader is then no longer a voter, and is replaced before or after it responds.
     done_or_led_elsewhere(insist(async || shard.change_voters([THREE].into(), false).await).await);
     nodes[2].1.watch().wait_for(|role| role.ready).await.unwrap();
     assert_eq!(nodes[2].1.status().voters, [THREE]);
-    // Now it can go, and then changes nothing more.
+    // The old leader can now be removed, and accepts no further changes after that.
     done_or_led_elsewhere(insist(async || shard.remove_learner(ONE).await).await);
     let refused = insist(async || shard.admit_learner(ONE).await).await;
     assert!(matches!(refused, Err(ControlError::NotLeader { .. })), "{refused:?}");

@@ -1,4 +1,4 @@
-//! The handle of one shard on this node: propose, read, and change its members.
+//! The handle of one shard on this node, for proposals, reads, and membership changes.
 
 pub(crate) mod answer;
 mod clock;
@@ -42,127 +42,127 @@ pub(crate) struct ShardInner {
     pub(crate) submitter: Submitter,
     pub(crate) lock: ApplyLock,
     pub(crate) links: Arc<Links>,
-    /// What this replica may have promised to a leader before its process started.
+    /// The vote promise that this replica may have made before its process started.
     pub(crate) promise: Option<Promise>,
     pub(crate) clock: Arc<ShardClock>,
 }
 
-/// A replica as it is now.
+/// The current status of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The shard.
     pub shard: ShardId,
     /// The replica on this node.
     pub replica: ReplicaId,
-    /// Who leads, where it is known.
+    /// The current leader, if known.
     pub leader: Option<ReplicaId>,
     /// Raft term.
     pub term: u64,
-    /// This replica leads, and has applied an entry of its term.
+    /// Whether this replica is the leader and has applied an entry of its term.
     pub ready: bool,
-    /// This replica leads, and a quorum has heard of it lately.
+    /// Whether this replica is the leader and a quorum has responded to it recently.
     pub has_quorum: bool,
     /// Last index in the log.
     pub last: LogIndex,
     /// Last applied index.
     pub applied: LogIndex,
-    /// Replicas that vote.
+    /// The voting members.
     pub voters: Vec<ReplicaId>,
-    /// Replicas that only follow.
+    /// The non-voting members.
     pub learners: Vec<ReplicaId>,
-    /// For a leader: how far each other replica's log is known to match.
+    /// On a leader: the match index of each other replica.
     pub matched: Vec<(ReplicaId, LogIndex)>,
-    /// The replica is broken and has to be rebuilt.
+    /// Whether the replica has failed and must be rebuilt.
     pub failed: bool,
 }
 
-/// A leader that a quorum hasn't answered for so long has none: far more than the time between
-/// heartbeats, so that a busy machine isn't taken for a broken one.
+/// A leader has lost its quorum after this long without responses. Much longer than the heartbeat
+/// interval, so that a busy machine is not mistaken for a failed one.
 const QUORUM_SILENT: Duration = Duration::from_secs(2);
 
 impl Shard {
-    /// The time of the shard, with which a command would be stamped if it were proposed here now;
-    /// milliseconds since 1970. It isn't that of the node's clock.
+    /// Returns the shard time: the timestamp that a command proposed now would get, in milliseconds
+    /// since the Unix epoch. It can differ from the node's wall clock.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.0.clock.now_ms()
     }
 
-    /// The shard's number.
+    /// Returns the shard id.
     #[must_use]
     pub fn id(&self) -> ShardId {
         self.0.id
     }
 
-    /// This node's replica of it.
+    /// Returns the id of this node's replica.
     #[must_use]
     pub fn replica(&self) -> ReplicaId {
         self.0.replica
     }
 
-    /// Who leads and whether this replica is ready to; changes as they happen.
+    /// Subscribes to changes of the leader and of this replica's role.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Role> {
         self.0.progress.role.subscribe()
     }
 
-    /// The same, now.
+    /// Returns the current leader and this replica's role.
     #[must_use]
     pub fn role(&self) -> Role {
         *self.0.progress.role.borrow()
     }
 
-    /// The engine as a view, and the prefix of the shard's current state in it.
+    /// Returns a view of the engine, and the key prefix of the shard's current state.
     #[must_use]
     pub fn view(&self) -> (Arc<dyn View>, Space) {
         (self.0.engine.clone().into_view(), self.0.progress.space())
     }
 
-    /// Taken while rows of this shard are moved, see [`ApplyLock`].
+    /// Returns the lock that is held while this shard's rows are written; see [`ApplyLock`].
     #[must_use]
     pub fn apply_lock(&self) -> ApplyLock {
         self.0.lock.clone()
     }
 
-    /// Last applied index.
+    /// Returns the last applied index.
     #[must_use]
     pub fn applied(&self) -> LogIndex {
         LogIndex(*self.0.progress.applied_index.borrow())
     }
 
-    /// Waits until an index has been applied here. No limit: use a timeout.
+    /// Waits until this replica has applied `index`. May wait forever, so use a timeout.
     pub async fn wait_applied(&self, index: LogIndex) {
         let mut applied = self.0.progress.applied_index.subscribe();
         // The sender lives as long as the shard.
         let _ = applied.wait_for(|applied| *applied >= index.0).await;
     }
 
-    /// The replica is broken and has to be rebuilt.
+    /// Whether the replica has failed and must be rebuilt.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.0.progress.has_failed()
     }
 
-    /// Whether this replica leaves the shard to the others because the node's disk is stalled. It
-    /// applies nothing new meanwhile.
+    /// Whether this replica has withdrawn from the shard because the node's disk is stalled. A
+    /// withdrawn replica applies no new entries.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.0.progress.is_withdrawn()
     }
 
-    /// Takes this replica out of service: stored data of it has been found damaged. It answers
-    /// nothing any more, and has to be rebuilt under a new id.
+    /// Takes this replica out of service because its stored data is corrupt. It serves no further
+    /// requests, and must be rebuilt under a new id.
     pub async fn condemn(&self, why: &str) {
-        tracing::error!(shard = %self.0.id, why, "a replica is damaged and must be rebuilt");
+        tracing::error!(shard = %self.0.id, why, "replica is corrupt and must be rebuilt");
         self.0.progress.mark_corrupt();
         self.0.submitter.close();
-        // Its tasks may have ended already.
+        // The replica's tasks may have ended already.
         let _ = self.0.raft.shutdown().await;
         self.0.progress.set_leader(None, self.role().term, false);
     }
 
-    /// Takes this replica out of service because of a read that has found damage. If the data was
-    /// only unreadable, the replica is [suspended](crate::RaftNode::suspended).
+    /// Takes this replica out of service after a read has found corruption. If the data was only
+    /// unreadable, the replica is [suspended](crate::RaftNode::suspended).
     pub async fn condemn_for(&self, error: &kontiki_storage::Error) {
         if error.is_unreadable() {
             self.0.progress.suspend();
@@ -170,13 +170,13 @@ impl Shard {
         self.condemn(&error.to_string()).await;
     }
 
-    /// Suspends this replica because of damage that may pass.
+    /// Suspends this replica because of a read failure that may be transient.
     pub(crate) async fn suspend(&self, why: &str) {
         self.0.progress.suspend();
         self.condemn(why).await;
     }
 
-    /// Everything at once, for people and metrics.
+    /// Returns the replica's full status, for display and metrics.
     #[must_use]
     pub fn status(&self) -> Status {
         use openraft::async_runtime::Instant as _;

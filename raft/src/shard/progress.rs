@@ -1,4 +1,5 @@
-//! How far one replica is, and what it is: shared by its state machine, its observer and its users.
+//! The role, applied index, and failure state of one replica, shared by its state machine, its
+//! observer, and its callers.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -10,28 +11,29 @@ use tokio::time::Instant;
 
 use crate::codec::Applied;
 
-/// Who leads a shard.
+/// A shard's leader and this replica's role in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Role {
-    /// The leader, where it is known.
+    /// The current leader, if known.
     pub leader: Option<ReplicaId>,
     /// Raft term.
     pub term: u64,
-    /// This replica leads.
+    /// Whether this replica is the leader.
     pub leads: bool,
-    /// ... and has applied an entry of its term: what was acknowledged by earlier leaders is here.
+    /// Whether this replica is the leader and has applied an entry of its term, and thus everything
+    /// that earlier leaders acknowledged.
     pub ready: bool,
 }
 
-/// The sources of a [`Role`]. During a stall, openraft's report alone is out of date.
+/// The inputs of a [`Role`]. During a disk stall, openraft's metrics alone are out of date.
 #[derive(Default)]
 struct Leadership {
     leader: Option<ReplicaId>,
     term: u64,
     leads: bool,
-    /// The last term in which this replica has resigned. It never leads again in that term.
+    /// The last term in which this replica stepped down. It never leads again in that term.
     resigned: Option<u64>,
-    /// The sender, term and time of the newest heartbeat that was refused.
+    /// The sender, term, and time of the newest heartbeat that was rejected during a stall.
     heard: Option<(ReplicaId, u64, Instant)>,
 }
 
@@ -53,41 +55,41 @@ pub(crate) struct Progress {
     shard: ShardId,
     pub(crate) role: watch::Sender<Role>,
     leadership: Mutex<Leadership>,
-    /// See [`crate::stall`].
+    /// Whether this replica has withdrawn because of a disk stall; see [`crate::stall`].
     withdrawn: AtomicBool,
-    /// Requests of other replicas are refused because of a stall.
+    /// Whether requests from other replicas are rejected because of a disk stall.
     refusing: AtomicBool,
     pub(crate) applied_index: watch::Sender<u64>,
     applied_term: AtomicU64,
-    /// The time of the last command that was applied.
+    /// The timestamp of the last applied command.
     applied_ms: AtomicI64,
     begun: Instant,
-    /// The time of that command, less what had passed since `begun` when it was applied; the least
-    /// number before there is any command.
+    /// The last applied command's timestamp minus the time from `origin` until it was applied;
+    /// `i64::MIN` before the first command.
     ahead_ms: AtomicI64,
     generation: AtomicU32,
     failed: AtomicBool,
-    /// The failure is corruption: only this replica is concerned, not the node.
+    /// Whether the failure is corruption, which affects only this replica and not the node.
     corrupt: AtomicBool,
     /// The time of the failure, while the data may still be intact.
     suspended: Mutex<Option<Instant>>,
-    /// The last term in which this replica has handed its leadership over.
+    /// The last term in which this replica started a leadership transfer.
     handed_over: AtomicU64,
-    /// Something that is stored here was found damaged while it was read for another replica.
+    /// Notified when corrupt or unreadable data is found while sending a snapshot.
     pub(crate) unreadable: Notify,
-    /// The state machine has been dropped, and writes nothing more.
+    /// Set once the state machine has been dropped and can write nothing more.
     pub(crate) machine_closed: watch::Sender<bool>,
 }
 
 impl Progress {
-    /// The time of the last command that was applied here, milliseconds since 1970.
+    /// Returns the timestamp of the last applied command, in milliseconds since the Unix epoch.
     pub(crate) fn applied_ms(&self) -> i64 {
         self.applied_ms.load(Ordering::Acquire)
     }
 
     pub(crate) fn set_applied_ms(&self, time_ms: i64) {
-        // Only the newest command counts: a shard that is ahead slows down, and a new leader must
-        // not go back to how far ahead it was once.
+        // Track the newest command, not the largest offset: a shard that is ahead slows down, and a
+        // new leader must not restore an earlier, larger offset.
         if self.applied_ms.fetch_max(time_ms, Ordering::AcqRel) < time_ms {
             let ahead = time_ms.saturating_sub(self.since_begun());
             self.ahead_ms.store(ahead, Ordering::Release);
@@ -98,8 +100,8 @@ impl Progress {
         i64::try_from(self.begun.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
 
-    /// The time of the shard by its last command and what has passed since. `None` before there is
-    /// any.
+    /// Returns the last command's timestamp plus the time since it was applied. `None` before the
+    /// first command.
     pub(crate) fn time_ms(&self) -> Option<i64> {
         let ahead = self.ahead_ms.load(Ordering::Acquire);
         (ahead != i64::MIN).then(|| ahead.saturating_add(self.since_begun()))
@@ -148,7 +150,7 @@ impl Progress {
         self.applied(applied);
     }
 
-    /// What openraft says about the leadership.
+    /// Records the leadership as reported by openraft.
     pub(crate) fn set_leader(&self, leader: Option<ReplicaId>, term: u64, leads: bool) {
         let mut leadership = self.leadership();
         *leadership = Leadership { leader, term, leads, ..*leadership };
@@ -166,7 +168,7 @@ impl Progress {
         });
     }
 
-    /// Returns whether this call has ended a leadership.
+    /// Sets the withdrawn flag. Returns whether this made the replica step down as leader.
     pub(crate) fn set_withdrawn(&self, withdrawn: bool) -> bool {
         self.withdrawn.store(withdrawn, Ordering::Release);
         let mut leadership = self.leadership();
@@ -191,7 +193,7 @@ impl Progress {
         self.refusing.load(Ordering::Acquire)
     }
 
-    /// Records a refused heartbeat, so that this node still forwards requests to the leader.
+    /// Records a rejected heartbeat, so that this node still forwards requests to the leader.
     pub(crate) fn hear_leader(&self, leader: ReplicaId, term: u64) {
         let mut leadership = self.leadership();
         if leadership.heard.is_none_or(|(_, known, _)| known <= term) {
@@ -200,7 +202,7 @@ impl Progress {
         }
     }
 
-    /// The time of the last refused heartbeat.
+    /// Returns the time of the last rejected heartbeat.
     pub(crate) fn leader_heard_at(&self) -> Option<Instant> {
         self.leadership().heard.map(|(_, _, at)| at)
     }
@@ -213,8 +215,8 @@ impl Progress {
         });
     }
 
-    /// From here to the end of the term, the lease can't be relied on: followers that hear of a
-    /// transfer elect another leader at once, and the old one may never be told.
+    /// Invalidates the leader lease for the rest of `term`. After a transfer request, followers
+    /// elect another leader immediately, and the old leader may never learn of it.
     pub(crate) fn hand_over(&self, term: u64) {
         self.handed_over.fetch_max(term, Ordering::SeqCst);
     }
@@ -230,14 +232,14 @@ impl Progress {
         if error.is_corrupt() {
             self.corrupt.store(true, Ordering::Release);
         }
-        tracing::error!(shard = %self.shard, %error, "the replica's state machine stops");
+        tracing::error!(shard = %self.shard, %error, "replica state machine stopped");
         self.failed.store(true, Ordering::Release);
-        // In a statement of its own: the borrow must be over when the role is set.
+        // A separate statement: the borrow must end before the role is set.
         let term = self.role.borrow().term;
         self.set_leader(None, term, false);
     }
 
-    /// Notes that the failure which follows may pass. An earlier failure takes precedence.
+    /// Marks the failure that follows as possibly transient. An earlier failure takes precedence.
     pub(crate) fn suspend(&self) {
         if !self.has_failed() {
             self.set_suspended(Some(Instant::now()));
@@ -270,7 +272,7 @@ impl Progress {
 mod tests {
     use super::*;
 
-    /// Found by the simulation with a full disk: it waited for itself, and the node with it.
+    /// Reporting a storage failure must not deadlock on the role's watch channel.
     #[test]
     fn a_replica_whose_storage_failed_leads_nothing() {
         let progress = Progress::new(ShardId(1));
@@ -287,7 +289,7 @@ mod tests {
         let progress = Progress::new(ShardId(1));
         assert!(!progress.has_handed_over(1));
         progress.hand_over(5);
-        // A message that was sent in an earlier term, and comes late.
+        // A delayed message from an earlier term.
         progress.hand_over(3);
         assert!(progress.has_handed_over(5) && !progress.has_handed_over(6));
     }

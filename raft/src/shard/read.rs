@@ -1,4 +1,5 @@
-//! Reads: is this replica the leader, and has it applied all that was acknowledged?
+//! Linearizable reads: checks that this replica is the leader and has applied all committed
+//! entries.
 
 use futures_util::FutureExt as _;
 use kontiki_storage::id::{LogIndex, ReplicaId};
@@ -12,9 +13,8 @@ use crate::error::ReadError;
 use crate::mutant::{self, Mutant};
 
 impl Shard {
-    /// Whether this replica's lease as the leader holds at this moment. What was read before a
-    /// successful check was current when it was read; a pause of the process in between doesn't
-    /// matter, for the check comes after it.
+    /// Whether this replica holds a valid leader lease now. Data read before a successful check was
+    /// current when it was read, even if the process paused between the read and the check.
     #[must_use]
     pub fn lease_holds(&self) -> bool {
         let (role, progress) = (self.role(), &self.0.progress);
@@ -29,16 +29,16 @@ impl Shard {
             let metrics = receiver.borrow_watched();
             (metrics.current_term, metrics.last_quorum_acked)
         };
-        // What is known of the role may be of an earlier term, in which less was applied.
+        // The cached role may be from an earlier term, in which fewer entries were applied.
         term == role.term && acked.is_some_and(|acked| acked.elapsed() < self.0.links.lease())
     }
 
-    /// Confirms the leadership, by lease where it holds and else by a round of a quorum, and waits
-    /// until everything that was committed before the call is applied: another replica may have
-    /// applied and shown it already, while this one's disk is slow. Returns the applied index.
+    /// Confirms leadership, by lease if it is valid and otherwise by ReadIndex, and waits until
+    /// everything committed before the call is applied: another replica may already have exposed it
+    /// while this one's disk is slow. Returns the applied index.
     ///
     /// # Errors
-    /// Not the leader, no quorum, or stopped.
+    /// This replica is not the leader, has no quorum, or has stopped.
     pub async fn read_barrier(&self) -> Result<LogIndex, ReadError> {
         if self.0.progress.has_failed() {
             return Err(ReadError::Stopped);
@@ -48,8 +48,8 @@ impl Shard {
         }
         if self.lease_holds() && self.confirm(ReadPolicy::LeaseRead).await.is_ok() {
             let applied = self.applied();
-            // Raft's own lease knows nothing of clocks that drift. This one is shorter, and where
-            // it holds now, it held when Raft looked.
+            // openraft's lease does not allow for clock drift. This lease is shorter, and if it is
+            // valid now, it was valid when openraft checked its own.
             if self.lease_holds() {
                 return Ok(applied);
             }
@@ -62,7 +62,7 @@ impl Shard {
         let mut role = self.watch();
         let confirmed = tokio::select! {
             biased;
-            // The core may be blocked, and nothing is applied until the stall ends.
+            // The Raft core may be blocked, and nothing is applied until the stall ends.
             () = role.wait_for(|_| self.is_withdrawn()).map(drop) => {
                 let leader = self.role().leader.filter(|leader| *leader != self.replica());
                 return Err(ReadError::NotLeader { leader });

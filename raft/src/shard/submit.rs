@@ -1,5 +1,5 @@
-//! From commands to entries: commands of many callers share an entry while earlier entries are
-//! under way; a lone command goes at once.
+//! Batches commands into log entries. While earlier entries are in flight, the commands of many
+//! callers share an entry; otherwise a command is proposed immediately.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,20 +20,20 @@ use crate::error::ProposeError;
 use crate::replica::Raft;
 use crate::types::{Command, Payload, Proposal, Types};
 
-/// A command that was applied.
+/// The result of an applied command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Index of the entry that carried it.
+    /// The index of the entry that carried the command.
     pub index: LogIndex,
-    /// Term of that entry.
+    /// The term of the entry that carried the command.
     pub term: u64,
-    /// What the state machine said.
+    /// The state machine's reply.
     pub reply: Bytes,
 }
 
 type Outcome = Result<Applied, ProposeError>;
 
-/// A command under way: resolves to its outcome.
+/// A submitted command: a future that resolves to its outcome.
 #[derive(Debug)]
 pub struct Pending {
     outcome: oneshot::Receiver<Outcome>,
@@ -43,16 +43,16 @@ pub struct Pending {
 impl Pending {
     fn refused(error: ProposeError) -> Self {
         let (sender, outcome) = oneshot::channel();
-        // The receiver is right here.
+        // Cannot fail: the receiver is still in scope.
         let _ = sender.send(Err(error));
         Self { outcome, accepted: None }
     }
 
-    /// Resolves when the leader has taken the command into its log (not durable yet), or refused
-    /// it.
+    /// Resolves when the leader has accepted the command for its log (not durable yet), or has
+    /// rejected it.
     ///
     /// # Errors
-    /// As [`Pending`] itself, where it was refused.
+    /// The same errors as [`Pending`] itself, if the command was rejected.
     pub async fn accepted(mut self) -> Result<(), ProposeError> {
         if let Some(accepted) = self.accepted.take()
             && accepted.await.is_ok()
@@ -68,22 +68,22 @@ impl Future for Pending {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome> {
         let outcome = std::task::ready!(Pin::new(&mut self.outcome).poll(context));
-        // Dropped without an answer: the shard stopped with the command under way.
+        // The sender was dropped: the shard stopped while the command was in flight.
         Poll::Ready(outcome.unwrap_or(Err(ProposeError::Unknown)))
     }
 }
 
-/// What all shards of a node share about commands under way.
+/// Admission control for commands, shared by all shards of a node.
 #[derive(Debug)]
 pub(crate) struct Intake {
     node: NodeId,
     waiting: AtomicUsize,
     waiting_max: usize,
     command_bytes_max: usize,
-    /// Free bytes on the disk, as last looked at.
+    /// Free bytes on the disk at the last check.
     free_bytes: AtomicU64,
     free_bytes_min: u64,
-    /// The same for commands without payloads: those that make room are among them.
+    /// The minimum free bytes for commands without payloads, which include those that free space.
     free_bytes_small_min: u64,
     stopping: AtomicBool,
 }
@@ -139,7 +139,7 @@ impl Intake {
         Ok(())
     }
 
-    /// Whether there is room for a command, which carries payloads or doesn't.
+    /// Checks that the disk has enough free space for a command with or without payloads.
     fn check_disk(&self, carries: bool) -> Result<(), ProposeError> {
         let limit = if carries { self.free_bytes_min } else { self.free_bytes_small_min };
         let free = self.free_bytes();
@@ -152,7 +152,7 @@ impl Intake {
     }
 }
 
-/// A command that waits for its entry, or for its outcome.
+/// The caller of a queued or in-flight command.
 struct Waiting {
     size: usize,
     outcome: Option<oneshot::Sender<Outcome>>,
@@ -163,7 +163,7 @@ struct Waiting {
 impl Waiting {
     fn finish(mut self, outcome: Outcome) {
         if let Some(sender) = self.outcome.take() {
-            // The caller may have given up.
+            // The caller may have dropped its future.
             let _ = sender.send(outcome);
         }
     }
@@ -181,15 +181,15 @@ struct Queue {
     waiting: Vec<Waiting>,
     bytes: usize,
     closed: bool,
-    /// Nothing is taken until then, or until this hold ends.
+    /// The id and deadline of the current hold, during which no commands are proposed.
     held: Option<(u64, Instant)>,
     holds: u64,
-    /// The callers of the entries in flight, by the number of their [`Flight`].
+    /// The callers of the in-flight entries, by the number of their [`Flight`].
     flights: Vec<(u64, Vec<Waiting>)>,
     next_flight: u64,
 }
 
-/// Gathers a shard's commands.
+/// Queues a shard's commands and proposes them in batches.
 #[derive(Clone)]
 pub(crate) struct Submitter(Arc<SubmitterInner>);
 
@@ -198,10 +198,10 @@ struct SubmitterInner {
     intake: Arc<Intake>,
     queue: Mutex<Queue>,
     wake: Notify,
-    /// Nothing is in flight.
+    /// Notified when the last in-flight entry completes.
     idle: Notify,
     in_flight: AtomicUsize,
-    /// Followers with low disk space, if there is no quorum without them; 0 otherwise.
+    /// The number of followers with low disk space if there is no quorum without them; otherwise 0.
     full_followers: AtomicU32,
     limits: Limits,
 }
@@ -239,7 +239,7 @@ impl Submitter {
         self.0.queue.lock().expect("no code panics while it holds the submit queue")
     }
 
-    /// Queues a command; order is that of the calls.
+    /// Queues a command. Commands are proposed in call order.
     pub(crate) fn submit(
         &self,
         progress: &Progress,
@@ -286,7 +286,7 @@ impl Submitter {
         Pending { outcome: receiver, accepted: Some(accepted_receiver) }
     }
 
-    /// No more commands; those that wait are refused.
+    /// Closes the queue and rejects all queued commands.
     pub(crate) fn close(&self) {
         let waiting = {
             let mut queue = self.lock();
@@ -298,7 +298,7 @@ impl Submitter {
         self.0.wake.notify_one();
     }
 
-    /// Answers all callers now, because a stalled disk would keep them waiting.
+    /// Fails all queued and in-flight commands now, because a stalled disk would block them.
     pub(crate) fn abandon(&self) {
         let (queued, flights) = {
             let mut queue = self.lock();
@@ -314,9 +314,8 @@ impl Submitter {
         }
     }
 
-    /// Takes no more commands into the log, and waits until those that are in it have been
-    /// answered. `None`: that took until the time given, or somebody else holds it. Whoever is
-    /// silent until then holds it no more.
+    /// Pauses proposals until `until` at most, and waits for the in-flight entries to complete.
+    /// Returns the hold's id; `None` if the deadline passed first or another hold is active.
     pub(crate) async fn hold(&self, until: Instant) -> Option<u64> {
         let hold = {
             let mut queue = self.lock();
@@ -327,7 +326,7 @@ impl Submitter {
             queue.held = Some((queue.holds, until));
             queue.holds
         };
-        // It looks until when it is held.
+        // Wake the proposal loop, so that it waits for the hold's deadline.
         self.0.wake.notify_one();
         loop {
             let idle = self.0.idle.notified();
@@ -341,7 +340,7 @@ impl Submitter {
         }
     }
 
-    /// Takes commands again. Returns whether none was taken since the hold began.
+    /// Resumes proposals. Returns whether the hold was still active, with nothing proposed since.
     pub(crate) fn end_hold(&self, hold: u64) -> bool {
         let mut queue = self.lock();
         if queue.held.is_none_or(|(number, _)| number != hold) {
@@ -353,14 +352,14 @@ impl Submitter {
         true
     }
 
-    /// Until when nothing is taken.
+    /// Returns the deadline of the active hold, and clears an expired one.
     fn held(&self) -> Option<Instant> {
         let mut queue = self.lock();
         queue.held = queue.held.filter(|(_, until)| Instant::now() < *until);
         queue.held.map(|(_, until)| until)
     }
 
-    /// The next entry's commands, up to the limits. They are in flight from here on.
+    /// Takes the commands for the next entry, up to the limits, and marks them as in flight.
     fn take(&self) -> Option<(Vec<Command>, Flight)> {
         let mut queue = self.lock();
         if queue.commands.is_empty() || queue.held.is_some() {
@@ -371,7 +370,7 @@ impl Submitter {
         let number = queue.next_flight;
         queue.next_flight += 1;
         queue.flights.push((number, waiting));
-        // Under the lock: whoever holds the queue sees it.
+        // Incremented under the lock, so that a concurrent `hold` sees the entry.
         self.0.in_flight.fetch_add(1, Ordering::AcqRel);
         Some((commands, Flight { submitter: self.clone(), number, accepted }))
     }
@@ -399,8 +398,8 @@ impl Submitter {
         (commands, waiting)
     }
 
-    /// Proposes what is gathered, until the queue is closed.
-    /// `free_bytes` looks at the disk; `replicated` is told how long each entry took.
+    /// Proposes queued commands until the queue is closed. `free_bytes` checks the disk;
+    /// `replicated` records the latency of each entry.
     pub(crate) async fn run(
         self,
         raft: Raft,
@@ -413,8 +412,8 @@ impl Submitter {
             if self.0.in_flight.load(Ordering::Acquire) < self.0.limits.in_flight
                 && let Some((commands, flight)) = self.take()
             {
-                // What was known when a command came may be a second old. One that followers
-                // refuse for the same reason would end as unknown.
+                // Recheck the disk: the value at admission may be a second old, and a command that
+                // followers reject for lack of space would have an unknown outcome.
                 self.0.intake.set_free_bytes(free_bytes());
                 let carries = commands.iter().any(|command| !command.payloads.is_empty());
                 if let Err(error) = self.0.intake.check_disk(carries) {
@@ -431,7 +430,7 @@ impl Submitter {
             let woken = self.0.wake.notified();
             match held {
                 None => woken.await,
-                // Too late is no failure: the hold has ended then.
+                // A timeout only means that the hold has expired.
                 Some(until) => drop(tokio::time::timeout_at(until, woken).await),
             }
         }
@@ -449,13 +448,13 @@ async fn propose(raft: &Raft, proposal: Proposal, mut flight: Flight, replicated
     });
     if raft.client_write_ff(proposal, Some(answer)).await.is_ok() {
         for sender in accepted {
-            // Most callers don't wait for this.
+            // Most callers do not wait for acceptance.
             let _ = sender.send(());
         }
     }
 }
 
-/// An entry under way. Dropped without an answer, its commands' outcome is unknown.
+/// An in-flight entry. If it is dropped without a result, the outcome of its commands is unknown.
 struct Flight {
     submitter: Submitter,
     number: u64,
@@ -463,14 +462,14 @@ struct Flight {
 }
 
 impl Flight {
-    /// Its callers, unless they have been answered.
+    /// Takes the entry's callers, unless they have already been notified.
     fn take_waiting(&self) -> Option<Vec<Waiting>> {
         let mut queue = self.submitter.lock();
         let at = queue.flights.iter().position(|(number, _)| *number == self.number)?;
         Some(queue.flights.remove(at).1)
     }
 
-    /// It was not proposed.
+    /// Fails the commands of an entry that was not proposed.
     fn refuse(self, error: &ProposeError) {
         let Some(waiting) = self.take_waiting() else { return };
         waiting.into_iter().for_each(|waiting| waiting.finish(Err(error.clone())));
@@ -482,7 +481,7 @@ impl Flight {
             Ok(response) => {
                 let id = response.log_id;
                 let replies = response.data.0;
-                assert_eq!(replies.len(), waiting.len(), "every command has got its reply");
+                assert_eq!(replies.len(), waiting.len(), "every command has a reply");
                 for (waiting, reply) in waiting.into_iter().zip(replies) {
                     let (index, term) = (LogIndex(id.index), id.leader_id.term);
                     waiting.finish(Ok(Applied { index, term, reply }));
@@ -506,7 +505,7 @@ impl Drop for Flight {
     }
 }
 
-/// Only a refusal before the entry was appended is surely not done.
+/// Maps an openraft error. Only a rejection before the append guarantees that nothing is applied.
 fn outcome(error: &ClientWriteError<Types>) -> ProposeError {
     match error {
         ClientWriteError::ForwardToLeader(forward) => {
@@ -519,13 +518,13 @@ fn outcome(error: &ClientWriteError<Types>) -> ProposeError {
 }
 
 impl super::Shard {
-    /// Queues a command with its payloads. It is in the log in the order of the calls.
+    /// Queues a command with its payloads. Commands enter the log in call order.
     pub fn submit(&self, command: Bytes, payloads: Vec<Bytes>) -> Pending {
         self.0.submitter.submit(&self.0.progress, command, payloads)
     }
 
     /// Sets the number of followers with low disk space if there is no quorum without them, or 0.
-    /// Unless it is 0, commands with payloads are refused.
+    /// Unless it is 0, commands with payloads are rejected.
     pub fn set_full_followers(&self, nodes: u32) {
         self.0.submitter.0.full_followers.store(nodes, Ordering::Relaxed);
     }
