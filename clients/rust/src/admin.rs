@@ -1,9 +1,4 @@
-//! Topics, queues, exchanges, offsets and the cluster: one method for each call of the contract,
-//! with its own types.
-//!
-//! Each goes to one node after the other until one answers. What only reads, or does the same when
-//! it is done twice, is repeated up to `retry_timeout_ms`; the rest only while it is certain that
-//! it wasn't done, and otherwise fails as UNKNOWN.
+//! The admin client: one method for each call of the gRPC API.
 
 use kontiki_proto::v1;
 use v1::access_client::AccessClient;
@@ -18,21 +13,28 @@ use v1::topics_client::TopicsClient;
 use crate::client::Repeat;
 use crate::{Client, Error};
 
-/// See the module. Clones are cheap.
+/// A client for managing topics, queues, exchanges, groups, users and the cluster.
+///
+/// Created by [`Client::admin`]. Each method makes one call of the gRPC API, with the request and
+/// response types of [`v1`]. Clones are cheap.
+///
+/// A call tries the nodes in turn until one responds. Read-only and idempotent calls are retried
+/// for up to `retry_timeout_ms`. Other calls are retried only if the failed attempt certainly had
+/// no effect, and otherwise fail with UNKNOWN.
 #[derive(Debug, Clone)]
 pub struct Admin {
     client: Client,
 }
 
-/// Calls about the messages of one queue.
+/// Defines methods for a queue's messages. These try the queue's leader first.
 macro_rules! queue_calls {
     ($($(#[$doc:meta])* $repeat:ident $name:ident($request:ident) -> $answer:ident;)*) => {
         impl Admin {$(
             $(#[$doc])*
             ///
             /// # Errors
-            /// What the nodes refuse; UNAVAILABLE if no node is able to within `retry_timeout_ms`;
-            /// UNKNOWN if nobody knows whether it was done.
+            /// Returns the node's error if the request is rejected, UNAVAILABLE if no node can
+            /// serve it within `retry_timeout_ms`, or UNKNOWN if it may have taken effect.
             pub async fn $name(&self, request: v1::$request) -> Result<v1::$answer, Error> {
                 let bytes_max = self.client.options().message_bytes_max;
                 let queue = request.queue.clone();
@@ -57,8 +59,8 @@ macro_rules! calls {
             $(#[$doc])*
             ///
             /// # Errors
-            /// What the nodes refuse; UNAVAILABLE if no node is able to within `retry_timeout_ms`;
-            /// UNKNOWN if nobody knows whether it was done.
+            /// Returns the node's error if the request is rejected, UNAVAILABLE if no node can
+            /// serve it within `retry_timeout_ms`, or UNKNOWN if it may have taken effect.
             pub async fn $name(&self, request: v1::$request) -> Result<v1::$answer, Error> {
                 let bytes_max = self.client.options().message_bytes_max;
                 self.client
@@ -82,55 +84,56 @@ calls! {
     TopicsClient IfNotDone create_topic(CreateTopicRequest) -> CreateTopicResponse;
     /// Changes settings of a topic.
     TopicsClient IfNotDone alter_topic(AlterTopicRequest) -> AlterTopicResponse;
-    /// Settings, partitions, sizes and offsets of a topic.
+    /// Returns the settings, partitions, sizes and offsets of a topic.
     TopicsClient Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
-    /// One page of the topics' names.
+    /// Returns one page of topic names.
     TopicsClient Always list_topics(ListTopicsRequest) -> ListTopicsResponse;
-    /// Deletes a topic with its records.
+    /// Deletes a topic and its records.
     TopicsClient IfNotDone delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;
-    /// Raises a topic's number of partitions.
+    /// Increases the number of partitions of a topic.
     TopicsClient IfNotDone add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
 
     /// Creates a queue.
     QueueClient IfNotDone create_queue(CreateQueueRequest) -> CreateQueueResponse;
     /// Changes settings of a queue.
     QueueClient IfNotDone alter_queue(AlterQueueRequest) -> AlterQueueResponse;
-    /// Settings of a queue, and how many messages are where.
+    /// Returns the settings of a queue and its number of messages in each state.
     QueueClient Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
-    /// One page of the queues' names.
+    /// Returns one page of queue names.
     QueueClient Always list_queues(ListQueuesRequest) -> ListQueuesResponse;
-    /// Deletes a queue with its messages.
+    /// Deletes a queue and its messages.
     QueueClient IfNotDone delete_queue(DeleteQueueRequest) -> DeleteQueueResponse;
-    /// Removes the messages that wait in a queue.
+    /// Deletes the available and scheduled messages of a queue. Leased messages remain.
     QueueClient IfNotDone purge_queue(PurgeQueueRequest) -> PurgeQueueResponse;
-    /// Begins to move messages of a queue to another one, or back to where they came from; it goes
-    /// on by itself.
+    /// Starts a background redrive, which moves messages of a queue to another queue or back to
+    /// their source queues.
     QueueClient IfNotDone start_redrive(RedriveRequest) -> StartRedriveResponse;
-    /// The last redrives of a queue, the newest first.
+    /// Returns the recent redrives of a queue, newest first.
     QueueClient Always list_redrives(ListRedrivesRequest) -> ListRedrivesResponse;
-    /// How far a redrive is.
+    /// Returns the progress of a redrive.
     QueueClient Always describe_redrive(DescribeRedriveRequest) -> DescribeRedriveResponse;
-    /// Ends a redrive, unless it has ended.
+    /// Cancels a redrive. Has no effect if the redrive has finished.
     QueueClient Always cancel_redrive(CancelRedriveRequest) -> CancelRedriveResponse;
 
-    /// Creates an exchange; one that is there and is the same is no failure.
+    /// Creates an exchange. Succeeds if an identical exchange already exists.
     ExchangesClient Always create_exchange(CreateExchangeRequest) -> CreateExchangeResponse;
-    /// Deletes an exchange with its bindings.
+    /// Deletes an exchange and its bindings.
     ExchangesClient IfNotDone delete_exchange(DeleteExchangeRequest) -> DeleteExchangeResponse;
-    /// One page of the exchanges.
+    /// Returns one page of exchanges.
     ExchangesClient Always list_exchanges(ListExchangesRequest) -> ListExchangesResponse;
-    /// What an exchange is.
+    /// Returns the definition of an exchange.
     ExchangesClient Always describe_exchange(DescribeExchangeRequest)
         -> DescribeExchangeResponse;
-    /// Binds a queue or an exchange to an exchange; what is bound already is no failure.
+    /// Binds a queue or an exchange to an exchange. Succeeds if the binding already exists.
     ExchangesClient Always bind(BindRequest) -> BindResponse;
-    /// Takes a binding back; one that isn't there is no failure.
+    /// Deletes a binding. Succeeds if the binding does not exist.
     ExchangesClient Always unbind(UnbindRequest) -> UnbindResponse;
-    /// One page of the bindings.
+    /// Returns one page of bindings.
     ExchangesClient Always list_bindings(ListBindingsRequest) -> ListBindingsResponse;
-    /// Publishes messages to an exchange. They fail one by one: look at every result. What may have
-    /// been stored is not published again: give messages a deduplication id, and after UNKNOWN
-    /// publish them again yourself.
+    /// Publishes messages to an exchange. Messages fail individually, so check every result.
+    ///
+    /// The request is not retried if it may have been stored. To retry safely after UNKNOWN, give
+    /// each message a deduplication id and publish it again.
     ExchangesClient IfNotDone publish(PublishRequest) -> PublishResponse;
 
     /// Creates a durable subscription.
@@ -139,88 +142,95 @@ calls! {
     /// Deletes a durable subscription.
     PubSubClient IfNotDone delete_subscription(DeleteSubscriptionRequest)
         -> DeleteSubscriptionResponse;
-    /// One page of the durable subscriptions, and all that are open.
+    /// Returns one page of durable subscriptions, and all open subscriptions.
     PubSubClient Always list_subscriptions(ListSubscriptionsRequest) -> ListSubscriptionsResponse;
 
-    /// One page of the consumer groups.
+    /// Returns one page of consumer groups.
     GroupsClient Always list_groups(ListGroupsRequest) -> ListGroupsResponse;
-    /// How a consumer group is: its members, how far it has come, and how far it is behind.
+    /// Returns the members, committed offsets and lag of a consumer group.
     GroupsClient Always describe_group(DescribeGroupRequest) -> DescribeGroupResponse;
-    /// Sets how far a consumer group without members has come. Partitions fail one by one: look at
-    /// the failures.
+    /// Sets the committed offsets of a consumer group that has no members. Partitions fail
+    /// individually, so check the failures in the response.
     GroupsClient Always reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse;
-    /// Deletes a consumer group without members.
+    /// Deletes a consumer group that has no members.
     GroupsClient IfNotDone delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
 
-    /// Nodes and shards.
+    /// Returns the nodes and shards of the cluster.
     ClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
-    /// Makes a node a member.
+    /// Adds a node to the cluster.
     ClusterClient IfNotDone add_node(AddNodeRequest) -> AddNodeResponse;
-    /// Begins to take a node out.
+    /// Starts removing a node from the cluster. Its shards move to other nodes first.
     ClusterClient IfNotDone remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
-    /// Takes the removal of a node back.
+    /// Cancels the removal of a node.
     ClusterClient Always keep_node(KeepNodeRequest) -> KeepNodeResponse;
     /// Moves a shard to a set of nodes.
     ClusterClient IfNotDone move_shard(MoveShardRequest) -> MoveShardResponse;
-    /// Asks a shard's leader to hand over.
+    /// Transfers the leadership of a shard to another of its replicas.
     ClusterClient IfNotDone transfer_leadership(TransferLeadershipRequest)
         -> TransferLeadershipResponse;
-    /// Spreads shards and leaderships evenly, or says what that would take.
+    /// Spreads shards and leaderships evenly over the nodes, or only returns the plan.
     ClusterClient IfNotDone rebalance(RebalanceRequest) -> RebalanceResponse;
-    /// Raises the feature level, when all nodes run a release that speaks it.
+    /// Raises the cluster's feature level. All nodes must run a release that supports it.
     ClusterClient Always raise_feature_level(RaiseFeatureLevelRequest)
         -> RaiseFeatureLevelResponse;
 
-    /// Copies all shards as they are at one moment; to be ended, and until then kept.
+    /// Starts a backup by taking a point-in-time copy of all shards. The nodes keep the copies
+    /// until the backup ends or expires.
     BackupClient Always begin_backup(BeginBackupRequest) -> BeginBackupResponse;
-    /// Says that the copies of a backup are still needed, at least once a minute.
+    /// Keeps a backup from expiring. Call this at least once a minute.
     BackupClient Always keep_backup(KeepBackupRequest) -> KeepBackupResponse;
-    /// Says that they are not needed any more.
+    /// Ends a backup and releases its copies of the shards.
     BackupClient Always end_backup(EndBackupRequest) -> EndBackupResponse;
-    /// Prepares a new cluster for a backup, or says how far it has come.
+    /// Prepares a new cluster for restoring a backup, or returns the progress of the restore.
     BackupClient Always begin_restore(BeginRestoreRequest) -> BeginRestoreResponse;
-    /// Gives a shard its next rows.
+    /// Uploads the next part of a shard's backup during a restore.
     BackupClient Always restore_part(RestorePartRequest) -> RestorePartResponse;
-    /// Makes the cluster what its parts say.
+    /// Completes a restore. The cluster then serves the restored data.
     BackupClient Always finish_restore(FinishRestoreRequest) -> FinishRestoreResponse;
 
-    /// Finds offsets. Partitions fail one by one: look at every result.
+    /// Looks up offsets. Partitions fail individually, so check every result.
     LogClient Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
-    /// A producer id, or the next epoch of one; an id that nobody uses costs nothing.
+    /// Allocates a producer id, or the next epoch of an existing id. An unused id takes no
+    /// resources.
     LogClient Always init_producer(InitProducerRequest) -> InitProducerResponse;
-    /// Deletes the records below an offset. Partitions fail one by one: look at every result.
+    /// Deletes the records below an offset. Partitions fail individually, so check every result.
     LogClient Always delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse;
-    /// Writes once, without batching, sequences or retries of its own: for tools and tests.
-    /// Partitions fail one by one: look at every result.
+    /// Sends a single produce request, without batching, sequence numbers or retries of failed
+    /// partitions. Intended for tools and tests. Partitions fail individually, so check every
+    /// result.
     LogClient IfNotDone produce(ProduceRequest) -> ProduceResponse;
-    /// Reads once, without prefetching: for tools and tests. Partitions fail one by one: look at
-    /// every result.
+    /// Sends a single fetch request, without prefetching. Intended for tools and tests. Partitions
+    /// fail individually, so check every result.
     LogClient Always fetch(FetchRequest) -> FetchResponse;
 }
 
 queue_calls! {
-    /// Sends messages to a queue. What may have been sent is not sent again: give messages a
-    /// deduplication id, and after UNKNOWN send them again yourself.
+    /// Sends messages to a queue.
+    ///
+    /// The request is not retried if it may have been stored. To retry safely after UNKNOWN, give
+    /// each message a deduplication id and send it again.
     IfNotDone send(SendRequest) -> SendResponse;
-    /// Receives messages once. Where an answer is lost, its messages come again after their lease.
+    /// Receives and leases one batch of messages. If the response is lost, its messages are
+    /// redelivered when their leases expire.
     Always receive(ReceiveRequest) -> ReceiveResponse;
-    /// Acknowledges messages. They fail one by one: look at every result.
+    /// Acknowledges messages. Messages fail individually, so check every result.
     IfNotDone acknowledge(AcknowledgeRequest) -> SettleResponse;
-    /// Gives messages back. They fail one by one: look at every result.
+    /// Releases messages for redelivery. Messages fail individually, so check every result.
     IfNotDone release(ReleaseRequest) -> SettleResponse;
-    /// Rejects messages. They fail one by one: look at every result.
+    /// Rejects messages. Messages fail individually, so check every result.
     IfNotDone reject(RejectRequest) -> SettleResponse;
-    /// Keeps messages for longer. They fail one by one: look at every result.
+    /// Extends the leases of messages. Messages fail individually, so check every result.
     Always extend(ExtendRequest) -> SettleResponse;
-    /// One page of a queue's messages, without leasing them.
+    /// Returns one page of a queue's messages without leasing them.
     Always peek(PeekRequest) -> PeekResponse;
 }
 
 impl Admin {
-    /// Receives messages under an id: where an answer is lost, asking again brings its messages.
+    /// Receives messages under an attempt id. If the response is lost, a retry with the same id
+    /// returns the same messages.
     ///
     /// # Errors
-    /// As [`receive`](Self::receive).
+    /// Same as [`receive`](Self::receive).
     pub async fn receive_attempt(
         &self,
         request: v1::ReceiveAttemptRequest,
@@ -237,12 +247,15 @@ impl Admin {
 }
 
 impl Admin {
-    /// Moves messages of a queue to another one, or back to where they came from; `progress` hears
-    /// how far it is. Who drops the future ends it: what was moved by then stays moved.
+    /// Moves messages of a queue to another queue or back to their source queues, and calls
+    /// `progress` with each progress update.
+    ///
+    /// Dropping the future cancels the redrive. Messages that were already moved stay moved.
     ///
     /// # Errors
-    /// What the node refuses, CONFLICT if it was cancelled or has failed, or that the node can't be
-    /// reached (any more): then it may go on ([`Admin::list_redrives`]). It is not begun again.
+    /// Returns the node's error if the request is rejected, or CONFLICT if the redrive was canceled
+    /// or failed. After a connection error the redrive may still be running (see
+    /// [`Admin::list_redrives`]); the client does not restart it.
     pub async fn redrive(
         &self,
         request: v1::RedriveRequest,
@@ -251,7 +264,7 @@ impl Admin {
         let mut steps = self
             .client
             .call(Repeat::IfNotDone, request, |channel, mut request| async move {
-                // It takes as long as it takes.
+                // No timeout: a redrive can run arbitrarily long.
                 request.metadata_mut().remove("grpc-timeout");
                 QueueClient::new(channel).redrive(request).await
             })
@@ -265,7 +278,10 @@ impl Admin {
                 }
                 Ok(None) if last.done => return Ok(last),
                 Ok(None) => {
-                    let message = format!("the node ended after {} messages", last.moved);
+                    let message = format!(
+                        "redrive stream ended early, after {} messages were moved",
+                        last.moved
+                    );
                     return Err(Error::new(v1::ErrorKind::Unknown, message));
                 }
                 Err(status) => return Err(Error::from_status(&status, "the node")),
@@ -273,14 +289,14 @@ impl Admin {
         }
     }
 
-    /// Reads the copy of one shard, part by part; the last one says so.
+    /// Opens a stream of the parts of one shard's backup. The final part is marked as the last.
     ///
     /// # Errors
-    /// What the node refuses, or that it can't be reached.
+    /// Returns an error if the node rejects the request or is unreachable.
     pub async fn read_backup(&self, request: v1::ReadBackupRequest) -> Result<BackupParts, Error> {
         let bytes_max = self.client.options().message_bytes_max;
         let read = |channel, mut request: tonic::Request<v1::ReadBackupRequest>| async move {
-            // It takes as long as it takes.
+            // No timeout: reading a shard can take arbitrarily long.
             request.metadata_mut().remove("grpc-timeout");
             BackupClient::new(channel)
                 .max_decoding_message_size(bytes_max)
@@ -295,34 +311,35 @@ impl Admin {
     }
 }
 
-/// The copy of a shard, as it is read.
+/// A stream of the parts of one shard's backup, returned by [`Admin::read_backup`].
 #[derive(Debug)]
 pub struct BackupParts(tonic::Streaming<v1::BackupPart>);
 
 impl BackupParts {
-    /// The next part; `None` where the node has ended, which it should do after the last one.
+    /// Returns the next part, or `None` when the stream ends. The backup of the shard is complete
+    /// only if a part was marked as the last.
     ///
     /// # Errors
-    /// The connection broke, or the node can't read on.
+    /// Returns an error if the connection breaks or the node fails to read the backup.
     pub async fn next(&mut self) -> Result<Option<v1::BackupPart>, Error> {
         self.0.message().await.map_err(|status| Error::from_status(&status, "the node"))
     }
 }
 
 calls! {
-    /// Who the nodes take this client for.
+    /// Returns the principal that this client is authenticated as.
     AccessClient Always who_am_i(WhoAmIRequest) -> WhoAmIResponse;
     /// Creates a user.
     AccessClient IfNotDone create_user(CreateUserRequest) -> CreateUserResponse;
-    /// Changes a user: password, roles, limits.
+    /// Changes the password, roles or limits of a user.
     AccessClient Always alter_user(AlterUserRequest) -> AlterUserResponse;
-    /// Changes some limits of a user, and keeps the others.
+    /// Changes the given limits of a user and leaves the others unchanged.
     AccessClient Always alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
     /// Deletes a user.
     AccessClient IfNotDone delete_user(DeleteUserRequest) -> DeleteUserResponse;
-    /// Users by name, a page.
+    /// Returns one page of users, ordered by name.
     AccessClient Always list_users(ListUsersRequest) -> ListUsersResponse;
-    /// Makes an access key, whose secret is not shown again.
+    /// Creates an access key. Its secret is returned only once.
     AccessClient IfNotDone
     create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
     /// Deletes an access key.
@@ -330,14 +347,14 @@ calls! {
     delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
     /// Creates a role.
     AccessClient IfNotDone create_role(CreateRoleRequest) -> CreateRoleResponse;
-    /// Deletes a role that nobody has.
+    /// Deletes a role. The role must not be assigned to any user.
     AccessClient IfNotDone delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
-    /// All roles.
+    /// Returns all roles.
     AccessClient Always list_roles(ListRolesRequest) -> ListRolesResponse;
-    /// Adds a rule.
+    /// Adds an access rule.
     AccessClient Always add_rule(AddRuleRequest) -> AddRuleResponse;
-    /// Deletes a rule.
+    /// Deletes an access rule.
     AccessClient IfNotDone delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
-    /// All rules.
+    /// Returns all access rules.
     AccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
 }

@@ -1,12 +1,11 @@
-//! The pauses between attempts: they double, up to a limit, and are spread by chance so that many
-//! clients don't come back at the same moment.
+//! Exponential backoff with jitter, so that many clients do not retry at the same time.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
 use crate::Options;
 
-/// Counts failures, and says how long to wait after each.
+/// Computes the retry delay from the number of consecutive failures.
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
     ms_min: u64,
@@ -20,17 +19,17 @@ impl Backoff {
         Self { ms_min, ms_max, failures: 0 }
     }
 
-    /// It worked: the next pause is a short one again.
+    /// Resets the delay to its minimum after a success.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }
 
-    /// The next pause, at least `least_ms`.
+    /// Counts a failure and returns the next delay, which is at least `least_ms`.
     pub(crate) fn next(&mut self, least_ms: u32) -> Duration {
         let doubled = self.ms_min.saturating_mul(1 << self.failures.min(16));
         self.failures = self.failures.saturating_add(1);
         let ms = doubled.min(self.ms_max);
-        // From half of it to all of it. A fresh hasher has fresh keys: chance enough for this.
+        // Jitter: 50% to 100% of the delay. The keys of a new hasher are random enough for this.
         let spread = RandomState::new().build_hasher().finish() % (ms / 2 + 1);
         Duration::from_millis((ms - spread).max(u64::from(least_ms)))
     }

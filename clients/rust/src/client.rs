@@ -1,5 +1,5 @@
-//! The client: what producer, consumer and administration share. It asks one node after the other
-//! until one answers, and repeats what may be repeated.
+//! The client handle and its retry loop, shared by producers, consumers and the admin client. A
+//! call tries the nodes in turn until one responds, and is retried where that is safe.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -36,41 +36,42 @@ struct Shared {
     trouble: Trouble,
 }
 
-/// How long a node may take to say what it has in memory; then the next one is asked.
+/// Timeout of a metadata request to one node. It is short because nodes serve metadata from memory.
 const METADATA_MAX: Duration = Duration::from_secs(2);
-/// A node that hasn't answered for so long is told of, and waited for: some calls take their time.
+/// Time without a response after which a node is reported as unresponsive. The call keeps waiting,
+/// because some calls are slow.
 const SILENT: Duration = Duration::from_secs(3);
 
-/// Whether a call may be sent again when nobody knows what became of it.
+/// Whether a call may be retried after an attempt with an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// It only reads, or does the same when it is done twice.
+    /// Always retry: the call is read-only or idempotent.
     Always,
-    /// Only if the attempt was surely not carried out.
+    /// Retry only if the attempt certainly had no effect.
     IfNotDone,
 }
 
 impl Client {
-    /// A client with these options. It connects when it is first used.
+    /// Creates a client. It connects to the nodes on first use.
     ///
     /// # Errors
-    /// INVALID, if an option is out of range.
+    /// Returns INVALID if an option is out of range.
     pub fn new(options: Options) -> Result<Self, Error> {
         Self::with_connect(options, Arc::new(Tcp))
     }
 
-    /// A client with encrypted connections, or one that proves who it is.
+    /// Creates a client that uses TLS, authenticates with credentials, or both.
     ///
     /// # Errors
-    /// As [`Client::new`].
+    /// Same as [`Client::new`].
     pub fn secured(options: Options, security: Security) -> Result<Self, Error> {
         Self::connected(options, Arc::new(Tcp), security)
     }
 
-    /// A client whose connections are made by somebody else than TCP.
+    /// Creates a client that opens its connections with a custom connector instead of TCP.
     ///
     /// # Errors
-    /// As [`Client::new`].
+    /// Same as [`Client::new`].
     pub fn with_connect(options: Options, connect: Arc<dyn Connect>) -> Result<Self, Error> {
         Self::connected(options, connect, Security::default())
     }
@@ -89,28 +90,30 @@ impl Client {
         Ok(Self { shared: Arc::new(Shared { options, pool, metadata, refreshing, trouble }) })
     }
 
-    /// What keeps calls from being answered: a failure, while no node has answered any for a second
-    /// or more and they are still tried; `None` while all is well. For programs that want to say so
-    /// before [`Options::retry_timeout_ms`] is over.
+    /// Returns a watch channel that reports when the cluster is unavailable.
+    ///
+    /// The value is `Some(error)` while calls are being retried and no node has responded for a
+    /// second or more, and `None` otherwise. Use it to report an outage before
+    /// [`Options::retry_timeout_ms`] elapses.
     #[must_use]
     pub fn trouble(&self) -> watch::Receiver<Option<Error>> {
         self.shared.trouble.watch()
     }
 
-    /// Nodes, topics (at most 10,000 names), and who leads their partitions. A topic that doesn't
-    /// exist has an error in its place.
+    /// Returns the cluster's nodes and the partition leaders of `topics` (at most 10,000 names).
+    /// The entry of a topic that does not exist contains an error.
     ///
     /// # Errors
-    /// UNAVAILABLE or UNKNOWN, if no node answers within `retry_timeout_ms`.
+    /// Returns UNAVAILABLE or UNKNOWN if no node responds within `retry_timeout_ms`.
     pub async fn metadata(&self, topics: &[&str]) -> Result<v1::MetadataResponse, Error> {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
         self.ask_metadata(v1::MetadataRequest { topics, ..Default::default() }).await
     }
 
-    /// As [`Client::metadata`], of all topics.
+    /// Like [`Client::metadata`], but for all topics.
     ///
     /// # Errors
-    /// As [`Client::metadata`].
+    /// Same as [`Client::metadata`].
     pub async fn metadata_of_all(&self) -> Result<v1::MetadataResponse, Error> {
         let page = |after| v1::MetadataRequest {
             all_topics: true,
@@ -129,29 +132,30 @@ impl Client {
         Ok(all)
     }
 
-    /// Topics and the cluster.
+    /// Returns a client for managing topics, queues and the cluster.
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
     }
 
-    /// A producer with these options. An idempotent one asks for its id here.
+    /// Creates a producer. An idempotent producer requests its producer id during this call.
     ///
     /// # Errors
-    /// INVALID, if an option is out of range; UNAVAILABLE or UNKNOWN, if no node answers.
+    /// Returns INVALID if an option is out of range, and UNAVAILABLE or UNKNOWN if no node
+    /// responds.
     pub async fn producer(&self, options: ProducerOptions) -> Result<Producer, Error> {
         Producer::new(self.clone(), options).await
     }
 
-    /// A consumer with these options. It reads nothing before partitions are assigned to it.
+    /// Creates a consumer. It reads nothing until partitions are assigned to it.
     ///
     /// # Errors
-    /// INVALID, if an option is out of range.
+    /// Returns INVALID if an option is out of range.
     pub fn consumer(&self, options: ConsumerOptions) -> Result<Consumer, Error> {
         Consumer::new(self.clone(), options)
     }
 
-    /// The options that it was made with.
+    /// Returns the options that the client was created with.
     #[must_use]
     pub fn options(&self) -> &Options {
         &self.shared.options
@@ -165,7 +169,7 @@ impl Client {
         &self.shared.pool
     }
 
-    /// The log service over a connection, with the limits of this client.
+    /// Returns a gRPC client of the log service with this client's message size limits.
     pub(crate) fn log(&self, channel: Channel) -> LogClient<Channel> {
         let bytes_max = self.shared.options.message_bytes_max;
         LogClient::new(channel)
@@ -187,17 +191,17 @@ impl Client {
             )
             .await?;
         self.cache().learn(&answer);
-        // A node that is cut off from the others answers, but never learns of the new leader.
+        // A node that is isolated from the cluster still responds, but never learns the new leader.
         if answer.topics.iter().flat_map(|topic| &topic.partitions).any(|info| info.leader == 0) {
             self.cache().prefer_next();
         }
         Ok(answer)
     }
 
-    /// Asks about one topic now.
+    /// Refreshes the metadata of a topic and returns its number of partitions.
     ///
     /// # Errors
-    /// NOT_FOUND, if there is no such topic; as [`Client::metadata`].
+    /// Returns NOT_FOUND if the topic does not exist; otherwise as [`Client::metadata`].
     pub(crate) async fn refresh(&self, topic: &str) -> Result<u32, Error> {
         let answer = self.metadata(&[topic]).await?;
         let about = answer.topics.into_iter().find(|about| about.topic == topic);
@@ -205,18 +209,18 @@ impl Client {
             Some(v1::TopicMetadata { error: Some(error), .. }) => Err(error.into()),
             Some(about) => Ok(u32::try_from(about.partitions.len()).unwrap_or(u32::MAX)),
             None => {
-                let message = format!("the node that was asked didn't say anything of {topic}");
+                let message = format!("metadata response does not include topic {topic}");
                 Err(Error::new(v1::ErrorKind::Internal, message))
             }
         }
     }
 
-    /// Asks about one topic in the background, unless that is under way already.
+    /// Refreshes the metadata of a topic in the background, unless a refresh is already running.
     pub(crate) fn refresh_soon(&self, topic: &Arc<str>) {
         self.refresh_all_soon(std::slice::from_ref(topic));
     }
 
-    /// As [`Client::refresh_soon`], for several topics in one request.
+    /// Like [`Client::refresh_soon`], but for several topics in one request.
     pub(crate) fn refresh_all_soon(&self, topics: &[Arc<str>]) {
         if topics.is_empty() || self.shared.refreshing.swap(true, Ordering::AcqRel) {
             return;
@@ -225,13 +229,13 @@ impl Client {
         tokio::spawn(async move {
             let names: Vec<&str> = topics.iter().map(|topic| &**topic).collect();
             if let Err(error) = client.metadata(&names).await {
-                tracing::debug!(?topics, %error, "metadata could not be refreshed");
+                tracing::debug!(?topics, %error, "metadata refresh failed");
             }
             client.shared.refreshing.store(false, Ordering::Release);
         });
     }
 
-    /// One call, at one node after the other and again after pauses, until one answers.
+    /// Makes a call, trying the nodes in turn and retrying with backoff until one responds.
     pub(crate) async fn call<Q, A, F, Fut>(
         &self,
         repeat: Repeat,
@@ -246,13 +250,13 @@ impl Client {
         self.call_within(None, self.patience(), repeat, request, send).await
     }
 
-    /// How long a node may take for one attempt.
+    /// Returns the timeout of one attempt.
     fn patience(&self) -> Duration {
         Duration::from_millis(self.options().request_timeout_ms)
     }
 
-    /// [`Client::call`] about a queue, whose leader is asked first where it is known: another node
-    /// would pass the call on.
+    /// Like [`Client::call`], but tries the queue's leader first, if known. Any other node would
+    /// have to forward the request.
     pub(crate) async fn call_near<Q, A, F, Fut>(
         &self,
         queue: &str,
@@ -268,7 +272,7 @@ impl Client {
         self.call_near_within(queue, self.patience(), repeat, request, send).await
     }
 
-    /// [`Client::call_near`], in which each node has as long as `timeout` says.
+    /// Like [`Client::call_near`], but with `timeout` for each attempt.
     pub(crate) async fn call_near_within<Q, A, F, Fut>(
         &self,
         queue: &str,
@@ -288,7 +292,7 @@ impl Client {
         self.call_within(Some(queue), timeout, repeat, request, send).await
     }
 
-    /// [`Client::call`], in which each node has as long as `timeout` says.
+    /// Like [`Client::call`], but with `timeout` for each attempt.
     async fn call_within<Q, A, F, Fut>(
         &self,
         near: Option<&str>,
@@ -305,7 +309,7 @@ impl Client {
         let options = self.options();
         let end = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
         let mut backoff = Backoff::new(options);
-        // What a later attempt says is no news of an earlier one.
+        // Once an attempt has an unknown outcome, later failures cannot rule out that it succeeded.
         let mut unknown = false;
         let told = |unknown: bool, failure: Error| {
             if unknown { failure.after_unknown() } else { failure }
@@ -313,9 +317,9 @@ impl Client {
         loop {
             let mut last = None;
             for address in self.cache().candidates_near(near) {
-                // In a box, since everything that awaits a call would be as large as this.
+                // Boxed to keep the futures of all callers small.
                 let attempt = Box::pin(self.attempt(&address, timeout, request.clone(), &send));
-                // A queue's leader may have been asked to wait for messages.
+                // A queue request may be a long poll, so a slow response is not reported.
                 let answer = if near.is_none() {
                     self.or_silent(&address, attempt).await
                 } else {
@@ -324,7 +328,7 @@ impl Client {
                 let failure = match answer {
                     Ok(answer) => {
                         self.shared.trouble.answered();
-                        // That a queue's leader answers doesn't make it the first for all else.
+                        // A queue's leader does not become the preferred node for other calls.
                         if near.is_none() {
                             self.cache().prefer(&address);
                         }
@@ -342,7 +346,7 @@ impl Client {
                 }
                 self.shared.trouble.failed(&failure);
                 unknown |= !failure.surely_not_done();
-                tracing::debug!(%address, error = %failure, "a call failed; trying on");
+                tracing::debug!(%address, error = %failure, "request failed; retrying");
                 last = Some(failure);
                 if Instant::now() >= end {
                     break;
@@ -376,7 +380,7 @@ impl Client {
             Ok(Err(status)) => Error::from_status(&status, address),
             Err(_) => {
                 let ms = timeout.as_millis();
-                let message = format!("{address} did not answer within {ms} ms");
+                let message = format!("{address} did not respond within {ms} ms");
                 Error::new(v1::ErrorKind::Unknown, message)
             }
         };
@@ -386,13 +390,13 @@ impl Client {
         Err(failure)
     }
 
-    /// Waits, and notes a node that is silent meanwhile.
+    /// Awaits a response, and reports the node as unresponsive if it takes too long.
     async fn or_silent<T>(&self, address: &str, answer: impl Future<Output = T>) -> T {
         tokio::pin!(answer);
         if let Ok(answer) = tokio::time::timeout(SILENT, &mut answer).await {
             return answer;
         }
-        let message = format!("{address} has not answered for {} s", SILENT.as_secs());
+        let message = format!("{address} has not responded for {} s", SILENT.as_secs());
         self.shared.trouble.silent(&Error::new(v1::ErrorKind::Unavailable, message));
         answer.await
     }

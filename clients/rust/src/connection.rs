@@ -38,7 +38,8 @@ impl Connection {
         self.open_calls.load(Ordering::Relaxed) > 0
     }
 
-    /// Asks long-lived streams to move to a new connection once their requests are answered.
+    /// Signals long-lived streams to move to a new connection after their in-flight requests
+    /// complete.
     pub(crate) fn retire(&self) {
         self.retired.store(true, Ordering::Relaxed);
     }

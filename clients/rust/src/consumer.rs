@@ -1,11 +1,11 @@
-//! The consumer: partitions are assigned to it, their records come in order, prefetched.
+//! The consumer: prefetches the records of its assigned partitions and returns them in order.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `driver` | one task: which partition is read at which node, and what happens when that fails |
-//! | `reader` | one task for each node: its fetch stream |
-//! | `decode` | batches to records; pure |
-//! | `offsets` | finds the offset of a position |
+//! | `driver` | one task that routes each partition to a node and handles fetch errors |
+//! | `reader` | one task per node that runs the fetch stream |
+//! | `decode` | decodes batches into records, without I/O |
+//! | `offsets` | resolves a position to an offset |
 
 mod decode;
 mod driver;
@@ -25,55 +25,60 @@ use crate::{Client, ConsumedRecord, Error};
 use driver::{Command, Driver};
 use reader::Returned;
 
-/// A partition of a topic.
+/// A topic name and a partition number.
 pub(crate) type Key = (Arc<str>, u32);
 
-/// Records of one partition, in order.
+/// Records fetched from one partition, in offset order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Fetched {
-    /// Their topic.
+    /// The topic of the records.
     pub topic: Arc<str>,
-    /// Their partition.
+    /// The partition of the records.
     pub partition: u32,
-    /// May be empty, where only records that are not shown to applications were passed over.
+    /// The records. Empty if the fetch contained only control records, which are hidden from
+    /// applications.
     pub records: Vec<ConsumedRecord>,
-    /// Every record below it is stored by a quorum, as the node knew when it sent these.
+    /// The partition's high watermark at the time of the fetch. All records below it are stored by
+    /// a quorum.
     pub high_watermark: u64,
-    /// The oldest offset that is there.
+    /// The earliest offset that the partition still retains.
     pub log_start_offset: u64,
-    /// Where reading goes on: what to store in order to continue here another time.
+    /// The next offset to read. Store it to resume from this position later.
     pub next_offset: u64,
 }
 
-/// What waits for the application.
+/// An entry in the prefetch queue: records, or the error of a partition.
 #[derive(Debug)]
 pub(crate) enum Item {
     Fetched { fetched: Fetched, generation: u64, used: u32, returned: Arc<Returned> },
     Failed { key: Key, generation: u64, error: Error, is_final: bool },
 }
 
-/// A partition can't be read.
+/// A fetch error and the partition that it affects.
 #[derive(Debug)]
 pub(crate) struct Failed {
-    /// `None`: nothing can be.
+    /// `None` if the whole consumer has failed.
     pub(crate) key: Option<Key>,
-    /// It isn't assigned any more.
+    /// Whether the error ended the partition's assignment.
     pub(crate) is_final: bool,
     pub(crate) error: Error,
 }
 
-/// Reads partitions. Dropping it ends its streams.
+/// A consumer that reads explicitly assigned partitions.
+///
+/// Created by [`Client::consumer`]. Dropping it closes its fetch streams.
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,
     options: ConsumerOptions,
-    /// By partition, its assignment's number: what belongs to a former one is passed over.
+    /// The generation (assignment counter) of each partition. Prefetched items of an older
+    /// generation are discarded.
     assigned: HashMap<Key, u64>,
     next_generation: u64,
     commands: mpsc::Sender<Command>,
     items: mpsc::Receiver<Item>,
-    /// Started with the first assignment.
+    /// The driver, until the first assignment spawns it.
     driver: Option<Driver>,
 }
 
@@ -94,13 +99,13 @@ impl Consumer {
         })
     }
 
-    /// Reads a partition from a position on, or moves one that is being read there: what was
-    /// prefetched of it is dropped.
+    /// Starts reading a partition at `from`. If the partition is already assigned, seeks to `from`
+    /// and discards its prefetched records.
     ///
     /// # Errors
-    /// NOT_FOUND, if there is no such topic or partition and the position has to be looked up;
-    /// THROTTLED, if too many partitions are assigned; UNAVAILABLE or UNKNOWN, if no node answers
-    /// within `retry_timeout_ms`. Nothing has changed then.
+    /// Returns NOT_FOUND if the position needs an offset lookup and the topic or partition does not
+    /// exist, THROTTLED if too many partitions are assigned, and UNAVAILABLE or UNKNOWN if no node
+    /// responds within `retry_timeout_ms`. On error, the assignment is unchanged.
     pub async fn assign(
         &mut self,
         topic: &str,
@@ -111,8 +116,8 @@ impl Consumer {
         let max = self.options.partitions_max;
         if self.assigned.len() >= max && !self.assigned.contains_key(&key) {
             let message = format!(
-                "{max} partitions are assigned already, the limit (partitions_max): unassign one, \
-                 or raise the limit"
+                "consumer has reached the limit of {max} assigned partitions (partitions_max): \
+                 unassign a partition or raise the limit"
             );
             return Err(Error::new(v1::ErrorKind::Throttled, message));
         }
@@ -124,10 +129,11 @@ impl Consumer {
         Ok(())
     }
 
-    /// Stops reading a partition; nothing of it comes any more. It is no error if it was not read.
+    /// Stops reading a partition and discards its prefetched records. Does nothing if the partition
+    /// is not assigned.
     ///
     /// # Errors
-    /// UNAVAILABLE, if the consumer's task has ended.
+    /// Returns UNAVAILABLE if the consumer's background task has stopped.
     pub async fn unassign(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let key: Key = (Arc::from(topic), partition);
         if self.assigned.contains_key(&key) {
@@ -137,24 +143,27 @@ impl Consumer {
         Ok(())
     }
 
-    /// The partitions that are assigned.
+    /// Returns the assigned partitions as `(topic, partition)` pairs.
     pub fn assignment(&self) -> impl Iterator<Item = (&str, u32)> {
         self.assigned.keys().map(|(topic, partition)| (&**topic, *partition))
     }
 
-    /// The next records of any partition. Waits until there are some, also while a node is down or
-    /// a leader is looked for. It may be dropped while it waits: nothing is lost.
+    /// Waits for the next records of any assigned partition. Keeps waiting during node failures and
+    /// leader elections.
+    ///
+    /// This method is cancel safe: no records are lost if the future is dropped.
     ///
     /// # Errors
-    /// What ends the reading of a partition, which then is no longer assigned: NOT_FOUND, if the
-    /// offset, the topic or the partition is not there (see [`OutOfRange`]); INVALID, if a batch is
-    /// damaged or too large. UNAVAILABLE or UNKNOWN, if a partition could not be read for
-    /// `retry_timeout_ms`; the consumer goes on trying.
+    /// Two errors unassign the affected partition: NOT_FOUND if the offset, topic or partition does
+    /// not exist (see [`OutOfRange`]), and INVALID if a batch is corrupt or too large.
+    ///
+    /// Returns UNAVAILABLE or UNKNOWN if a partition has been unreadable for `retry_timeout_ms`. In
+    /// that case the consumer keeps retrying.
     pub async fn next(&mut self) -> Result<Fetched, Error> {
         self.take().await.map_err(|failed| failed.error)
     }
 
-    /// The same, with what an error is about.
+    /// Like [`Consumer::next`], but an error also identifies its partition.
     pub(crate) async fn take(&mut self) -> Result<Fetched, Failed> {
         loop {
             let ended = || Failed { key: None, is_final: true, error: stopped() };
@@ -188,5 +197,5 @@ impl Consumer {
 }
 
 fn stopped() -> Error {
-    Error::new(v1::ErrorKind::Unavailable, "the consumer's task has ended: make a new one")
+    Error::new(v1::ErrorKind::Unavailable, "consumer task has stopped: create a new consumer")
 }

@@ -1,10 +1,10 @@
-//! What can go wrong, with the kinds and numbers of the contract.
+//! The client's error type, with the error kinds and codes of the gRPC API.
 
 use kontiki_proto::{details, v1};
 use tonic::{Code, Status};
 use v1::ErrorKind;
 
-/// A number that this client knows the meaning of. `docs/errors.md` lists all of them.
+/// Error codes that the client handles. `docs/errors.md` lists all codes.
 pub(crate) mod code {
     pub(crate) const OUT_OF_ORDER_SEQUENCE: u32 = 106;
     pub(crate) const UNKNOWN_PRODUCER: u32 = 107;
@@ -20,25 +20,25 @@ pub(crate) mod code {
     pub(crate) const GROUP_NOT_ASSIGNED: u32 = 1115;
 }
 
-/// A failure: what a node answered, or what the client knows of a node that didn't.
+/// An error returned by a node, or raised by the client itself.
 ///
-/// A broken connection is UNAVAILABLE where the request surely wasn't sent, and UNKNOWN where it
-/// may have been.
+/// A connection failure has the kind UNAVAILABLE if the request was certainly not sent, and UNKNOWN
+/// if it may have been.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{message}")]
 #[non_exhaustive]
 pub struct Error {
-    /// What kind of failure it is.
+    /// The category of the error.
     pub kind: ErrorKind,
-    /// A stable number, or 0 where only the kind is meant.
+    /// A stable error code, or 0 if the error has only a kind.
     pub code: u32,
-    /// For people: what happened, to which thing, what to do.
+    /// A human-readable description.
     pub message: String,
-    /// With NOT_LEADER: who leads, where it is known.
+    /// For NOT_LEADER, the current leader, if known.
     pub leader: Option<v1::LeaderHint>,
-    /// When to try again, in milliseconds; 0 where nobody said.
+    /// The suggested delay before a retry, in milliseconds; 0 if the node suggested none.
     pub retry_after_ms: u32,
-    /// An earlier attempt at the same thing ended without an answer.
+    /// Whether an earlier attempt of the same request had an unknown outcome.
     pub(crate) earlier_unknown: bool,
 }
 
@@ -59,11 +59,13 @@ impl Error {
     }
 
     pub(crate) fn closed() -> Self {
-        Self::new(ErrorKind::Unavailable, "the producer is closed: make a new one")
+        Self::new(ErrorKind::Unavailable, "producer is closed: create a new producer")
     }
 
-    /// Whether the same request may succeed later. UNKNOWN is among them: whether it may be sent
-    /// again without being done twice, only the caller knows.
+    /// Returns `true` if the same request may succeed later.
+    ///
+    /// This includes UNKNOWN. In that case the request may already have taken effect, so the caller
+    /// must decide whether a retry is safe.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self.kind {
@@ -82,7 +84,7 @@ impl Error {
         }
     }
 
-    /// Whether it is certain that nothing was done: neither by this attempt nor by an earlier one.
+    /// Returns `true` if the request certainly had no effect, in this or any earlier attempt.
     #[must_use]
     pub fn surely_not_done(&self) -> bool {
         if self.earlier_unknown {
@@ -103,13 +105,13 @@ impl Error {
         }
     }
 
-    /// This failure of an attempt that followed one without an answer.
+    /// Marks the error as following an attempt with an unknown outcome.
     pub(crate) fn after_unknown(mut self) -> Self {
         self.earlier_unknown = true;
         self
     }
 
-    /// What a node at `address` answered with a status, or what became of the connection.
+    /// Converts a gRPC status, from the node at `address` or from the transport, to an error.
     pub(crate) fn from_status(status: &Status, address: &str) -> Self {
         if let Some(error) = details::error(status) {
             return error.into();
@@ -122,7 +124,7 @@ impl Error {
             Code::PermissionDenied | Code::Unauthenticated => ErrorKind::Denied,
             Code::FailedPrecondition => ErrorKind::Conflict,
             Code::ResourceExhausted => ErrorKind::Throttled,
-            // The connection broke, or whoever answered isn't a node: it may have been done.
+            // The connection broke, or the status is not from a node: the outcome is unknown.
             Code::Ok
             | Code::Cancelled
             | Code::Unknown
@@ -138,7 +140,7 @@ impl Error {
 
 impl From<v1::Error> for Error {
     fn from(error: v1::Error) -> Self {
-        // A kind that this release doesn't know says nothing about what was done.
+        // An error kind that this release does not recognize leaves the outcome unknown.
         let kind =
             if error.kind() == ErrorKind::Unspecified { ErrorKind::Unknown } else { error.kind() };
         Self {

@@ -1,14 +1,14 @@
-//! Consumer groups: consumers that share the partitions of topics, and that know together how far
-//! they have come.
+//! Consumer groups: consumers that divide the partitions of topics among themselves and share
+//! committed offsets.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `parts` | the partitions of a member: they come, are read, and go |
-//! | `member` | one task: the membership, over one stream after the other |
-//! | `commits` | offsets on their way to the group |
-//! | `shared` | what this side and the task tell each other |
+//! | `partitions` | assigns, fetches and revokes the member's partitions |
+//! | `member` | the membership task: heartbeats, commits and reconnects |
+//! | `commits` | batches and retries offset commits |
+//! | `shared` | state shared by the application and the membership task |
 //!
-//! Records are read by a [`Consumer`](crate::Consumer), whose partitions are those of the member.
+//! An inner [`Consumer`](crate::Consumer) fetches the records of the assigned partitions.
 
 mod commits;
 mod member;
@@ -36,30 +36,32 @@ use crate::consumer::{Key, offsets};
 use crate::error::code;
 use crate::{Client, Consumer, ConsumerOptions, Error, Fetched, Position};
 
-/// What happens to a member of a group.
+/// An event returned by [`GroupConsumer::next_event`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupEvent {
-    /// Records of a partition. They are done when the next event is asked for.
+    /// Records of one partition. They count as processed when the next event is requested.
     Records(Fetched),
-    /// These partitions are read from now on. They begin when the next event is asked for: until
-    /// then, [`seek`](GroupConsumer::seek) and [`pause`](GroupConsumer::pause) lose nothing.
+    /// These partitions were assigned to the member. Fetching starts when the next event is
+    /// requested, so [`seek`](GroupConsumer::seek) and [`pause`](GroupConsumer::pause) can be
+    /// called before any record is returned.
     Assigned(Vec<(Arc<str>, u32)>),
-    /// Others are to read these partitions. They get them when the next event is asked for: until
-    /// then, offsets can be committed.
+    /// These partitions are being reassigned to other members. They are released when the next
+    /// event is requested; until then their offsets can still be committed.
     Revoked(Vec<(Arc<str>, u32)>),
-    /// Others may read these partitions already: the group hasn't heard of this member for too
-    /// long. What isn't committed is read again.
+    /// The member was removed from the group, for example because its session expired. Other
+    /// members may already own these partitions, and uncommitted records will be read again.
     Lost(Vec<(Arc<str>, u32)>),
 }
 
-/// Where partitions begin that have no committed offset.
+/// The looked-up start offsets of partitions that have no committed offset.
 type Found = Vec<(Key, Result<u64, Error>)>;
 
-/// A member of a consumer group; see [`Client::join_group`].
+/// A member of a consumer group, created by [`Client::join_group`].
 ///
-/// Each record is handed out to one member of the group. After a failure, those since the last
-/// commit are handed out again. Dropping it leaves the group without the last commit.
+/// Each record is delivered to one member of the group. After a failure, the records since the last
+/// commit are delivered again. Dropping the consumer leaves the group without committing the
+/// records returned last; use [`close`](Self::close) to commit them.
 #[derive(Debug)]
 pub struct GroupConsumer {
     client: Client,
@@ -68,33 +70,33 @@ pub struct GroupConsumer {
     shared: Arc<Shared>,
     told: watch::Receiver<Told>,
     errors: mpsc::Receiver<Error>,
-    /// Why it is no member any more.
+    /// The last error from the membership task.
     ended: Option<Error>,
     life: u64,
     settled: u64,
     parts: BTreeMap<Key, Part>,
-    /// To be read as soon as it is known where they begin.
+    /// Partitions to start fetching once their start offset is known.
     to_open: Vec<Key>,
     to_find: Vec<Key>,
     finding: Option<JoinHandle<Found>>,
-    /// Those that are tried again, and when.
+    /// Partitions to retry, and the time of the retry.
     again: (Vec<Key>, Instant),
-    /// What was handed out last, and isn't done.
+    /// Partition and next offset of the records returned last, which are not yet processed.
     last: Option<(Key, u64)>,
-    /// What is done and is committed by call.
+    /// Processed offsets that await a manual commit (`commit_ms` is 0).
     done: BTreeMap<Key, u64>,
 }
 
 impl Client {
-    /// Joins a consumer group. When this returns, the group has a new member; it may have to wait
-    /// for partitions that others give up.
+    /// Joins a consumer group. Returns once the membership is established; partitions may be
+    /// assigned later, after other members release them.
     ///
-    /// When a node fails, the member goes on at another one, with the partitions that it has.
+    /// If a node fails, the member reconnects to another node and keeps its partitions.
     ///
     /// # Errors
-    /// INVALID, if an option is out of range or the nodes refuse the pattern; DENIED; CONFLICT, if
-    /// the members of the group share partitions out in another way; UNAVAILABLE, if no node is
-    /// able to within `retry_timeout_ms`.
+    /// Returns INVALID if an option is out of range or the pattern is invalid, DENIED without the
+    /// required permission, CONFLICT if the group uses a different assignor, and UNAVAILABLE if no
+    /// node can serve the request within `retry_timeout_ms`.
     pub async fn join_group(&self, options: GroupOptions) -> Result<GroupConsumer, Error> {
         options.validate()?;
         let on_out_of_range = options.begin.into();
@@ -135,15 +137,17 @@ impl Client {
 }
 
 impl GroupConsumer {
-    /// The next records of any partition that this member has. To ask for them says that those
-    /// before are done: they are committed within [`GroupOptions::commit_ms`].
+    /// Waits for the next records of any assigned partition. Calling this marks the previously
+    /// returned records as processed; their offsets are committed within
+    /// [`GroupOptions::commit_ms`].
     ///
-    /// Nothing is lost where the future is dropped before it has finished. Call it in time: while
-    /// it isn't called, partitions that are to go to others are held back.
+    /// Call this regularly: a rebalance cannot take partitions from this member between calls.
+    ///
+    /// This method is cancel safe: no records are lost if the future is dropped.
     ///
     /// # Errors
-    /// What ends the membership, or keeps a partition from being read; UNAVAILABLE, if no node has
-    /// answered for `retry_timeout_ms`: call it again to try on.
+    /// Returns an error if the membership ends or a partition cannot be read. Returns UNAVAILABLE
+    /// if no node has responded for `retry_timeout_ms`; call again to keep retrying.
     pub async fn next(&mut self) -> Result<Fetched, Error> {
         loop {
             if let GroupEvent::Records(fetched) = self.next_event().await? {
@@ -152,15 +156,15 @@ impl GroupConsumer {
         }
     }
 
-    /// The records as a stream, which ends never.
+    /// Returns an endless stream of the results of [`next`](Self::next).
     pub fn records(&mut self) -> impl Stream<Item = Result<Fetched, Error>> + '_ {
         stream::unfold(self, |consumer| async { Some((consumer.next().await, consumer)) })
     }
 
-    /// As [`next`](Self::next), for those who want to know which partitions come and go.
+    /// Like [`next`](Self::next), but also reports assigned, revoked and lost partitions.
     ///
     /// # Errors
-    /// As [`next`](Self::next).
+    /// Same as [`next`](Self::next).
     pub async fn next_event(&mut self) -> Result<GroupEvent, Error> {
         let _inside = self.shared.enter();
         self.pass();
@@ -173,7 +177,7 @@ impl GroupConsumer {
             tokio::select! {
                 biased;
                 error = self.errors.recv() => return Err(self.ended(error)),
-                // The sender goes after the last error.
+                // An `Err` is ignored: the task sends its final error before it drops the sender.
                 Ok(()) = self.told.changed() => {}
                 found = found(&mut self.finding) => self.found(found)?,
                 taken = self.consumer.take() => {
@@ -188,22 +192,22 @@ impl GroupConsumer {
         }
     }
 
-    /// Commits everything that was handed out, and returns when the group knows it.
+    /// Commits the offsets of all records returned so far and waits for confirmation.
     ///
     /// # Errors
-    /// CONFLICT or NOT_FOUND, if others have the partitions by now; UNKNOWN, if no node has
-    /// confirmed it within `retry_timeout_ms`.
+    /// Returns CONFLICT or NOT_FOUND if the partitions now belong to other members, and UNKNOWN if
+    /// no node confirms the commit within `retry_timeout_ms`.
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.done.extend(self.last.take());
         let done = std::mem::take(&mut self.done);
         self.flush(done.into_iter().map(|(key, offset)| (key, offset.into())).collect()).await
     }
 
-    /// Commits these offsets: each is that of the next record that the group wants.
+    /// Commits the given offsets. Each is the offset of the next record that the group should read.
     ///
     /// # Errors
-    /// CONFLICT, if this member doesn't have a partition: nothing is committed then. As
-    /// [`commit`](Self::commit).
+    /// Returns CONFLICT, and commits nothing, if one of the partitions is not assigned to this
+    /// member. Other errors are the same as for [`commit`](Self::commit).
     pub async fn commit_offsets(&mut self, offsets: Vec<v1::GroupOffset>) -> Result<(), Error> {
         let mut due = BTreeMap::new();
         for v1::GroupOffset { topic, partition, offset, metadata } in offsets {
@@ -229,7 +233,7 @@ impl GroupConsumer {
             said.askers.push(asker);
         });
         let patience = Duration::from_millis(self.client.options().retry_timeout_ms);
-        let late = || Error::new(ErrorKind::Unknown, "no node has confirmed the commit in time");
+        let late = || Error::new(ErrorKind::Unknown, "timed out waiting for the offset commit");
         match tokio::time::timeout(patience, answered).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(self.ended.clone().unwrap_or_else(over)),
@@ -237,11 +241,11 @@ impl GroupConsumer {
         }
     }
 
-    /// Reads nothing of a partition until it is [resumed](Self::resume); it stays this member's
-    /// own.
+    /// Stops fetching a partition until it is [resumed](Self::resume). The partition stays assigned
+    /// to this member.
     ///
     /// # Errors
-    /// CONFLICT, if this member doesn't have it.
+    /// Returns CONFLICT if the partition is not assigned to this member.
     pub async fn pause(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let key = self.key(topic, partition)?;
         self.close_part(&key).await?;
@@ -249,10 +253,10 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Goes on with a partition.
+    /// Resumes fetching a paused partition.
     ///
     /// # Errors
-    /// CONFLICT, if this member doesn't have it.
+    /// Returns CONFLICT if the partition is not assigned to this member.
     pub fn resume(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let key = self.key(topic, partition)?;
         self.parts.entry(key.clone()).or_default().paused = false;
@@ -260,10 +264,11 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Goes on with a partition at another position, which is committed with the records after it.
+    /// Moves the read position of a partition. The new position is included in the next commit.
     ///
     /// # Errors
-    /// CONFLICT, if this member doesn't have it; as [`Consumer::assign`].
+    /// Returns CONFLICT if the partition is not assigned to this member. Other errors are the same
+    /// as for [`Consumer::assign`].
     pub async fn seek(&mut self, topic: &str, partition: u32, to: Position) -> Result<(), Error> {
         let key = self.key(topic, partition)?;
         let offset = offsets::find(&self.client, topic, partition, to).await?;
@@ -275,17 +280,18 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// The partitions that this member has, each with the offset at which it goes on, where that is
-    /// known.
+    /// Returns the assigned partitions as `(topic, partition, next offset)`. The offset is `None`
+    /// until it has been looked up.
     pub fn assignment(&self) -> impl Iterator<Item = (&str, u32, Option<u64>)> {
         self.parts.iter().map(|((topic, partition), part)| (&**topic, *partition, part.next))
     }
 
-    /// Leaves the group: others get the partitions at once. Commits everything that was handed out,
-    /// unless that is done by call.
+    /// Leaves the group, so that its partitions are reassigned immediately. First commits the
+    /// offsets of all returned records, unless [`GroupOptions::commit_ms`] is 0.
     ///
     /// # Errors
-    /// As [`commit`](Self::commit): then what was handed out last is handed out again.
+    /// Same as [`commit`](Self::commit). After an error, the uncommitted records are delivered
+    /// again.
     pub async fn close(mut self) -> Result<(), Error> {
         self.pass();
         let done = match self.options.commit_ms {
@@ -295,12 +301,12 @@ impl GroupConsumer {
         self.shared.say(|said| said.leaves = true);
         let patience = Duration::from_millis(self.client.options().request_timeout_ms);
         let left = async { while self.told.changed().await.is_ok() {} };
-        // If it takes longer, others get them when the session ends.
+        // On timeout, the partitions are reassigned when the session expires.
         let _ = tokio::time::timeout(patience, left).await;
         done
     }
 
-    /// The name of a partition that this member has.
+    /// Returns the key of a partition, or CONFLICT if it is not assigned to this member.
     fn key(&self, topic: &str, partition: u32) -> Result<Key, Error> {
         let key: Key = (Arc::from(topic), partition);
         if self.parts.contains_key(&key) {
@@ -311,7 +317,7 @@ impl GroupConsumer {
         Err(Error { code: code::GROUP_NOT_ASSIGNED, ..error })
     }
 
-    /// Why the membership ends, or is in trouble.
+    /// Stores and returns an error of the membership task. `None` means that the task has exited.
     fn ended(&mut self, error: Option<Error>) -> Error {
         let error = error.or_else(|| self.ended.take()).unwrap_or_else(over);
         self.ended = Some(error.clone());
@@ -320,5 +326,5 @@ impl GroupConsumer {
 }
 
 fn over() -> Error {
-    Error::new(ErrorKind::Unavailable, "the membership has ended: join the group again")
+    Error::new(ErrorKind::Unavailable, "group membership has ended: join the group again")
 }

@@ -1,18 +1,20 @@
-//! The Rust client of Kontiki: an idempotent producer, a prefetching consumer, consumer groups,
-//! subscriptions, workers of queues, publishers to exchanges, requests and replies, administration.
+//! The Rust client for Kontiki: an idempotent producer, a prefetching consumer, consumer groups,
+//! subscriptions, queue workers, exchange publishers, request/reply messaging and administration.
 //!
-//! `docs/clients/rust.md` has examples.
+//! Start with [`Client`]. See `docs/clients/rust.md` for examples.
 //!
-//! What it promises:
+//! Guarantees:
 //!
-//! - A record whose [`Delivery`] is `Ok` is stored, once, after those that were sent before it to
-//!   the same partition, whatever broke on the way (see [`ProducerOptions::idempotent`]).
-//! - An [`Error`] says whether something may have been done: [`Error::surely_not_done`].
-//! - Every wait has an end and every buffer a limit, each a field of [`Options`],
+//! - A record whose [`Delivery`] resolves to `Ok` is stored exactly once, and after the records
+//!   sent earlier to the same partition, despite node and network failures (see
+//!   [`ProducerOptions::idempotent`]).
+//! - An [`Error`] reports whether the request may have taken effect: see
+//!   [`Error::surely_not_done`].
+//! - Every request has a timeout and every buffer a limit, configured in [`Options`],
 //!   [`ProducerOptions`] or [`ConsumerOptions`].
 //!
-//! It needs a Tokio runtime. Requests and answers of [`Admin`] are the contract's own types,
-//! [`v1`].
+//! The client requires a Tokio runtime. [`Admin`] uses the request and response types of the gRPC
+//! API, which are in [`v1`].
 
 mod admin;
 mod backoff;
@@ -53,7 +55,7 @@ pub use sender::{Sender, SenderOptions, Sending};
 pub use subscription::{Published, SubscribeOptions, Subscription};
 pub use worker::{Failure, Verdict, WorkerOptions, WorkerSummary};
 
-/// The examples of the manual, to be compiled.
+/// Compiles the examples in the manual as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/clients/rust.md")]
 mod manual {}

@@ -1,7 +1,7 @@
-//! One stream of requests to one node, each of which is answered on it.
+//! A bidirectional gRPC stream to one node that pipelines requests and matches their responses.
 //!
-//! Requests leave in the order in which they come. What is not answered when the stream breaks has
-//! an unknown fate; what was not written to it surely did nothing.
+//! Requests are sent in the order in which they are queued. If the stream breaks, in-flight
+//! requests have an unknown outcome; requests not yet written to it had no effect.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,20 +15,20 @@ use tonic::{Response, Status, Streaming};
 use crate::security::Channel;
 use crate::{Client, Error};
 
-/// Requests on a stream that have no answer yet: the contract's limit.
+/// The API's limit on in-flight requests per stream.
 const UNANSWERED_MAX: usize = 1_024;
-/// Requests that wait until the stream has room.
+/// Capacity of the channel of requests that wait to be written to the stream.
 pub(crate) const QUEUE_MAX: usize = 64;
-/// What a node may take longer than it was told to, before its stream counts as broken.
+/// Extra time allowed beyond the request timeout before the stream counts as broken.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
 
-/// A call of the contract whose requests share a stream.
+/// A streaming RPC whose responses are matched to requests by correlation id.
 pub(crate) trait Call {
     type Request: Send + 'static;
     type Answer;
-    /// What whoever has asked gets to know.
+    /// The result that is returned to the caller.
     type Outcome;
-    /// What is held until a request is answered.
+    /// A buffer reservation that is held until the response arrives.
     type Share;
 
     /// Opens a stream.
@@ -40,11 +40,11 @@ pub(crate) trait Call {
 
     fn number(request: &mut Self::Request, correlation_id: u64);
 
-    /// Which request it answers, and how; `None`: it says nothing.
+    /// Returns the correlation id of a response and its result, or `None` if it has no result.
     fn read(answer: Self::Answer) -> (u64, Option<Result<Self::Outcome, Error>>);
 }
 
-/// A request, and where its answer goes.
+/// A request and the channel for its response.
 pub(crate) struct Job<C: Call> {
     pub(crate) request: C::Request,
     pub(crate) answer: Asker<C>,
@@ -59,7 +59,7 @@ struct Unanswered<C: Call> {
     _share: C::Share,
 }
 
-/// A stream, from its opening to its end.
+/// The state of one stream: its in-flight requests by correlation id.
 pub(crate) struct Link<'a, C: Call> {
     address: &'a str,
     patience: Duration,
@@ -73,11 +73,12 @@ impl<'a, C: Call> Link<'a, C> {
         Self { address, patience, next_id: 1, unanswered: BTreeMap::new() }
     }
 
-    /// Serves until all that was asked for is done, or another node is to be asked: then the
-    /// request that is for that one is returned, and everything before it is answered.
+    /// Sends jobs until `jobs` is closed or `elsewhere` returns true, then waits for the in-flight
+    /// responses. In the second case, returns the unsent job that belongs on another stream.
     ///
     /// # Errors
-    /// The stream broke. What is not answered then is still to be [failed](Self::fail).
+    /// Returns an error if the stream breaks. The caller must then [fail](Self::fail) the in-flight
+    /// requests.
     pub(crate) async fn serve(
         &mut self,
         client: &Client,
@@ -119,8 +120,8 @@ impl<'a, C: Call> Link<'a, C> {
         let id = self.next_id;
         self.next_id += 1;
         C::number(&mut request, id);
-        // There is room for as many as may be unanswered. If the other end is gone, the answers
-        // end too, and with them this one.
+        // The channel has capacity for all in-flight requests. If it is closed, the response stream
+        // ends too, which fails this request.
         let _ = requests.try_send(request);
         self.unanswered.insert(id, Unanswered { since: Instant::now(), answer, _share: share });
     }
@@ -136,26 +137,26 @@ impl<'a, C: Call> Link<'a, C> {
         };
         let (id, outcome) = C::read(answer);
         let Some(unanswered) = self.unanswered.remove(&id) else {
-            let message = format!("{} answered request {id}, which is not open", self.address);
+            let message = format!("{} sent a response for unknown request {id}", self.address);
             return Err(Error::new(v1::ErrorKind::Unknown, message));
         };
         let outcome = outcome.unwrap_or_else(|| {
-            let message = format!("{} answered without a result", self.address);
+            let message = format!("{} sent a response without a result", self.address);
             Err(Error::new(v1::ErrorKind::Unknown, message))
         });
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = unanswered.answer.send(outcome);
         Ok(())
     }
 
     fn silent(&self) -> Error {
         let ms = self.patience.as_millis();
-        let message = format!("{} did not answer within {ms} ms", self.address);
+        let message = format!("{} did not respond within {ms} ms", self.address);
         Error::new(v1::ErrorKind::Unknown, message)
     }
 
-    /// Everything without an answer may have been done, unless the node itself ended the stream: it
-    /// answers what it has begun before it does.
+    /// Fails all in-flight requests. Their outcome is unknown unless the node ended the stream with
+    /// an error code: a node first responds to every request that it has started.
     pub(crate) fn fail(&mut self, error: &Error) {
         let kind = if error.code == 0 { v1::ErrorKind::Unknown } else { error.kind };
         for (_, unanswered) in std::mem::take(&mut self.unanswered) {

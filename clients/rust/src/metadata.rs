@@ -1,5 +1,5 @@
-//! What is known of the cluster: nodes, topics, and who leads which partition. It may be old; a
-//! node that is asked although it doesn't lead says so.
+//! The cache of cluster metadata: nodes, topics and partition leaders. It may be stale; a node that
+//! is no longer the leader responds with NOT_LEADER.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 use crate::Options;
 
-/// For how long a node that did not answer is asked last.
+/// Time for which a node that failed to respond is tried last.
 const AVOIDED: Duration = Duration::from_secs(10);
 
-/// Who leads a partition.
+/// The leader of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Leader {
-    /// 0 while there is none.
+    /// 0 if the partition has no leader.
     pub(crate) node_id: u32,
     pub(crate) epoch: u64,
 }
@@ -34,13 +34,13 @@ struct State {
     nodes: HashMap<u32, Arc<str>>,
     topics: HashMap<Arc<str>, Topic>,
     version: u64,
-    /// Who answered last: it is asked first.
+    /// The node that responded most recently. It is tried first.
     preferred: Option<Arc<str>>,
-    /// Who did not answer, and until when it is asked last.
+    /// Nodes that failed to respond, each with the time until which it is tried last.
     avoided: HashMap<Arc<str>, Instant>,
 }
 
-/// The cache; all of a client's tasks share it.
+/// The metadata cache, shared by all tasks of a client.
 #[derive(Debug)]
 pub(crate) struct Metadata {
     bootstrap: Vec<Arc<str>>,
@@ -59,7 +59,8 @@ impl Metadata {
         }
     }
 
-    /// Addresses to ask, each once: who answered last, the known nodes, the bootstrap addresses.
+    /// Returns the addresses to try, without duplicates: the preferred node, the known nodes, then
+    /// the bootstrap addresses. Avoided nodes come last.
     pub(crate) fn candidates(&self) -> Vec<Arc<str>> {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         let mut all: Vec<Arc<str>> = state.preferred.iter().cloned().collect();
@@ -77,7 +78,8 @@ impl Metadata {
         all
     }
 
-    /// The same; the leader of a topic's only partition comes first, where it is known and answers.
+    /// Like [`Self::candidates`], but puts the leader of a single-partition topic first, unless it
+    /// is unknown or avoided.
     pub(crate) fn candidates_near(&self, topic: Option<&str>) -> Vec<Arc<str>> {
         let mut all = self.candidates();
         if let Some(leader) = topic.and_then(|topic| self.near(topic)) {
@@ -87,7 +89,7 @@ impl Metadata {
         all
     }
 
-    /// The leader of a topic's only partition, where it is known and answers.
+    /// Returns the leader of a single-partition topic, unless it is unknown or avoided.
     pub(crate) fn near(&self, topic: &str) -> Option<Arc<str>> {
         let leader = self.leader(topic, 0)?;
         let now = Instant::now();
@@ -96,7 +98,7 @@ impl Metadata {
         (!avoided).then_some(leader)
     }
 
-    /// It answered.
+    /// Makes a node that has responded the first candidate.
     pub(crate) fn prefer(&self, address: &Arc<str>) {
         let known = self.read(|state| {
             state.preferred.as_ref() == Some(address) && !state.avoided.contains_key(address)
@@ -109,7 +111,7 @@ impl Metadata {
         }
     }
 
-    /// Makes the node after the preferred one, by id, the first to be asked.
+    /// Makes the next node by id the preferred one, skipping avoided nodes.
     pub(crate) fn prefer_next(&self) {
         self.write(|state| {
             let now = Instant::now();
@@ -124,7 +126,7 @@ impl Metadata {
         });
     }
 
-    /// It didn't answer: others are asked first for a while.
+    /// Temporarily makes a node that failed to respond the last candidate.
     pub(crate) fn avoid(&self, address: &Arc<str>) {
         self.write(|state| {
             let now = Instant::now();
@@ -136,7 +138,7 @@ impl Metadata {
         });
     }
 
-    /// Takes an answer in, where it isn't older than what is known.
+    /// Updates the cache from a metadata response, keeping cached data that is newer.
     pub(crate) fn learn(&self, answer: &v1::MetadataResponse) {
         let now = Instant::now();
         self.write(|state| {
@@ -165,7 +167,7 @@ impl Metadata {
                 }
                 let merged = merge(former, topic, now);
                 if state.topics.len() >= self.topics_max {
-                    // They are asked again when they are needed.
+                    // Evict all topics; they are fetched again on demand.
                     state.topics.clear();
                 }
                 state.topics.insert(Arc::from(&topic.topic[..]), merged);
@@ -173,7 +175,7 @@ impl Metadata {
         });
     }
 
-    /// Takes a hint of a node that was asked in vain.
+    /// Updates a partition's leader from the hint in a NOT_LEADER error.
     pub(crate) fn learn_leader(&self, topic: &str, partition: u32, hint: &v1::LeaderHint) {
         if hint.node_id == 0 || hint.address.is_empty() {
             return;
@@ -187,7 +189,7 @@ impl Metadata {
         });
     }
 
-    /// Nobody is known to lead any more: whoever did can't be reached.
+    /// Clears a partition's cached leader if it is the failed node at `address`.
     pub(crate) fn forget_leader(&self, topic: &str, partition: u32, address: &str) {
         self.write(|state| {
             let leaders = state.topics.get_mut(topic).map(|topic| &mut topic.leaders);
@@ -200,7 +202,7 @@ impl Metadata {
         });
     }
 
-    /// How many partitions a topic has, and since when that is known.
+    /// Returns a topic's number of partitions and the time at which it was fetched.
     pub(crate) fn partitions(&self, topic: &str) -> Option<(u32, Instant)> {
         self.read(|state| {
             let topic = state.topics.get(topic)?;
@@ -208,7 +210,7 @@ impl Metadata {
         })
     }
 
-    /// Where the leader of a partition is; none if that isn't known.
+    /// Returns the address of a partition's leader, if known.
     pub(crate) fn leader(&self, topic: &str, partition: u32) -> Option<Arc<str>> {
         self.read(|state| {
             let leader = state.topics.get(topic)?.leaders.get(partition as usize)?;
@@ -216,12 +218,12 @@ impl Metadata {
         })
     }
 
-    /// Whether what is known of a topic is older than `age`, or nothing is known.
+    /// Whether a topic's metadata is missing or older than `age`.
     pub(crate) fn is_older(&self, topic: &str, age: Duration) -> bool {
         self.partitions(topic).is_none_or(|(_, fetched_at)| fetched_at.elapsed() > age)
     }
 
-    /// Whether a topic has to be asked about again.
+    /// Whether a topic's metadata is missing or older than `metadata_max_age_ms`.
     pub(crate) fn is_stale(&self, topic: &str) -> bool {
         self.is_older(topic, self.max_age)
     }
@@ -235,8 +237,7 @@ impl Metadata {
     }
 }
 
-/// What an answer says of a topic; of a partition whose leader it knows from an older term, the
-/// newer one stays.
+/// Builds a topic's cache entry from a response, keeping cached leaders that have a newer epoch.
 fn merge(former: Option<&Topic>, answer: &v1::TopicMetadata, now: Instant) -> Topic {
     let former = former.filter(|former| former.topic_id == answer.topic_id);
     let mut leaders = vec![Leader::default(); answer.partitions.len()];

@@ -39,7 +39,7 @@ async fn an_older_answer_doesnt_replace_a_newer_one() {
     assert_eq!(metadata.leader("t", 0).as_deref(), Some("node-1:1"));
     metadata.learn(&answer(4, 2, 9));
     assert_eq!(metadata.leader("t", 0).as_deref(), Some("node-1:1"));
-    // The same catalog, yet an older term of the shard.
+    // The same metadata version, but an older leader epoch.
     metadata.learn(&answer(5, 2, 2));
     assert_eq!(metadata.leader("t", 0).as_deref(), Some("node-1:1"));
     metadata.learn(&answer(5, 2, 4));
@@ -51,7 +51,7 @@ async fn hints_and_failures_change_the_leader() {
     let metadata = metadata();
     metadata.learn(&answer(1, 1, 1));
     metadata.forget_leader("t", 0, "node-2:1");
-    assert!(metadata.leader("t", 0).is_some(), "another one failed");
+    assert!(metadata.leader("t", 0).is_some(), "the failed node is not the leader");
     metadata.forget_leader("t", 0, "node-1:1");
     assert_eq!(metadata.leader("t", 0), None);
     let hint = v1::LeaderHint { node_id: 3, address: "node-3:1".to_owned() };

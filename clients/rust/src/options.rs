@@ -1,37 +1,39 @@
-//! What may be set of a client, with its limits.
+//! Client options and their valid ranges.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
-/// How a client connects, waits and repeats. Times are in milliseconds.
+/// Connection, timeout and retry options of a [`Client`](crate::Client). Durations are in
+/// milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Options {
-    /// Nodes to ask first, "host:port"; the others are learnt from them. 1 to 64 of them; default
-    /// `127.0.0.1:9640`.
+    /// Addresses of the nodes to contact first, as "host:port". The other nodes are discovered
+    /// through them. 1 to 64 addresses; default `127.0.0.1:9640`.
     pub bootstrap: Vec<String>,
-    /// How long connecting to a node may take. 10 ..= 60,000; default 3,000.
+    /// Timeout for connecting to a node. 10 ..= 60,000; default 3,000.
     pub connect_timeout_ms: u64,
-    /// How long a node may take to answer one attempt. 10 ..= 300,000; default 30,000.
+    /// Timeout of a single attempt of a request. 10 ..= 300,000; default 30,000.
     pub request_timeout_ms: u64,
-    /// After how long what is known of a topic is asked again. 100 ..= 3,600,000; default 60,000.
+    /// Age after which a topic's metadata is refreshed. 100 ..= 3,600,000; default 60,000.
     pub metadata_max_age_ms: u64,
-    /// The first pause before something is tried again; it doubles. 1 ..= 60,000; default 20.
+    /// Initial retry delay, which doubles after each failure. 1 ..= 60,000; default 20.
     pub retry_backoff_ms_min: u64,
-    /// The longest of these pauses. At least the first one, at most 60,000; default 1,000.
+    /// Maximum retry delay. `retry_backoff_ms_min` ..= 60,000; default 1,000.
     pub retry_backoff_ms_max: u64,
-    /// For how long a call is tried again, on all nodes, before its last failure is returned.
-    /// 0 (all nodes once) ..= 3,600,000; default 120,000.
+    /// Total time for which a request is retried, across all nodes, before its last error is
+    /// returned. 0 ..= 3,600,000, where 0 disables retries; default 120,000.
     pub retry_timeout_ms: u64,
-    /// The largest gRPC message in either direction, in bytes. 1 MiB ..= 1 GiB; default 80 MiB.
+    /// Maximum size of a gRPC message in either direction, in bytes. 1 MiB ..= 1 GiB; default 80
+    /// MiB.
     pub message_bytes_max: usize,
-    /// How often a silent connection is probed; one that then is silent for half as long is broken.
-    /// 100 ..= 3,600,000; default 10,000.
+    /// Interval of keepalive pings on an idle connection. The connection is closed if a ping gets
+    /// no response within half this time. 100 ..= 3,600,000; default 10,000.
     pub keepalive_ms: u64,
-    /// Nodes that the client is connected with at once. 1 ..= 10,000; default 256.
+    /// Maximum number of nodes to stay connected to. 1 ..= 10,000; default 256.
     pub connections_max: usize,
-    /// Topics of which the metadata is remembered. 1 ..= 1,000,000; default 10,000.
+    /// Maximum number of topics in the metadata cache. 1 ..= 1,000,000; default 10,000.
     pub topics_max: usize,
 }
 
@@ -54,7 +56,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The defaults, with these nodes to ask first.
+    /// Returns the default options with the given bootstrap addresses.
     #[must_use]
     pub fn bootstrap(addresses: &[&str]) -> Self {
         let bootstrap = addresses.iter().map(|address| (*address).to_owned()).collect();
@@ -64,7 +66,7 @@ impl Options {
     /// Checks every field against its range.
     ///
     /// # Errors
-    /// INVALID, naming the first field that is out of range.
+    /// Returns INVALID, naming the first field that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
         in_range("bootstrap (number of addresses)", self.bootstrap.len() as u64, 1, 64)?;
         for address in &self.bootstrap {
@@ -91,7 +93,7 @@ impl Options {
     }
 }
 
-/// Refuses `value` outside of `low..=high`.
+/// Returns INVALID if `value` is outside `low..=high`.
 pub(crate) fn in_range(field: &str, value: u64, low: u64, high: u64) -> Result<(), Error> {
     if (low..=high).contains(&value) {
         return Ok(());
@@ -109,7 +111,7 @@ mod tests {
         let refused = |change: fn(&mut Options)| {
             let mut options = Options::default();
             change(&mut options);
-            options.validate().expect_err("is out of range").message
+            options.validate().expect_err("the option is out of range").message
         };
         assert!(refused(|o| o.bootstrap.clear()).contains("bootstrap"));
         assert!(refused(|o| o.bootstrap[0] = "nowhere".to_owned()).contains("nowhere"));

@@ -1,4 +1,4 @@
-//! One connection for each node, made when it is first needed.
+//! The connection pool: one connection per node, opened on first use.
 
 mod watchdog;
 
@@ -17,11 +17,11 @@ use crate::metadata::Metadata;
 use crate::security::Channel;
 use crate::{Error, Options, Security};
 
-/// What an HTTP/2 stream and connection may have under way, so that large batches aren't held up.
+/// HTTP/2 flow-control window of streams and connections, sized so that large batches do not stall.
 const WINDOW_BYTES: u32 = 8 << 20;
-/// Calls to a silent node fail unsent for this long, unless it answers a probe earlier.
+/// Time for which calls to an unresponsive node fail without being sent, unless a probe succeeds.
 const QUARANTINE: Duration = Duration::from_secs(10);
-/// A younger connection is not redialed, so that many refused partitions cause one redial.
+/// Minimum age of a connection before a redial, so that many NOT_LEADER errors cause only one.
 const REDIAL_AGE: Duration = Duration::from_secs(1);
 
 /// The connections of a client.
@@ -32,7 +32,7 @@ pub(crate) struct Pool {
     security: Security,
     channels: Mutex<HashMap<Arc<str>, Channel>>,
     metadata: Arc<Metadata>,
-    /// Silent nodes, each with the end of its quarantine.
+    /// Unresponsive nodes, each with the end of its quarantine.
     quarantined: Mutex<HashMap<Arc<str>, Instant>>,
 }
 
@@ -47,10 +47,10 @@ impl Pool {
         Self { options, connect, security, channels, metadata, quarantined }
     }
 
-    /// A connection to a node, which stands at this moment or did so a moment ago.
+    /// Returns the cached connection to a node, or opens a new one.
     ///
     /// # Errors
-    /// UNAVAILABLE, where it can't be made: nothing was sent then.
+    /// Returns UNAVAILABLE if connecting fails. No request has been sent in that case.
     pub(crate) async fn get(self: &Arc<Self>, address: &Arc<str>) -> Result<Channel, Error> {
         if let Some(channel) = self.channels().get(address) {
             return Ok(channel.clone());
@@ -58,18 +58,18 @@ impl Pool {
         // The kernel of a frozen process still accepts connections; a call sent over one would
         // end with an unknown outcome.
         if self.quarantined().get(address).is_some_and(|end| *end > Instant::now()) {
-            let message = format!("{address} can't be reached: it has stopped answering");
+            let message = format!("{address} is unreachable: the node has stopped responding");
             return Err(Error::new(v1::ErrorKind::Unavailable, message));
         }
         let channel = self.connect(address).await.map_err(|failure| {
-            let message = format!("{address} can't be reached: {}", failure.reason);
+            let message = format!("{address} is unreachable: {}", failure.reason);
             Error::new(v1::ErrorKind::Unavailable, message)
         })?;
         let connection = Arc::downgrade(&channel.connection);
         tokio::spawn(watchdog::run(Arc::downgrade(self), address.clone(), connection));
         let mut channels = self.channels();
         if channels.len() >= self.options.connections_max {
-            // Whoever uses it keeps it until it is done.
+            // Evict any connection; calls that use it keep it open until they finish.
             let any = channels.keys().next().cloned();
             any.and_then(|any| channels.remove(&any));
         }
@@ -77,16 +77,16 @@ impl Pool {
         Ok(channels.entry(address.clone()).or_insert(channel).clone())
     }
 
-    /// Forgets a connection that broke: the next one is made anew, and a failure to make it is told
-    /// from a failure of a request.
+    /// Removes a broken connection. The next call reconnects first, so a connect failure can be
+    /// distinguished from a request with an unknown outcome.
     pub(crate) fn discard(&self, address: &str) {
         if let Some(channel) = self.channels().remove(address) {
             channel.connection.retire();
         }
     }
 
-    /// Replaces a connection that may lead to another node than its address does now. Open calls
-    /// finish; the next one resolves the name and connects again.
+    /// Replaces a connection whose address may now resolve to a different node. Open calls finish;
+    /// the next call resolves the name and connects again.
     pub(crate) fn redial(&self, address: &str) {
         let opened_at = self.channels().get(address).map(|channel| channel.connection.opened_at);
         if opened_at.is_some_and(|opened_at| opened_at.elapsed() >= REDIAL_AGE) {
@@ -124,7 +124,7 @@ impl Pool {
             Ok(Ok(channel)) => Ok(self.security.channel(Arc::new(Connection::new(channel, tasks)))),
             Ok(Err(error)) => Err(ConnectFailure::new(&error)),
             Err(_) => Err(ConnectFailure {
-                reason: format!("no answer within {} ms", timeout.as_millis()),
+                reason: format!("connection timed out after {} ms", timeout.as_millis()),
                 is_closed_by_node: false,
             }),
         }
@@ -161,14 +161,14 @@ impl ConnectFailure {
     }
 }
 
-/// Makes the connections of a client: for networks that aren't TCP (Unix sockets, a proxy, a
-/// simulated network), or to see to TLS.
+/// A custom connector for [`Client::with_connect`](crate::Client::with_connect). Implement it for
+/// transports other than TCP (Unix sockets, a proxy, a simulated network) or for custom TLS.
 pub trait Connect: Send + Sync + std::fmt::Debug {
-    /// Connects to an endpoint, whose timeouts and keepalive are those of the client's options.
+    /// Connects to `endpoint`, which already has the client's timeout and keepalive settings.
     fn connect(&self, endpoint: Endpoint) -> Connecting;
 }
 
-/// A connection in the making.
+/// The future returned by [`Connect::connect`].
 pub type Connecting =
     BoxFuture<'static, Result<tonic::transport::Channel, tonic::transport::Error>>;
 
@@ -192,12 +192,13 @@ mod tests {
     #[tokio::test]
     async fn a_tls_handshake_that_the_node_closes_shows_that_it_is_running() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let uri = format!("https://{}", listener.local_addr().expect("it is bound"));
+        let uri = format!("https://{}", listener.local_addr().expect("the listener is bound"));
         let endpoint = Endpoint::from_shared(uri).expect("a valid URI");
         let endpoint = endpoint.tls_config(ClientTlsConfig::new()).expect("valid TLS settings");
         let close = async { drop(listener.accept().await) };
         let (connected, ()) = tokio::join!(Tcp.connect(endpoint), close);
-        let failure = ConnectFailure::new(&connected.expect_err("it was closed"));
+        let failure =
+            ConnectFailure::new(&connected.expect_err("the server closed the connection"));
         assert!(failure.is_closed_by_node, "{}", failure.reason);
 
         let unreachable = io::Error::from(io::ErrorKind::HostUnreachable);

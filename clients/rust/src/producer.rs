@@ -1,16 +1,16 @@
-//! The producer: records in, batches out, each record stored once and in order.
+//! The producer: batches records and stores each one exactly once and in order.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `accumulator` | gathers records of one partition into batches |
-//! | `pipeline` | decides about sequences, order and repetition; pure |
-//! | `lane` | one task for each partition: takes batches, sends them, waits |
-//! | `route` | chooses the node that a partition's batches go to |
-//! | `answer` | judges what a node says |
-//! | `writes` | one produce stream for each node |
-//! | `identity` | the producer's id and epoch |
-//! | `delivery` | what a record's sender waits for |
-//! | `partitioner`, `topic` | which partition a record goes to |
+//! | `accumulator` | collects the records of one partition into batches |
+//! | `pipeline` | tracks sequence numbers, ordering and retries, without I/O |
+//! | `writer` | one task per partition that sends batches and awaits the responses |
+//! | `route` | chooses the node for a partition's batches |
+//! | `response` | classifies produce responses |
+//! | `produce_stream` | one produce stream per node |
+//! | `identity` | the producer id and epoch |
+//! | `delivery` | the future that resolves to a record's outcome |
+//! | `partitioner`, `topic` | choose the partition of a record |
 
 mod accumulator;
 mod answer;
@@ -46,12 +46,12 @@ use writes::Job;
 
 use crate::{Client, Error, NewRecord};
 
-/// What a request takes around its batch, at most.
+/// Upper bound on the size of a produce request, excluding its batch.
 const AROUND_BATCH_BYTES: usize = 4 << 10;
-/// A lingering batch isn't waited for longer than this when the buffer is full.
+/// If `linger_ms` exceeds this, a full buffer causes lingering batches to be sent immediately.
 const LINGER_WHEN_FULL_MS: u64 = 100;
 
-/// What all tasks of a producer share.
+/// State shared by all tasks of a producer.
 #[derive(Debug)]
 pub(crate) struct Core {
     client: Client,
@@ -72,7 +72,8 @@ impl Core {
     }
 
     fn fence(&self, error: Option<&Error>) {
-        let fallback = || Error::new(v1::ErrorKind::Fenced, "the producer is fenced");
+        let fallback =
+            || Error::new(v1::ErrorKind::Fenced, "producer is fenced by a newer instance");
         self.fenced.get_or_init(|| error.cloned().unwrap_or_else(fallback));
     }
 
@@ -87,13 +88,13 @@ impl Core {
         }
         self.partitions.fetch_sub(1, Ordering::Relaxed);
         let message = format!(
-            "the producer writes to {max} partitions already, its limit (partitions_max): use \
-             another producer, or raise the limit"
+            "producer has reached the limit of {max} partitions (partitions_max): use another \
+             producer or raise the limit"
         );
         Err(Error::new(v1::ErrorKind::Throttled, message))
     }
 
-    /// The stream to a node.
+    /// Returns the job channel of the produce stream to a node, starting its task if needed.
     fn link(&self, address: &Arc<str>) -> mpsc::Sender<Job> {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(link) = links.get(address).filter(|link| !link.is_closed()) {
@@ -106,11 +107,13 @@ impl Core {
     }
 }
 
-/// Sends records. Clones are cheap and share everything; records of one partition keep the order in
-/// which `send` was called.
+/// Sends records to topics. Created by [`Client::producer`].
 ///
-/// When the last clone is dropped, what was handed in is still sent in the background;
-/// [`Producer::close`] waits for it.
+/// Clones are cheap and share all state. Records for the same partition keep the order of the
+/// `send` calls.
+///
+/// When the last clone is dropped, buffered records are still sent in the background. Call
+/// [`Producer::close`] to wait for them.
 #[derive(Debug, Clone)]
 pub struct Producer {
     inner: Arc<Inner>,
@@ -144,16 +147,17 @@ impl Producer {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Hands a record over. Waits while the buffer is full, and for the metadata of a topic that is
-    /// new to the producer; then returns at once. The delivery tells what becomes of the record.
+    /// Buffers a record for sending and returns a [`Delivery`] that resolves to its outcome.
     ///
-    /// Calls that run at the same time have no order among each other.
+    /// Waits only while the buffer is full, or to fetch the metadata of a topic on first use.
+    ///
+    /// The order of concurrent calls is unspecified.
     ///
     /// # Errors
-    /// NOT_FOUND, if there is no such topic or partition; INVALID, if the record can't be encoded
-    /// or is larger than the buffer; FENCED, if a newer instance of this producer has taken over;
-    /// UNAVAILABLE, if the producer is closed, or nobody knows the topic's partitions. The record
-    /// was not sent then.
+    /// Returns NOT_FOUND if the topic or partition does not exist, INVALID if the record cannot be
+    /// encoded or is larger than the buffer, FENCED if a newer instance of this producer has taken
+    /// over, and UNAVAILABLE if the producer is closed or the topic's metadata cannot be fetched.
+    /// On error, the record was not sent.
     pub async fn send(&self, record: NewRecord) -> Result<Delivery, Error> {
         let core = &self.inner.core;
         if let Some(error) = core.fenced() {
@@ -174,7 +178,7 @@ impl Producer {
         let partition = topic.partition(&record, &core.client).await?;
         let lane = topic.lane(partition, core)?;
         let pushed = lane.accumulator().push(Instant::now(), parts)?;
-        // The room belongs to the batch now, and comes back with it.
+        // The batch now owns the reserved buffer space and frees it when it completes.
         room.forget();
         if pushed.wake {
             lane.wake();
@@ -182,11 +186,11 @@ impl Producer {
         Ok(pushed.delivery)
     }
 
-    /// Sends what was handed in before this call, without lingering, and waits until all of it has
-    /// an outcome; look at the deliveries to see which.
+    /// Sends all buffered records without lingering and waits until each has succeeded or failed.
+    /// Check the deliveries for the individual outcomes.
     ///
     /// # Errors
-    /// FENCED, if a newer instance of this producer has taken over.
+    /// Returns FENCED if a newer instance of this producer has taken over.
     pub async fn flush(&self) -> Result<(), Error> {
         let mut unsettled = Vec::new();
         for lane in self.lanes() {
@@ -197,22 +201,22 @@ impl Producer {
             lane.wake();
         }
         for batch in unsettled {
-            // One after the other: the last one decides when it is over anyway.
+            // Waiting sequentially is enough, since the slowest batch determines the total time.
             let _ = Delivery::new(batch, 0).await;
         }
         self.inner.core.fenced().map_or(Ok(()), Err)
     }
 
-    /// Flushes, and refuses what other clones send from now on.
+    /// Flushes and closes the producer. Later sends through its clones fail.
     ///
     /// # Errors
-    /// As [`Producer::flush`].
+    /// Same as [`Producer::flush`].
     pub async fn close(self) -> Result<(), Error> {
         self.inner.close();
         self.flush().await
     }
 
-    /// The id and newest epoch; none if the producer is not idempotent.
+    /// Returns the producer id and its latest epoch, or `None` if the producer is not idempotent.
     pub async fn identity(&self) -> Option<(u64, u32)> {
         match &self.inner.core.identity {
             Some(identity) => Some(identity.newest().await),
@@ -243,17 +247,17 @@ impl Producer {
         Ok(topics.entry(name.clone()).or_insert_with(|| Arc::new(topic)).clone())
     }
 
-    /// Room in the buffer for a record.
+    /// Reserves buffer space for a record, waiting while the buffer is full.
     async fn room(&self, bytes: usize) -> Result<tokio::sync::SemaphorePermit<'_>, Error> {
         let core = &self.inner.core;
         let max = core.options.buffer_bytes_max;
         if bytes > max {
             return Err(Error::invalid(format!(
-                "a record takes up to {bytes} bytes, the limit (buffer_bytes_max) is {max}: send \
-                 it in parts, or raise the limit"
+                "record of up to {bytes} bytes exceeds the limit of {max} bytes \
+                 (buffer_bytes_max): split the record or raise the limit"
             )));
         }
-        let bytes = u32::try_from(bytes).expect("the buffer has at most 1 GiB");
+        let bytes = u32::try_from(bytes).expect("the buffer is at most 1 GiB");
         if let Ok(room) = core.buffer.try_acquire_many(bytes) {
             return Ok(room);
         }

@@ -1,4 +1,4 @@
-//! Publishes over one stream to one node, many requests at a time and in order.
+//! The publisher: pipelines publish requests, in order, over one stream to one node.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,16 +19,17 @@ use crate::security::Channel;
 use crate::sender::{bytes_of, reach};
 use crate::{Client, Error};
 
-/// How a publisher publishes.
+/// Options for a [`Publisher`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PublisherOptions {
-    /// Messages without an answer, in bytes: `publish` waits for room. A request that is larger
-    /// goes alone. More than a node reads of one stream (`grpc.stream_unanswered_bytes_max`, 16 MiB
-    /// by default) waits on its way there. 64 KiB ..= 1 GiB; default 16 MiB.
+    /// Maximum total size of in-flight messages, in bytes. `publish` waits at the limit, and a
+    /// larger request is sent alone. Data beyond the node's per-stream limit
+    /// (`grpc.stream_unanswered_bytes_max`, 16 MiB by default) queues in the connection. 64 KiB ..=
+    /// 1 GiB; default 16 MiB.
     pub in_flight_bytes_max: usize,
-    /// How long a node may take to store the messages of one call. At most the client's
-    /// `request_timeout_ms`, which is what 0 means; default 0.
+    /// Time that a node may take to store the messages of one call, in milliseconds. At most the
+    /// client's `request_timeout_ms`. The default, 0, means `request_timeout_ms`.
     pub timeout_ms: u32,
 }
 
@@ -42,13 +43,13 @@ impl PublisherOptions {
     /// Checks every field against its range.
     ///
     /// # Errors
-    /// INVALID, naming the first field that is out of range.
+    /// Returns INVALID, naming the first field that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
         in_range("in_flight_bytes_max", self.in_flight_bytes_max as u64, 64 << 10, 1 << 30)
     }
 }
 
-/// `PublishStream`.
+/// The `PublishStream` RPC.
 struct Publish;
 
 type Job = link::Job<Publish>;
@@ -81,11 +82,12 @@ impl Call for Publish {
     }
 }
 
-/// Publishes to exchanges. Clones are cheap, and share the stream.
+/// Publishes messages to exchanges. Created by [`Client::publisher`]. Clones are cheap and share
+/// one stream.
 ///
-/// In each queue, messages are stored in the order of the calls, whatever exchanges they are for,
-/// unless one is refused or the stream breaks. Nothing is published again: give messages a
-/// deduplication id, and publish them again yourself after UNKNOWN.
+/// Each queue stores messages in the order of the calls, even across exchanges, unless a call is
+/// rejected or the stream breaks. Calls are never retried. To retry safely after UNKNOWN, give each
+/// message a deduplication id and publish it again.
 #[derive(Debug, Clone)]
 pub struct Publisher {
     options: PublisherOptions,
@@ -94,10 +96,10 @@ pub struct Publisher {
 }
 
 impl Client {
-    /// A publisher. Nodes are reached when it has something to publish.
+    /// Creates a publisher. It connects on the first publish.
     ///
     /// # Errors
-    /// INVALID, if an option is out of range.
+    /// Returns INVALID if an option is out of range.
     pub fn publisher(&self, mut options: PublisherOptions) -> Result<Publisher, Error> {
         options.validate()?;
         let most = self.options().request_timeout_ms;
@@ -113,11 +115,13 @@ impl Client {
 }
 
 impl Publisher {
-    /// Publishes messages, 1 to 1,000, to an exchange. Waits for room; what comes back ends when
-    /// they are stored, and may be dropped by who doesn't care.
+    /// Publishes 1 to 1,000 messages to an exchange.
+    ///
+    /// Waits while `in_flight_bytes_max` is reached. The returned future resolves once the messages
+    /// are stored; dropping it does not cancel the request.
     ///
     /// # Errors
-    /// INVALID, if there are none or too many of them.
+    /// Returns INVALID if `messages` is empty or has more than 1,000 entries.
     pub async fn publish(
         &self,
         exchange: &str,
@@ -126,13 +130,13 @@ impl Publisher {
         in_range("the number of messages", messages.len() as u64, 1, 1_000)?;
         let bytes = messages.iter().map(bytes_of_publication).sum::<usize>();
         let share = bytes.min(self.options.in_flight_bytes_max);
-        let share = u32::try_from(share).expect("at most 1 GiB");
+        let share = u32::try_from(share).expect("the limit is at most 1 GiB");
         let room = Arc::clone(&self.room).acquire_many_owned(share).await;
-        let share = room.expect("it is never closed");
+        let share = room.expect("the semaphore is never closed");
         let (exchange, timeout_ms) = (exchange.to_owned(), self.options.timeout_ms);
         let request = v1::PublishRequest { exchange, messages, timeout_ms, correlation_id: 0 };
         let (answer, answered) = oneshot::channel();
-        // A runtime that ends takes the stream with it, and then nothing was published.
+        // The send fails only during runtime shutdown, in which case nothing is published.
         let _ = self.jobs.send(Job { request, answer, share }).await;
         Ok(Publishing { answered })
     }
@@ -144,8 +148,8 @@ fn bytes_of_publication(publication: &v1::Publication) -> usize {
     routing_key.len() + keys.sum::<usize>() + message.as_ref().map_or(0, bytes_of)
 }
 
-/// Messages that are being published.
-#[must_use = "whether they are stored is known when it has ended"]
+/// A future that resolves to the results of [`Publisher::publish`].
+#[must_use = "await this future to find out whether the messages were stored"]
 pub struct Publishing {
     answered: oneshot::Receiver<Result<Vec<Published>, Error>>,
 }
@@ -156,26 +160,26 @@ impl std::fmt::Debug for Publishing {
     }
 }
 
-/// One result for each message, in order: look at all of them. Or what the node has refused,
-/// UNAVAILABLE or UNKNOWN.
+/// Resolves to one result per message, in order; check each of them. Fails with the node's error if
+/// the request is rejected, or with UNAVAILABLE or UNKNOWN.
 impl Future for Publishing {
     type Output = Result<Vec<Published>, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let gone = || Error::new(v1::ErrorKind::Unknown, "the publisher has ended");
+        let gone = || Error::new(v1::ErrorKind::Unknown, "publisher task has stopped");
         let outcome = ready!(self.answered.poll_unpin(context));
         Poll::Ready(outcome.unwrap_or_else(|_| Err(gone())))
     }
 }
 
-/// The publisher's side of its stream. It ends when all publishers are gone and all is answered.
+/// The publisher's stream task. Runs until all clones are dropped and all requests have completed.
 async fn run(client: Client, mut jobs: mpsc::Receiver<Job>) {
     let mut next = jobs.recv().await;
     while let Some(first) = next {
         let (address, channel) = match reach(&client, None).await {
             Ok(reached) => reached,
             Err(error) => {
-                // Nothing was sent. Whoever waits has waited as long.
+                // Nothing was sent. Also fail the queued jobs, which waited for this connection.
                 let _ = first.answer.send(Err(error.clone()));
                 while let Ok(job) = jobs.try_recv() {
                     let _ = job.answer.send(Err(error.clone()));
@@ -188,7 +192,7 @@ async fn run(client: Client, mut jobs: mpsc::Receiver<Job>) {
         next = match link.serve(&client, channel, first, &mut jobs, || false).await {
             Ok(next) => next,
             Err(error) => {
-                tracing::debug!(%address, %error, "a publish stream broke");
+                tracing::debug!(%address, %error, "publish stream failed");
                 client.pool().discard(&address);
                 client.cache().avoid(&address);
                 link.fail(&error);

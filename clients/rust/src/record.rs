@@ -1,37 +1,37 @@
-//! Records: as they are handed to the producer, and as they come out of the consumer.
+//! The record types of the producer and the consumer.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 pub use kontiki_records::Header;
 
-/// A record to be sent.
+/// A record to send with a [`Producer`](crate::Producer).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewRecord {
-    /// The topic, which has to exist.
+    /// The topic to write to. It must exist.
     pub topic: Arc<str>,
-    /// The partition. Where it is not given, the key decides (murmur2, as Kafka's clients do it);
-    /// records without a key go to one partition after the other, batch by batch.
+    /// The partition to write to. If `None`, the key's murmur2 hash selects it, as in Kafka
+    /// clients. Records without a key stay on one partition for a batch, then move to the next.
     pub partition: Option<u32>,
-    /// None is null, which differs from empty.
+    /// The key. `None` is a null key, which differs from an empty one.
     pub key: Option<Bytes>,
-    /// None is null.
+    /// The value. `None` is a null value (a tombstone).
     pub value: Option<Bytes>,
-    /// In this order; names may repeat.
+    /// The headers, in order. Names may repeat.
     pub headers: Vec<Header>,
-    /// Milliseconds since 1970. None: when it is handed to the producer.
+    /// The timestamp, in milliseconds since the Unix epoch. If `None`, the time of the `send` call.
     pub timestamp_ms: Option<i64>,
 }
 
 impl NewRecord {
-    /// A record without key and headers.
+    /// Creates a record with a value and no key or headers.
     #[must_use]
     pub fn new(topic: impl Into<Arc<str>>, value: impl Into<Bytes>) -> Self {
         let value = Some(value.into());
         Self { value, ..Self::tombstone(topic) }
     }
 
-    /// A record without a value.
+    /// Creates a record with a null value.
     #[must_use]
     pub fn tombstone(topic: impl Into<Arc<str>>) -> Self {
         Self {
@@ -44,21 +44,21 @@ impl NewRecord {
         }
     }
 
-    /// With a key.
+    /// Sets the key.
     #[must_use]
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// To this partition.
+    /// Sets the partition.
     #[must_use]
     pub fn partition(mut self, partition: u32) -> Self {
         self.partition = Some(partition);
         self
     }
 
-    /// With one more header.
+    /// Appends a header.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
         let name = Bytes::from(name.into());
@@ -66,7 +66,7 @@ impl NewRecord {
         self
     }
 
-    /// With this time, in milliseconds since 1970.
+    /// Sets the timestamp, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn timestamp_ms(mut self, timestamp_ms: i64) -> Self {
         self.timestamp_ms = Some(timestamp_ms);
@@ -74,17 +74,18 @@ impl NewRecord {
     }
 }
 
-/// A record that was read. Its parts share the memory of its batch.
+/// A record read from a partition. Its key, value and headers share the memory of its batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumedRecord {
-    /// Its place in the partition.
+    /// The record's offset in the partition.
     pub offset: u64,
-    /// Milliseconds since 1970: of its creation or of its append, as the topic has it.
+    /// The create time or the append time, depending on the topic's settings, in milliseconds since
+    /// the Unix epoch.
     pub timestamp_ms: i64,
-    /// None is null.
+    /// The key, or `None` if it is null.
     pub key: Option<Bytes>,
-    /// None is null.
+    /// The value, or `None` if it is null.
     pub value: Option<Bytes>,
-    /// In the order in which they were written.
+    /// The headers, in the order in which they were written.
     pub headers: Vec<Header>,
 }

@@ -1,4 +1,4 @@
-//! Requests that are answered: for those who ask, and for those who reply.
+//! Request/reply messaging over queues, for both requesters and responders.
 
 use std::time::Duration;
 
@@ -9,41 +9,41 @@ use v1::requests_client::RequestsClient;
 use crate::client::Repeat;
 use crate::{Client, Error};
 
-/// Headers that say where a reply goes, and to which request: the nodes' own, and what senders of
-/// plain messages may say instead.
+/// Names of the reply address and correlation id headers. Nodes set the first name; senders of
+/// plain messages may use the second.
 const REPLY_TO: [&str; 2] = ["kontiki.reply-to", "reply-to"];
 const CORRELATION_ID: [&str; 2] = ["kontiki.correlation-id", "correlation-id"];
-/// How long a request waits where it doesn't say.
+/// Reply timeout of a request that specifies none.
 const TIMEOUT_MS_DEFAULT: u32 = 30_000;
-/// What the node has beyond that, to say that nobody replied.
+/// Extra time beyond the reply timeout, so that the node can report the timeout itself.
 const SPARE: Duration = Duration::from_secs(2);
 
-/// A reply.
+/// The reply to a request message.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Response {
-    /// Its body.
+    /// The body of the reply.
     pub body: Bytes,
-    /// Its headers, in order. Names that begin with "kontiki." are the nodes' own.
+    /// The headers, in order. Names that begin with "kontiki." are reserved for the nodes.
     pub headers: Vec<v1::Header>,
-    /// Why the request could not be done, at most 1,024 bytes; `None`: it was done.
+    /// The reason why the request failed, at most 1,024 bytes, or `None` on success.
     pub error: Option<String>,
 }
 
 impl Response {
-    /// It was done.
+    /// Creates a successful reply with the given body.
     #[must_use]
     pub fn new(body: impl Into<Bytes>) -> Self {
         Self { body: body.into(), ..Self::default() }
     }
 
-    /// It could not be done.
+    /// Creates an error reply with the given reason.
     #[must_use]
     pub fn failed(why: impl Into<String>) -> Self {
         Self { error: Some(why.into()), ..Self::default() }
     }
 }
 
-/// Where the reply to a message goes.
+/// The reply address and correlation id of a request message.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplyAddress {
     reply_to: String,
@@ -51,7 +51,7 @@ pub(crate) struct ReplyAddress {
 }
 
 impl ReplyAddress {
-    /// `None`: the message asks for no reply.
+    /// Reads the address from a message's headers. Returns `None` if the message expects no reply.
     pub(crate) fn of(message: &v1::IncomingMessage) -> Option<Self> {
         let header = |names: [&str; 2]| {
             let named = |name| message.headers.iter().find(|header| header.name == name);
@@ -75,13 +75,13 @@ impl ReplyAddress {
 }
 
 impl Client {
-    /// Sends a request to a queue, and waits for its reply. `error` in the answer says that whoever
-    /// replied could not do it.
+    /// Sends a request to a queue and waits for the reply. If the responder reports a failure, the
+    /// `error` field of the response is set.
     ///
     /// # Errors
-    /// What the nodes refuse; UNAVAILABLE if no node is able to send it within `retry_timeout_ms`;
-    /// UNKNOWN if nobody replied in time, or the node failed that waited: it may have been done,
-    /// and is not asked for again.
+    /// Returns the node's error if the request is rejected, and UNAVAILABLE if no node can enqueue
+    /// it within `retry_timeout_ms`. Returns UNKNOWN if no reply arrives in time or the node that
+    /// waits for it fails: the request may have been processed, and is not retried.
     pub async fn request(&self, request: v1::RequestRequest) -> Result<v1::RequestResponse, Error> {
         let bytes_max = self.options().message_bytes_max;
         let timeout_ms =
@@ -98,11 +98,11 @@ impl Client {
         self.call_near_within(&queue, timeout, Repeat::IfNotDone, request, send).await
     }
 
-    /// Replies to a request, with its address as it is in the request's headers.
+    /// Sends a reply to the address taken from a request's headers.
     ///
     /// # Errors
-    /// NOT_FOUND if nobody waits any more; INVALID for what is no address; UNKNOWN if nobody knows
-    /// whether the caller has it: replying again does no harm.
+    /// Returns NOT_FOUND if the requester is no longer waiting, and INVALID if the address is
+    /// malformed. Returns UNKNOWN if the reply may not have been delivered; retrying is safe.
     pub async fn reply(&self, reply: v1::ReplyRequest) -> Result<v1::ReplyResponse, Error> {
         let bytes_max = self.options().message_bytes_max;
         self.call(Repeat::IfNotDone, reply, |channel, request| async move {
@@ -115,19 +115,25 @@ impl Client {
         .await
     }
 
-    /// Replies to a message that was received: to the address in its header "kontiki.reply-to", or
-    /// else in "reply-to" ("queue:" and a name), with the correlation id in
+    /// Replies to a received message.
+    ///
+    /// The reply goes to the address in the header "kontiki.reply-to", or else in "reply-to"
+    /// ("queue:" followed by a queue name). The correlation id is taken from the header
     /// "kontiki.correlation-id" or "correlation-id".
     ///
     /// # Errors
-    /// INVALID if the message asks for no reply; as [`Client::reply`].
+    /// Returns INVALID if the message has no reply address. Other errors are the same as for
+    /// [`Client::reply`].
     pub async fn respond(
         &self,
         message: &v1::IncomingMessage,
         response: Response,
     ) -> Result<(), Error> {
         let back = ReplyAddress::of(message).ok_or_else(|| {
-            Error::invalid("the message has no header kontiki.reply-to or reply-to: acknowledge it")
+            Error::invalid(
+                "message has no kontiki.reply-to or reply-to header: acknowledge it \
+                            instead of replying",
+            )
         })?;
         self.reply(back.request(response)).await.map(|_| ())
     }
@@ -149,7 +155,7 @@ mod tests {
     #[test]
     fn the_nodes_own_address_wins_and_a_plain_one_is_good_too() {
         let plain = [("reply-to", "queue:answers"), ("correlation-id", "17")];
-        let back = ReplyAddress::of(&message(&plain)).expect("it has an address");
+        let back = ReplyAddress::of(&message(&plain)).expect("the message has a reply address");
         let reply = back.request(Response::failed("no"));
         assert_eq!(
             (reply.reply_to.as_str(), reply.correlation_id.as_str()),
@@ -157,7 +163,7 @@ mod tests {
         );
         assert_eq!(reply.error.as_deref(), Some("no"));
         let both = [plain[0], plain[1], ("kontiki.reply-to", "node:1:ab")];
-        let back = ReplyAddress::of(&message(&both)).expect("it has an address");
+        let back = ReplyAddress::of(&message(&both)).expect("the message has a reply address");
         assert_eq!(back.request(Response::new("x")).reply_to, "node:1:ab");
         assert!(ReplyAddress::of(&message(&[("correlation-id", "17")])).is_none());
     }

@@ -1,4 +1,4 @@
-//! How a client checks whom it talks to, and proves who it is.
+//! TLS and authentication settings of a client.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -19,11 +19,11 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use crate::Error;
 use crate::connection::Connection;
 
-/// How often the file of a token is looked at.
+/// Time after which a token file is read again.
 const TOKEN_AGE: Duration = Duration::from_secs(10);
 
-/// Encryption, and what the client proves itself by. Without any of it, connections are plain text,
-/// and nobody is asked who they are.
+/// TLS settings and credentials for [`Client::secured`](crate::Client::secured). By default,
+/// connections are unencrypted and unauthenticated.
 ///
 /// ```no_run
 /// use kontiki_client::{Client, Options, Security};
@@ -41,13 +41,13 @@ pub struct Security {
     proof: Proof,
 }
 
-/// What goes with each call.
+/// The credentials that are sent with each call.
 #[derive(Clone, Default)]
 enum Proof {
     #[default]
     Nothing,
     Header(http::HeaderValue),
-    /// A file with a token, which somebody renews.
+    /// A bearer token in a file that another process may rotate.
     TokenFile(Arc<TokenFile>),
 }
 
@@ -57,14 +57,14 @@ struct TokenFile {
 }
 
 impl fmt::Debug for Security {
-    /// Without secrets.
+    /// Omits keys and credentials.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Security").field("tls", &self.tls.is_some()).finish_non_exhaustive()
     }
 }
 
 impl Security {
-    /// Encrypted connections, to nodes whose certificates an authority of this machine has signed.
+    /// Enables TLS, verifying node certificates against the system's root certificates.
     #[must_use]
     pub fn tls() -> Self {
         Self { tls: Some(ClientTlsConfig::new()), ..Self::default() }
@@ -75,32 +75,32 @@ impl Security {
         self
     }
 
-    /// The authority that has signed the certificates of the nodes, in PEM, instead of those of
-    /// this machine.
+    /// Sets the PEM-encoded CA certificate that verifies node certificates, instead of the system's
+    /// root certificates.
     #[must_use]
     pub fn authority(self, pem: impl AsRef<[u8]>) -> Self {
         let changed = self.change(|tls| tls.ca_certificate(Certificate::from_pem(pem)));
         Self { has_authority: true, ..changed }
     }
 
-    /// The same from a file.
+    /// Like [`authority`](Self::authority), but reads the CA certificate from a file.
     ///
     /// # Errors
-    /// INVALID: it can't be read.
+    /// Returns INVALID if the file cannot be read.
     pub fn authority_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
         Ok(self.authority(read(path.as_ref())?))
     }
 
-    /// A certificate of the client, with its key, in PEM.
+    /// Sets the PEM-encoded client certificate and private key for mutual TLS.
     #[must_use]
     pub fn certificate(self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         self.change(|tls| tls.identity(Identity::from_pem(certificate, key)))
     }
 
-    /// The same from files.
+    /// Like [`certificate`](Self::certificate), but reads the certificate and key from files.
     ///
     /// # Errors
-    /// INVALID: one can't be read.
+    /// Returns INVALID if either file cannot be read.
     pub fn certificate_files(
         self,
         certificate: impl AsRef<Path>,
@@ -109,41 +109,43 @@ impl Security {
         Ok(self.certificate(read(certificate.as_ref())?, read(key.as_ref())?))
     }
 
-    /// The name that must be in the certificates of the nodes, instead of the one that they are
-    /// connected to by: behind a tunnel, say.
+    /// Sets the name to expect in node certificates instead of the host that is connected to, for
+    /// example when connecting through a tunnel.
     #[must_use]
     pub fn server_name(self, name: impl Into<String>) -> Self {
         self.change(|tls| tls.domain_name(name))
     }
 
-    /// A user and their password, or an access key and its secret.
+    /// Authenticates with a user name and password, or with an access key and its secret.
     #[must_use]
     pub fn password(self, user: &str, password: &str) -> Self {
         let both = STANDARD.encode(format!("{user}:{password}"));
         Self { proof: Proof::Header(header(&format!("Basic {both}"))), ..self }
     }
 
-    /// A bearer token.
+    /// Authenticates with a bearer token.
     ///
     /// # Errors
-    /// INVALID: it has characters that no token has.
+    /// Returns INVALID if the token is empty or contains anything but visible ASCII characters.
     pub fn token(self, token: &str) -> Result<Self, Error> {
-        let value = bearer(token)
-            .ok_or_else(|| Error::invalid("the token has characters that no token has"))?;
+        let value = bearer(token).ok_or_else(|| {
+            Error::invalid("invalid token: expected visible ASCII characters without spaces")
+        })?;
         Ok(Self { proof: Proof::Header(value), ..self })
     }
 
-    /// A file with a bearer token, which is read again now and then.
+    /// Authenticates with a bearer token from a file. The token is cached for 10 seconds and then
+    /// read again, so it can be rotated.
     ///
     /// # Errors
-    /// INVALID: it can't be read, or has no token.
+    /// Returns INVALID if the file cannot be read or contains no valid token.
     pub fn token_file(self, path: impl Into<PathBuf>) -> Result<Self, Error> {
         let file = TokenFile { path: path.into(), read: Mutex::default() };
         file.read()?;
         Ok(Self { proof: Proof::TokenFile(Arc::new(file)), ..self })
     }
 
-    /// An endpoint for a node at `host:port`.
+    /// Returns the endpoint of the node at `host:port`.
     pub(crate) fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
         let Some(tls) = &self.tls else {
             return Endpoint::from_shared(format!("http://{address}"));
@@ -152,14 +154,14 @@ impl Security {
         Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)
     }
 
-    /// A connection whose calls say who makes them.
+    /// Wraps a connection in a channel that adds the credentials to each call.
     pub(crate) fn channel(&self, connection: Arc<Connection>) -> Channel {
         Channel { transport: connection.transport.clone(), connection, proof: self.proof.clone() }
     }
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let said = |error| Error::invalid(format!("{} can't be read: {error}", path.display()));
+    let said = |error| Error::invalid(format!("failed to read {}: {error}", path.display()));
     std::fs::read(path).map(to_utf8).map_err(said)
 }
 
@@ -177,7 +179,7 @@ fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
     }
 }
 
-/// A value that isn't shown in logs.
+/// Returns a header value that is marked as sensitive, so that logs omit it.
 fn header(text: &str) -> http::HeaderValue {
     let mut value = http::HeaderValue::from_str(text).expect("Base64 is ASCII");
     value.set_sensitive(true);
@@ -201,7 +203,10 @@ impl TokenFile {
         let text = read(&self.path)?;
         let value = std::str::from_utf8(&text).ok().and_then(bearer);
         let value = value.ok_or_else(|| {
-            Error::new(v1::ErrorKind::Invalid, format!("{} has no token", self.path.display()))
+            Error::new(
+                v1::ErrorKind::Invalid,
+                format!("{} contains no valid token", self.path.display()),
+            )
         })?;
         *known = Some((Instant::now(), value.clone()));
         Ok(value)
@@ -235,7 +240,7 @@ impl Service<http::Request<Body>> for Channel {
         let value = match &self.proof {
             Proof::Nothing => None,
             Proof::Header(value) => Some(value.clone()),
-            // While it can't be read, the node says that nobody is known to have called.
+            // If the file is unreadable, send no credentials; the node reports the error.
             Proof::TokenFile(file) => file.read().ok(),
         };
         if let Some(value) = value {
@@ -261,7 +266,7 @@ mod tests {
     #[test]
     fn secrets_are_not_shown() {
         let security = Security::tls().password("ann", "correct horse");
-        let Proof::Header(value) = &security.proof else { panic!("it has a password") };
+        let Proof::Header(value) = &security.proof else { panic!("expected a password header") };
         assert_eq!(value.as_bytes(), b"Basic YW5uOmNvcnJlY3QgaG9yc2U=");
         let shown = format!("{security:?} {value:?}");
         assert!(!shown.contains("correct") && !shown.contains("YW5u"), "{shown}");
@@ -279,7 +284,8 @@ mod tests {
         assert!(Security::default().token(" a.b.c\n").is_ok());
         assert!(Security::default().token("a b").is_err());
         assert!(Security::default().token("").is_err());
-        let error = Security::default().token_file("/nowhere/token").expect_err("there is none");
+        let error =
+            Security::default().token_file("/nowhere/token").expect_err("the file does not exist");
         assert!(error.message.contains("/nowhere/token"), "{error}");
     }
 }

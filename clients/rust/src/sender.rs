@@ -1,4 +1,4 @@
-//! Sends to one queue over one stream to its leader, many requests at a time.
+//! The sender: pipelines send requests for one queue over one stream to the queue's leader.
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::pin::Pin;
@@ -25,27 +25,30 @@ use crate::options::in_range;
 use crate::security::Channel;
 use crate::{Client, Error};
 
-/// How old what is known of the queue's leader may be.
+/// Maximum age of the cached leader of the queue.
 const LEADER_AGE: Duration = Duration::from_secs(10);
-/// What a message takes beside its body, key and headers, roughly.
+/// Approximate size of a message, excluding its body, key and headers.
 const MESSAGE_BYTES: usize = 64;
 
-/// How a sender sends.
+/// Options for a [`Sender`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SenderOptions {
-    /// Messages without an answer, in bytes: `send` waits for room. A request that is larger goes
-    /// alone. 64 KiB ..= 1 GiB; default 32 MiB.
+    /// Maximum total size of in-flight messages, in bytes. `send` waits at the limit, and a larger
+    /// request is sent alone. 64 KiB ..= 1 GiB; default 32 MiB.
     pub in_flight_bytes_max: usize,
-    /// How long a node may take to store the messages of one call. At most the client's
-    /// `request_timeout_ms`, which is what 0 means; default 0.
+    /// Time that a node may take to store the messages of one call, in milliseconds. At most the
+    /// client's `request_timeout_ms`. The default, 0, means `request_timeout_ms`.
     pub timeout_ms: u32,
-    /// Gives each message that has none a deduplication id, and sends again what may not have been
-    /// stored, for up to `retry_timeout_ms` of the client's: each message is stored once, whatever
-    /// broke on the way, as long as that is shorter than its `deduplication_window_ms`. What is
-    /// sent again may come behind what was sent later; it is sent while somebody waits for it.
-    /// Default false: then nothing is sent again, and [`Error::surely_not_done`] says whether it
-    /// may have been stored.
+    /// Whether to retry failed sends with deduplication. Default false.
+    ///
+    /// If true, each message without a deduplication id gets one, and retryable failures are
+    /// retried for up to the client's `retry_timeout_ms`. Each message is stored exactly once as
+    /// long as that time is shorter than the queue's `deduplication_window_ms`. Retries run only
+    /// while the [`Sending`] future is polled, and may reorder messages.
+    ///
+    /// If false, nothing is retried, and [`Error::surely_not_done`] reports whether failed messages
+    /// were certainly not stored.
     pub deduplicate: bool,
 }
 
@@ -59,13 +62,13 @@ impl SenderOptions {
     /// Checks every field against its range.
     ///
     /// # Errors
-    /// INVALID, naming the first field that is out of range.
+    /// Returns INVALID, naming the first field that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
         in_range("in_flight_bytes_max", self.in_flight_bytes_max as u64, 64 << 10, 1 << 30)
     }
 }
 
-/// `SendStream`.
+/// The `SendStream` RPC.
 struct Send;
 
 type Job = link::Job<Send>;
@@ -101,9 +104,10 @@ fn service(client: &Client, channel: Channel) -> QueueClient<Channel> {
         .max_encoding_message_size(bytes_max)
 }
 
-/// Sends to one queue. Clones are cheap, and share the stream.
+/// Sends messages to one queue. Created by [`Client::sender`]. Clones are cheap and share one
+/// stream.
 ///
-/// Messages are stored in the order of the calls, unless one is refused or the stream breaks.
+/// Messages are stored in the order of the calls, unless a call is rejected or the stream breaks.
 #[derive(Debug, Clone)]
 pub struct Sender {
     client: Client,
@@ -111,16 +115,16 @@ pub struct Sender {
     options: SenderOptions,
     jobs: mpsc::Sender<Job>,
     room: Arc<Semaphore>,
-    /// What the deduplication ids of this sender begin with, and the next one's number.
+    /// The random prefix and the counter for generated deduplication ids.
     ids: Arc<(u64, AtomicU64)>,
 }
 
 impl Client {
-    /// A sender to a queue.
+    /// Creates a sender for a queue.
     ///
     /// # Errors
-    /// INVALID, if an option is out of range; NOT_FOUND, if there is no such queue; UNAVAILABLE or
-    /// UNKNOWN, if no node answers.
+    /// Returns INVALID if an option is out of range, NOT_FOUND if the queue does not exist, and
+    /// UNAVAILABLE or UNKNOWN if no node responds.
     pub async fn sender(&self, queue: &str, options: SenderOptions) -> Result<Sender, Error> {
         options.validate()?;
         let most = self.options().request_timeout_ms;
@@ -142,25 +146,27 @@ impl Client {
 }
 
 impl Sender {
-    /// Sends messages, 1 to 1,000: all of them are stored, or none. Waits for room; what comes back
-    /// ends when they are stored, and may be dropped by who doesn't care.
+    /// Sends 1 to 1,000 messages atomically: either all are stored or none.
+    ///
+    /// Waits while `in_flight_bytes_max` is reached. The returned future resolves once the messages
+    /// are stored; dropping it does not cancel the request.
     ///
     /// # Errors
-    /// INVALID, if there are none or too many of them.
+    /// Returns INVALID if `messages` is empty or has more than 1,000 entries.
     pub async fn send(&self, mut messages: Vec<v1::OutgoingMessage>) -> Result<Sending, Error> {
         in_range("the number of messages", messages.len() as u64, 1, 1_000)?;
         let bytes = messages.iter().map(bytes_of).sum::<usize>();
         let share = bytes.min(self.options.in_flight_bytes_max);
-        let share = u32::try_from(share).expect("at most 1 GiB");
+        let share = u32::try_from(share).expect("the limit is at most 1 GiB");
         let room = Arc::clone(&self.room).acquire_many_owned(share).await;
-        let share = room.expect("it is never closed");
+        let share = room.expect("the semaphore is never closed");
         let again = self.options.deduplicate.then(|| {
             messages.iter_mut().for_each(|message| self.identify(message));
             (self.client.clone(), self.request(messages.clone()))
         });
         let (answer, answered) = oneshot::channel();
         let request = self.request(messages);
-        // A runtime that ends takes the stream with it, and then nothing was sent.
+        // The send fails only during runtime shutdown, in which case nothing is sent.
         let _ = self.jobs.send(Job { request, answer, share }).await;
         Ok(Sending { answered, again, repeated: None })
     }
@@ -182,7 +188,7 @@ impl Sender {
     }
 }
 
-/// What a message takes, roughly.
+/// Returns the approximate size of a message in bytes.
 pub(crate) fn bytes_of(message: &v1::OutgoingMessage) -> usize {
     let headers = message.headers.iter();
     let headers = headers.map(|one| one.name.len() + one.value.as_ref().map_or(0, |it| it.len()));
@@ -190,11 +196,11 @@ pub(crate) fn bytes_of(message: &v1::OutgoingMessage) -> usize {
     MESSAGE_BYTES + key + message.body.len() + headers.sum::<usize>()
 }
 
-/// Messages that are being sent.
-#[must_use = "whether they are stored is known when it has ended"]
+/// A future that resolves to the results of [`Sender::send`].
+#[must_use = "await this future to find out whether the messages were stored"]
 pub struct Sending {
     answered: oneshot::Receiver<Result<Vec<Sent>, Error>>,
-    /// What is sent again, where it may be.
+    /// A copy of the request for retries, if deduplication is enabled.
     again: Option<(Client, v1::SendRequest)>,
     repeated: Option<BoxFuture<'static, Result<Vec<Sent>, Error>>>,
 }
@@ -205,7 +211,8 @@ impl std::fmt::Debug for Sending {
     }
 }
 
-/// One result for each message, in order; or what the node has refused, UNAVAILABLE or UNKNOWN.
+/// Resolves to one result per message, in order. Fails with the node's error if the request is
+/// rejected, or with UNAVAILABLE or UNKNOWN.
 impl Future for Sending {
     type Output = Result<Vec<Sent>, Error>;
 
@@ -214,7 +221,7 @@ impl Future for Sending {
             if let Some(repeated) = &mut self.repeated {
                 return repeated.poll_unpin(context);
             }
-            let gone = || Error::new(v1::ErrorKind::Unknown, "the sender has ended");
+            let gone = || Error::new(v1::ErrorKind::Unknown, "sender task has stopped");
             let outcome = ready!(self.answered.poll_unpin(context)).unwrap_or_else(|_| Err(gone()));
             match (outcome, self.again.take()) {
                 (Err(error), Some((client, request))) if error.is_retriable() => {
@@ -226,7 +233,7 @@ impl Future for Sending {
     }
 }
 
-/// Sends what has deduplication ids until somebody knows what became of it.
+/// Resends a request whose messages have deduplication ids, for up to `retry_timeout_ms`.
 async fn repeat(client: Client, request: v1::SendRequest) -> Result<Vec<Sent>, Error> {
     let queue = request.queue.clone();
     let sent = client.call_near(&queue, Repeat::Always, request, |channel, request| {
@@ -236,14 +243,14 @@ async fn repeat(client: Client, request: v1::SendRequest) -> Result<Vec<Sent>, E
     sent.await.map(|answer| answer.results)
 }
 
-/// The sender's side of its stream. It ends when all senders are gone and all is answered.
+/// The sender's stream task. Runs until all clones are dropped and all requests have completed.
 async fn run(client: Client, queue: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
     let mut next = jobs.recv().await;
     while let Some(first) = next {
         let (address, channel) = match reach(&client, Some(&*queue)).await {
             Ok(reached) => reached,
             Err(error) => {
-                // Nothing was sent. Whoever waits has waited as long.
+                // Nothing was sent. Also fail the queued jobs, which waited for this connection.
                 let _ = first.answer.send(Err(error.clone()));
                 while let Ok(job) = jobs.try_recv() {
                     let _ = job.answer.send(Err(error.clone()));
@@ -264,7 +271,7 @@ async fn run(client: Client, queue: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
         next = match link.serve(&client, channel, first, &mut jobs, elsewhere).await {
             Ok(next) => next,
             Err(error) => {
-                tracing::debug!(%address, %error, "a send stream broke");
+                tracing::debug!(%address, %error, "send stream failed");
                 client.pool().discard(&address);
                 client.cache().avoid(&address);
                 client.refresh_soon(&queue);
@@ -275,7 +282,7 @@ async fn run(client: Client, queue: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
     }
 }
 
-/// A connection to the leader of the queue, or to another node, which passes on what it gets.
+/// Connects to the queue's leader, or else to another node, which forwards the requests.
 pub(crate) async fn reach(
     client: &Client,
     queue: Option<&str>,

@@ -1,5 +1,5 @@
-//! Subscriptions: the records of all topics whose names match a pattern, as far as a filter wants
-//! them, over one stream that is opened again at another node when it breaks.
+//! Subscriptions: a filtered stream of the records of all topics that match a pattern. If the
+//! stream breaks, it is reopened on another node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,31 +18,33 @@ use crate::error::code;
 use crate::options::in_range;
 use crate::{Client, ConsumedRecord, Error, Header};
 
-/// Requests that wait for the connection.
+/// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 16;
-/// Positions in one request, and that an ephemeral subscription can go on with: the contract's
-/// limit.
+/// The API's limit on the positions in one request, and thus on the partitions that an ephemeral
+/// subscription can resume.
 const POSITIONS_MAX: usize = 10_000;
 
-/// What to subscribe to.
+/// Options for [`Client::subscribe`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct SubscribeOptions {
-    /// Over the names of topics, such as `orders.*`. Of a durable subscription: empty, or what it
-    /// has.
+    /// A pattern of topic names, such as `orders.*`. For a durable subscription, either empty or
+    /// the pattern that it was created with.
     pub pattern: String,
-    /// How the pattern is written. Default: as in NATS.
+    /// The syntax of `pattern`. Default: NATS subject wildcards.
     pub syntax: v1::PatternSyntax,
-    /// Which records; none: all.
+    /// A filter on records. `None` matches all records.
     pub filter: Option<Filter>,
-    /// Where to begin; none: at the end. Of a durable subscription: only with `reset`.
+    /// The start position; `None` starts at the end. A durable subscription uses it only with
+    /// `reset`.
     pub from: Option<At>,
-    /// The name of a durable subscription; empty (the default): an ephemeral one.
+    /// The name of a durable subscription. If empty (the default), the subscription is ephemeral.
     pub name: String,
-    /// Take a durable subscription over from the consumer that has it.
+    /// Whether to take over a durable subscription from its current consumer.
     pub takeover: bool,
-    /// Begin a durable subscription anew, where `from` says.
+    /// Whether to reset the positions of a durable subscription to `from`.
     pub reset: bool,
-    /// Records that the node may send before they are taken. 1 ..= 10,000; default 1,000.
+    /// Maximum number of records that the node sends ahead of the application. 1 ..= 10,000;
+    /// default 1,000.
     pub credit: u32,
 }
 
@@ -61,36 +63,35 @@ impl Default for SubscribeOptions {
     }
 }
 
-/// Records of one partition that match.
+/// Records of one partition that match a subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Published {
-    /// Their topic.
+    /// The topic of the records.
     pub topic: String,
-    /// Their partition.
+    /// The partition of the records.
     pub partition: u32,
-    /// In the order of their offsets.
+    /// The records, in offset order.
     pub records: Vec<ConsumedRecord>,
-    /// Everything below it has been delivered, or doesn't match.
+    /// The next offset to read. All records below it were delivered or did not match.
     pub next_offset: u64,
 }
 
-/// An open subscription; see [`Client::subscribe`].
+/// An open subscription, created by [`Client::subscribe`].
 #[derive(Debug)]
 pub struct Subscription {
     client: Client,
     options: SubscribeOptions,
     open: Option<Open>,
-    /// It has been open before.
+    /// Whether a stream has been opened before.
     begun: bool,
-    /// Where it is in each partition.
+    /// The next offset in each partition.
     positions: BTreeMap<(String, u32), u64>,
-    /// What was acknowledged of what the open stream has delivered, of a durable one.
+    /// Offsets acknowledged on the current stream. Only used by durable subscriptions.
     acknowledged: BTreeMap<(String, u32), u64>,
     unsent: BTreeMap<(String, u32), u64>,
-    /// What was acknowledged of what a stream that broke has delivered, and isn't known to be
-    /// committed.
+    /// Acknowledged offsets of records from a failed stream, which may not have been committed.
     owed: BTreeMap<(String, u32), u64>,
-    /// Credit that was used and not given again.
+    /// Credit that was consumed and not yet granted again.
     used: u32,
 }
 
@@ -102,16 +103,16 @@ struct Open {
 }
 
 impl Client {
-    /// Subscribes to topics. When this returns, the subscription is open.
+    /// Opens a subscription to the topics that match a pattern.
     ///
-    /// When its node fails, it is opened again at another one: an ephemeral subscription goes on
-    /// where it was, a durable one where that node has committed what was acknowledged. What comes
-    /// again has to be acknowledged again.
+    /// If its node fails, the subscription is reopened on another node. An ephemeral subscription
+    /// resumes at its current position, and a durable one at its committed position. Redelivered
+    /// records must be acknowledged again.
     ///
     /// # Errors
-    /// INVALID, if an option is out of range or the nodes refuse pattern or filter; NOT_FOUND, if
-    /// there is no such durable subscription; CONFLICT, if it has another consumer; UNAVAILABLE, if
-    /// no node is able to within `retry_timeout_ms`.
+    /// Returns INVALID if an option is out of range or the pattern or filter is invalid, NOT_FOUND
+    /// if the durable subscription does not exist, CONFLICT if it has another consumer, and
+    /// UNAVAILABLE if no node can serve the request within `retry_timeout_ms`.
     pub async fn subscribe(&self, options: SubscribeOptions) -> Result<Subscription, Error> {
         in_range("credit", options.credit.into(), 1, 10_000)?;
         let mut subscription = Subscription {
@@ -131,13 +132,13 @@ impl Client {
 }
 
 impl Subscription {
-    /// The next records that match.
+    /// Waits for the next matching records.
     ///
-    /// Nothing is lost where the future is dropped before it has finished.
+    /// This method is cancel safe: no records are lost if the future is dropped.
     ///
     /// # Errors
-    /// CONFLICT, if another consumer has taken a durable subscription over; NOT_FOUND, if it is
-    /// deleted; UNAVAILABLE, if no node is able to go on within `retry_timeout_ms`.
+    /// Returns CONFLICT if another consumer has taken over the durable subscription, NOT_FOUND if
+    /// it was deleted, and UNAVAILABLE if no node can resume it within `retry_timeout_ms`.
     pub async fn next(&mut self) -> Result<Published, Error> {
         loop {
             if self.open.is_none() {
@@ -152,7 +153,9 @@ impl Subscription {
                     }
                     continue;
                 }
-                Ok(None) => Error::new(ErrorKind::Unavailable, "the node ended the stream"),
+                Ok(None) => {
+                    Error::new(ErrorKind::Unavailable, "the node closed the subscription stream")
+                }
                 Err(status) => Error::from_status(&status, &open.address),
             };
             self.close_after(&failure);
@@ -162,8 +165,9 @@ impl Subscription {
         }
     }
 
-    /// Everything below `next_offset` of these records is done: a durable subscription doesn't
-    /// deliver it again. It is sent by [`next`](Self::next) and by [`close`](Self::close).
+    /// Acknowledges the partition's records below `published.next_offset`, so that a durable
+    /// subscription does not redeliver them. The acknowledgment is sent by the next call to
+    /// [`next`](Self::next) or [`close`](Self::close).
     pub fn acknowledge(&mut self, published: &Published) {
         if self.options.name.is_empty() {
             return;
@@ -172,7 +176,7 @@ impl Subscription {
         let offset = published.next_offset;
         let at = self.positions.get(&key);
         if self.open.is_some() && at.is_none() {
-            // Its topic is gone.
+            // The topic was deleted.
             return;
         }
         if self.open.is_none() || at.is_some_and(|at| offset > *at) {
@@ -187,21 +191,21 @@ impl Subscription {
         self.unsent.insert(key, offset);
     }
 
-    /// Ends it. What was acknowledged is committed when this returns.
+    /// Closes the subscription. On success, all acknowledgments have been committed.
     ///
     /// # Errors
-    /// The node can't be reached any more, or a node that delivered it couldn't: what was
-    /// acknowledged last may be delivered again.
+    /// Returns an error if the node is unreachable, or if an earlier node failed before it
+    /// committed an acknowledgment. The affected records may be redelivered.
     pub async fn close(mut self) -> Result<(), Error> {
         if self.open.is_none() && !self.owed.is_empty() {
-            // Where it begins now is what was committed.
+            // Reopen the stream: its start positions show which offsets were committed.
             self.reopen().await?;
         }
         let ended = self.end().await;
         let Some(((topic, partition), offset)) = self.owed.pop_first() else { return ended };
         let message = format!(
-            "what was acknowledged below offset {offset} of {topic}/{partition} was not committed \
-             before its node failed: it may be delivered again"
+            "acknowledgment of records below offset {offset} of {topic}/{partition} was not \
+             committed before the node failed: the records may be redelivered"
         );
         ended.and(Err(Error::new(ErrorKind::Unknown, message)))
     }
@@ -215,31 +219,31 @@ impl Subscription {
         let ended = async {
             if !acknowledged.is_empty() {
                 let request = v1::SubscribeRequest { acknowledged, ..Default::default() };
-                // A stream that has broken says so below.
+                // If the stream is broken, reading it below returns the error.
                 let _ = requests.send(request).await;
             }
             drop(requests);
-            // The node ends its side when it has committed.
+            // The node closes its side of the stream after committing.
             while answers.message().await?.is_some() {}
             Ok(())
         };
         match tokio::time::timeout(timeout, ended).await {
             Ok(ended) => ended.map_err(|status| Error::from_status(&status, &address)),
             Err(_) => {
-                let message = format!("{address} did not end the subscription in time");
+                let message = format!("timed out waiting for {address} to close the subscription");
                 Err(Error::new(ErrorKind::Unknown, message))
             }
         }
     }
 
-    /// Notes positions; returns records, if there are any.
+    /// Updates the positions from a response and returns its records, if any.
     fn take(&mut self, answer: v1::SubscribeResponse) -> Option<Published> {
         let next_offset = answer.positions.first().map_or(0, |position| position.offset);
         for position in answer.positions {
             let key = (position.topic, position.partition);
             let former = self.positions.get(&key);
             if former.is_some_and(|former| position.offset < *former) {
-                // It is another topic of the same name.
+                // The position moved backward: the topic was recreated with the same name.
                 for acknowledged in [&mut self.acknowledged, &mut self.unsent, &mut self.owed] {
                     acknowledged.remove(&key);
                 }
@@ -259,13 +263,13 @@ impl Subscription {
         })
     }
 
-    /// Gives credit again and acknowledges, as far as the connection takes it now.
+    /// Sends new credit and pending acknowledgments without blocking.
     fn send(&mut self) {
         if self.used < self.options.credit.div_ceil(2) && self.unsent.is_empty() {
             return;
         }
         let Some(requests) = self.open.as_ref().map(|open| open.requests.clone()) else { return };
-        // Where there is no room, it is sent with what comes later.
+        // If the channel is full, a later call sends them.
         let Ok(room) = requests.try_reserve() else { return };
         let acknowledged = self.unsent_positions();
         let credit = std::mem::take(&mut self.used);
@@ -282,7 +286,7 @@ impl Subscription {
 
     fn close_after(&mut self, failure: &Error) {
         if failure.is_retriable() {
-            // Nobody knows what of it the node has committed.
+            // The node may not have committed these acknowledgments.
             for (key, offset) in std::mem::take(&mut self.acknowledged) {
                 let owed = self.owed.entry(key).or_default();
                 *owed = offset.max(*owed);
@@ -290,7 +294,7 @@ impl Subscription {
             self.unsent.clear();
         }
         if let Some(open) = self.open.take() {
-            tracing::debug!(address = %open.address, error = %failure, "a subscription broke");
+            tracing::debug!(address = %open.address, error = %failure, "subscription failed");
             self.client.cache().avoid(&open.address);
             if failure.kind == ErrorKind::Unknown && failure.code == 0 {
                 self.client.pool().discard(&open.address);
@@ -298,7 +302,7 @@ impl Subscription {
         }
     }
 
-    /// Opens the stream, at one node after the other.
+    /// Opens the stream, trying the nodes in turn for up to `retry_timeout_ms`.
     async fn reopen(&mut self) -> Result<(), Error> {
         let options = self.client.options();
         let end = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
@@ -313,7 +317,7 @@ impl Subscription {
                     }
                     Err(failure) => failure,
                 };
-                // The node that failed may still be taken for our consumer's.
+                // The subscription may still be attached to this consumer's failed stream.
                 let held = self.begun && failure.code == code::SUBSCRIPTION_ATTACHED;
                 if !failure.is_retriable() && !held {
                     return Err(failure);
@@ -321,7 +325,8 @@ impl Subscription {
                 if !held {
                     self.client.cache().avoid(&address);
                 }
-                tracing::debug!(%address, error = %failure, "a subscription is tried elsewhere");
+                tracing::debug!(%address, error = %failure, "failed to open subscription; \
+                     retrying");
                 last = Some(failure);
             }
             let last = last.expect("there is at least one bootstrap address");
@@ -350,20 +355,21 @@ impl Subscription {
             let answers = client.subscribe(ReceiverStream::new(received)).await;
             let failed = |status: tonic::Status| Error::from_status(&status, address);
             let mut answers = answers.map_err(failed)?.into_inner();
-            // It is open when it says where it begins.
-            let ended = || Error::new(ErrorKind::Unavailable, "the node ended the stream");
+            // The first response confirms the subscription and lists its start positions.
+            let ended =
+                || Error::new(ErrorKind::Unavailable, "the node closed the subscription stream");
             let first = answers.message().await.map_err(failed)?.ok_or_else(ended)?;
             Ok::<_, Error>((answers, first))
         };
         let late = |_| {
-            let message = format!("{address} did not answer within {} ms", timeout.as_millis());
+            let message = format!("{address} did not respond within {} ms", timeout.as_millis());
             Error::new(ErrorKind::Unavailable, message)
         };
         let (answers, first) = tokio::time::timeout(timeout, opened).await.map_err(late)??;
         self.open = Some(Open { address: Arc::clone(address), requests, answers });
         self.begun = true;
         self.used = 0;
-        // It names all of them. What is left of others is of topics that are gone.
+        // The first response lists all partitions; any others belong to deleted topics.
         self.positions.clear();
         self.take(first);
         let positions = &self.positions;
@@ -378,7 +384,7 @@ impl Subscription {
         let known = if go_on { self.positions.clone() } else { BTreeMap::new() };
         let from = match (is_new, go_on) {
             (true, _) => options.from,
-            // Partitions that aren't among the positions have come since.
+            // Partitions without a saved position are new, so read them from the start.
             (false, true) => Some(At::Earliest(true)),
             (false, false) => None,
         };
@@ -439,7 +445,7 @@ mod tests {
             owed: BTreeMap::new(),
             used: 0,
         };
-        subscription.close_after(&Error::new(ErrorKind::Unavailable, "it is gone"));
-        assert!(subscription.close().await.is_err(), "no node is there to commit it");
+        subscription.close_after(&Error::new(ErrorKind::Unavailable, "node failed"));
+        assert!(subscription.close().await.is_err(), "no node is available to commit");
     }
 }

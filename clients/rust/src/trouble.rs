@@ -1,4 +1,4 @@
-//! Whether the cluster answers at all: so that somebody hears of it while calls are still tried.
+//! Tracks whether any node responds, so that an outage is reported while calls are still retried.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -8,13 +8,13 @@ use tokio::time::Instant;
 
 use crate::Error;
 
-/// Nodes fail and are replaced within about this time: nobody needs to hear of that.
+/// Outages shorter than this are not reported, since a normal failover takes about as long.
 const TOLD_AFTER: Duration = Duration::from_secs(1);
 
-/// What is known of it; one for each client.
+/// The availability of the cluster as seen by one client.
 #[derive(Debug, Default)]
 pub(crate) struct Trouble {
-    /// When the first call failed after the last one that was answered.
+    /// The time of the first failure since the last response.
     since: Mutex<Option<Instant>>,
     told: watch::Sender<Option<Error>>,
 }
@@ -24,7 +24,7 @@ impl Trouble {
         self.told.subscribe()
     }
 
-    /// A call has failed, and is tried again.
+    /// Records a failed attempt that will be retried, and reports an outage if failures persist.
     pub(crate) fn failed(&self, failure: &Error) {
         let since = *self.since().get_or_insert_with(Instant::now);
         if since.elapsed() >= TOLD_AFTER {
@@ -32,7 +32,7 @@ impl Trouble {
         }
     }
 
-    /// A node has been silent for long, and is still waited for.
+    /// Reports an outage because a pending call has had no response for a long time.
     pub(crate) fn silent(&self, failure: &Error) {
         self.since().get_or_insert_with(Instant::now);
         self.tell(failure);
@@ -44,14 +44,14 @@ impl Trouble {
             if first {
                 // As a string field, the log escapes its control characters.
                 let error = failure.to_string();
-                tracing::warn!(error, "no node has answered for a while; trying on");
+                tracing::warn!(error, "no node is responding; retrying");
                 *told = Some(failure.clone());
             }
             first
         });
     }
 
-    /// A node has answered.
+    /// Records a response, which ends any outage.
     pub(crate) fn answered(&self) {
         if self.since().take().is_some() {
             self.told.send_if_modified(|told| told.take().is_some());

@@ -1,9 +1,9 @@
-//! A loop that receives messages of a queue, hands each to a function, and settles it by what that
-//! says. Leases are made longer while the function works; at the end nothing is left half done.
+//! The queue worker: receives messages, passes each to a handler, and settles it according to the
+//! handler's verdict. Leases are extended while the handler runs, and shutdown is graceful.
 //!
-//! * `turns`: whose turn it is, where messages have an order
-//! * `settler`: settles, and makes leases longer
-//! * `leases`: up to when messages are surely its own
+//! * `scheduler`: decides which message starts next, preserving FIFO order
+//! * `settler`: settles messages and extends leases
+//! * `leases`: tracks when each lease expires
 
 mod leases;
 mod settler;
@@ -28,24 +28,25 @@ use crate::error::code;
 use crate::requests::ReplyAddress;
 use crate::{Client, Error, Response};
 
-/// How a worker works.
+/// Options for [`Client::work`].
 #[derive(Debug, Clone)]
 pub struct WorkerOptions {
-    /// Messages that are worked on at a time, at least 1. Default 16. In a FIFO queue they are of
-    /// as many groups: the messages of one group are worked on one after the other.
+    /// Maximum number of messages processed concurrently. In a FIFO queue, messages of the same
+    /// group are processed one at a time. At least 1; default 16.
     pub concurrency: usize,
-    /// How long messages are leased; made longer after half of it. At least 1,000; default
-    /// 30,000.
+    /// Lease duration, in milliseconds. A lease is extended when half of it has elapsed. At least
+    /// 1,000; default 30,000.
     pub lease_ms: u64,
-    /// How long one receive waits. Default 10,000, and less than the client's `request_timeout_ms`.
+    /// Long-poll time of one receive request, in milliseconds. Must be less than the client's
+    /// `request_timeout_ms`. Default 10,000.
     pub wait_ms: u32,
-    /// Pause after a failed receive. Default 500.
+    /// Delay after a failed receive request, in milliseconds. Default 500.
     pub retry_ms: u64,
-    /// Who works, at most 128 bytes: needed where the queue is exclusive or has a single active
-    /// consumer. A worker that has ended is gone for the queue after its `consumer_timeout_ms`.
-    /// Default empty.
+    /// The consumer name, at most 128 bytes. Required if the queue is exclusive or has a single
+    /// active consumer. The queue drops a stopped consumer after its `consumer_timeout_ms`. Default
+    /// empty.
     pub consumer: String,
-    /// Workers of a higher priority are served first. Default 0.
+    /// The consumer priority. Workers with a higher priority receive messages first. Default 0.
     pub priority: i32,
 }
 
@@ -62,49 +63,50 @@ impl Default for WorkerOptions {
     }
 }
 
-/// What has become of a message.
+/// The result of a worker's handler, which determines how the message is settled.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Verdict {
-    /// It is done.
+    /// Processing succeeded: acknowledge the message.
     Acknowledge,
-    /// It failed: it is delivered again, after the queue's backoff.
+    /// Processing failed: redeliver the message after the queue's backoff.
     Retry,
-    /// It can't be done: it goes to the dead-letter queue.
+    /// Processing failed permanently: move the message to the dead-letter queue.
     Reject,
-    /// Like [`Verdict::Retry`], and why. What the queue does about the class is its setting
-    /// `backoff.class.NAME`.
+    /// Like [`Verdict::Retry`], with a reason. The queue setting `backoff.class.NAME` determines
+    /// how each failure class is retried.
     RetryBecause(Failure),
-    /// Like [`Verdict::Reject`], and why.
+    /// Like [`Verdict::Reject`], with a reason.
     RejectBecause(Failure),
-    /// It is done: whoever asked for it gets this reply, and then it is acknowledged. A reply that
-    /// nobody waits for (any more) is dropped. One that can't be handed over is tried three times;
-    /// then the message is delivered again.
+    /// Processing succeeded: send this reply to the requester, then acknowledge the message.
+    ///
+    /// The reply is dropped if no requester is waiting. If sending it fails three times, the
+    /// message is redelivered.
     Reply(Response),
 }
 
-/// Why a message failed: a dead-lettered one has it in its headers `kontiki.dlq.attempts` and
-/// `kontiki.dlq.error`.
+/// The reason why processing a message failed. A dead-lettered message carries it in the headers
+/// `kontiki.dlq.attempts` and `kontiki.dlq.error`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Failure {
-    /// The class of the error; empty: none. What is no name of a class (1 to 64 characters of
-    /// a-z A-Z 0-9 . _ -) is made one.
+    /// The error class, or empty for none. It is truncated to 64 characters, and characters other
+    /// than `a-z A-Z 0-9 . _ -` are replaced with `_`.
     pub class: String,
-    /// A text for people; may be empty. More than 1 KiB is cut off.
+    /// A human-readable description, which may be empty. It is truncated to 1 KiB.
     pub error: String,
 }
 
-/// Longest class, in bytes.
+/// Maximum length of a failure's class, in bytes.
 const CLASS_BYTES_MAX: usize = 64;
-/// Longest text, in bytes.
+/// Maximum length of a failure's description, in bytes.
 const ERROR_BYTES_MAX: usize = 1_024;
 
 impl Failure {
-    /// Of a class, with a text.
+    /// Creates a failure with the given class and description.
     pub fn new(class: impl Into<String>, error: impl ToString) -> Self {
         Self { class: class.into(), error: error.to_string() }
     }
 
-    /// What a node takes.
+    /// Truncates and sanitizes the fields so that a node accepts them.
     fn fit(self) -> Self {
         let Self { class, mut error } = self;
         let fits = |one: char| one.is_ascii_alphanumeric() || "._-".contains(one);
@@ -118,40 +120,40 @@ impl Failure {
     }
 }
 
-/// How a message is settled.
+/// The action that settles a message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Settle {
     Acknowledge,
     Retry(Failure),
     Reject(Failure),
-    /// Nobody has worked on it.
+    /// Release a message that was never passed to the handler.
     GiveBack,
 }
 
-/// What a worker has done.
+/// Message counts of a worker run, returned by [`Client::work`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WorkerSummary {
-    /// Messages that were acknowledged.
+    /// The number of acknowledged messages.
     pub acknowledged: u64,
-    /// Messages that were given back.
+    /// The number of messages released for redelivery.
     pub retried: u64,
-    /// Messages that were rejected.
+    /// The number of rejected messages.
     pub rejected: u64,
-    /// Messages that were worked on, and whose lease had ended before they could be settled: they
-    /// are delivered again.
+    /// The number of processed messages whose lease expired before they were settled. These
+    /// messages are redelivered.
     pub too_late: u64,
-    /// Replies that were handed over; their messages are among the acknowledged ones.
+    /// The number of replies sent. Their messages also count as acknowledged.
     pub replied: u64,
 }
 
-/// Verdicts that wait to be settled together.
+/// Maximum number of messages that are settled or extended in one request.
 const VERDICTS_MAX: usize = 1_000;
-/// How often a reply is tried to be handed over.
+/// Maximum number of attempts to send a reply.
 const REPLY_TRIES: u32 = 3;
-/// How long a receive that is under way when the worker is stopped may bring something.
+/// Time to wait for an in-flight receive request when the worker stops.
 const LAST_RECEIVE: Duration = Duration::from_secs(1);
 
-/// What a worker's function has said of one message.
+/// A message's receipt and the action that settles it.
 struct Judged {
     receipt: String,
     settle: Settle,
@@ -159,26 +161,31 @@ struct Judged {
 }
 
 impl Judged {
-    /// Nobody has worked on it.
+    /// Returns the settlement that releases an unprocessed message.
     fn given_back(receipt: String) -> Self {
         Self { receipt, settle: Settle::GiveBack, replied: false }
     }
 }
 
 impl Client {
-    /// Works on the messages of a queue until `stop` is true (or its sender is gone); then receives
-    /// no more, finishes what is under way, and returns. What comes in the second after that, and
-    /// what has not been begun, is given back.
+    /// Processes the messages of a queue with the handler `work` until `stop` becomes true or its
+    /// sender is dropped.
     ///
-    /// In a FIFO queue, a message is begun when the one of its group before it is done. Where that
-    /// is to be delivered again, the later ones are given back, and come again after it. What has
-    /// not been begun when its lease ends (the process was suspended, or cut off) isn't begun.
+    /// The worker then stops receiving, waits for the running handlers, and returns. It releases
+    /// the messages that it has not started, including those that arrive in the second after the
+    /// stop.
     ///
-    /// Failures of receiving and settling are logged and tried again. A function that panics has
-    /// failed: its message is delivered again, with a [`Failure`] of the class `panic`.
+    /// In a FIFO queue, a message starts only after the previous message of its group has finished.
+    /// If that message is retried, the later ones are released and redelivered after it. A message
+    /// whose lease expires before it starts (for example, because the process was suspended or
+    /// disconnected) is not processed.
+    ///
+    /// Errors from receiving and settling are logged and retried. If the handler panics, its
+    /// message is redelivered with a [`Failure`] of the class `panic`.
     ///
     /// # Errors
-    /// INVALID, if an option is out of range; NOT_FOUND, if there is no such queue (any more).
+    /// Returns INVALID if an option is out of range, and NOT_FOUND if the queue does not exist or
+    /// is deleted.
     pub async fn work<F, W>(
         &self,
         queue: &str,
@@ -220,7 +227,7 @@ impl Client {
                         Err(error) if error.kind == v1::ErrorKind::NotFound => break Err(error),
                         Err(error) => {
                             tracing::warn!(
-                                %queue, %error, "messages can't be received; trying again"
+                                %queue, %error, "receive failed; retrying"
                             );
                             not_before = Instant::now() + shift.pause();
                         }
@@ -229,7 +236,7 @@ impl Client {
                 Some(ended) = shift.under_way.join_next_with_id(), if !shift.under_way.is_empty() =>
                     match ended {
                         Ok((task, goes_on)) => shift.turns.ended(task, goes_on),
-                        // What the function left behind panicked when it was dropped.
+                        // A destructor panicked after the handler had finished.
                         Err(error) => shift.turns.ended(error.id(), false),
                     },
                 () = tokio::time::sleep_until(not_before), if !rested => {}
@@ -243,7 +250,7 @@ impl Client {
         while under_way.join_next().await.is_some() {}
         drop((taken, verdicts));
         let summary = settler.await.map_err(|error| {
-            Error::new(v1::ErrorKind::Internal, format!("the worker's settling ended: {error}"))
+            Error::new(v1::ErrorKind::Internal, format!("settler task failed: {error}"))
         })?;
         done.map(|()| summary)
     }
@@ -261,29 +268,29 @@ impl Client {
         Box::pin(async move { admin.receive(request).await })
     }
 
-    /// Whether messages of one group have an order; `None`: nobody says so now.
+    /// Returns whether the queue is FIFO, or `None` if the lookup fails.
     async fn is_fifo(&self, queue: &str) -> Option<bool> {
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         match self.admin().describe_queue(request).await {
             Ok(about) => Some(about.settings.get("fifo").is_some_and(|fifo| fifo == "true")),
             Err(error) => {
-                tracing::debug!(%queue, %error, "it isn't known whether the queue is FIFO");
+                tracing::debug!(%queue, %error, "failed to check whether the queue is FIFO");
                 None
             }
         }
     }
 }
 
-/// A worker at work.
+/// The state of a running worker.
 struct Shift<'a> {
     client: &'a Client,
     queue: &'a str,
     options: WorkerOptions,
     leases: Leases,
-    /// Receipts whose leases the settler is to make longer.
+    /// Passes the receipts of received messages to the settler, which extends their leases.
     taken: mpsc::Sender<String>,
     verdicts: mpsc::Sender<Judged>,
-    /// Each says whether the next message of its group may be begun.
+    /// The running handlers. Each returns whether the next message of its group may start.
     under_way: JoinSet<bool>,
     turns: Turns,
 }
@@ -293,7 +300,7 @@ impl Shift<'_> {
         Duration::from_millis(self.options.retry_ms)
     }
 
-    /// Begins all messages whose turn it is.
+    /// Starts the handler for every message that is ready.
     fn begin<F, W>(&mut self, work: &W)
     where
         F: Future<Output = Verdict> + Send + 'static,
@@ -302,7 +309,7 @@ impl Shift<'_> {
         while let Some(message) = self.turns.next() {
             if !self.leases.hold(&message.receipt) {
                 let (queue, id) = (self.queue, &message.message_id);
-                tracing::debug!(%queue, id, "a lease has ended before its message's turn");
+                tracing::debug!(%queue, id, "lease expired before processing started");
                 self.turns.lost(message);
                 continue;
             }
@@ -319,18 +326,18 @@ impl Shift<'_> {
         }
     }
 
-    /// Gives back what is to come again after an earlier message of its group.
+    /// Releases the messages that must be redelivered after an earlier message of their group.
     async fn give_back(&mut self) {
         for receipt in self.turns.given_back() {
             let _ = self.verdicts.send(Judged::given_back(receipt)).await;
         }
     }
 
-    /// Takes over messages that were received.
+    /// Tracks the leases of received messages and schedules the messages.
     async fn take(&mut self, messages: Vec<v1::IncomingMessage>) {
         self.leases.renew(messages.iter().map(|one| &one.receipt), Instant::now());
         for message in &messages {
-            // The settler ends last.
+            // The send cannot fail: the settler outlives the worker loop.
             let _ = self.taken.send(message.receipt.clone()).await;
         }
         if messages.len() > 1 && !self.turns.knows_order() {
@@ -340,19 +347,19 @@ impl Shift<'_> {
     }
 }
 
-/// A message that is worked on.
+/// The context for processing one message.
 struct Case {
     client: Client,
     receipt: String,
-    /// Where a reply to it goes.
+    /// The reply address, if the message is a request.
     back: Option<ReplyAddress>,
     pause: Duration,
     verdicts: mpsc::Sender<Judged>,
 }
 
 impl Case {
-    /// Hears the verdict, and passes it on. Says whether the next message of the group may be
-    /// begun.
+    /// Awaits the handler and passes its verdict to the settler. Returns whether the next message
+    /// of the group may start.
     async fn judge<F: Future<Output = Verdict>>(
         self,
         begun: Result<F, Box<dyn Any + Send>>,
@@ -378,11 +385,11 @@ impl Case {
 type Receiving = BoxFuture<'static, Result<v1::ReceiveResponse, Error>>;
 
 async fn stopped(stop: &mut watch::Receiver<bool>) {
-    // Without a sender, it is stopped too.
+    // A dropped sender also stops the worker.
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// Receipts of what nobody has begun to work on, what is on its way at this moment included.
+/// Returns the receipts of all unstarted messages, including those of an in-flight receive.
 async fn all_left(turns: Turns, receiving: Option<Receiving>) -> Vec<String> {
     let mut left = turns.all_waiting();
     if let Some(receiving) = receiving
@@ -393,7 +400,7 @@ async fn all_left(turns: Turns, receiving: Option<Receiving>) -> Vec<String> {
     left
 }
 
-/// The receive that is under way, if one is.
+/// Awaits the in-flight receive request. Never completes if there is none.
 async fn under_way_of(receiving: &mut Option<Receiving>) -> Result<v1::ReceiveResponse, Error> {
     match receiving {
         Some(receiving) => receiving.await,
@@ -401,7 +408,7 @@ async fn under_way_of(receiving: &mut Option<Receiving>) -> Result<v1::ReceiveRe
     }
 }
 
-/// What a function says, if it has begun; one that panics has failed.
+/// Awaits the handler's verdict, and converts a panic to a retry.
 async fn verdict<F: Future<Output = Verdict>>(begun: Result<F, Box<dyn Any + Send>>) -> Verdict {
     let said = match begun {
         Ok(working) => AssertUnwindSafe(working).catch_unwind().await,
@@ -410,13 +417,13 @@ async fn verdict<F: Future<Output = Verdict>>(begun: Result<F, Box<dyn Any + Sen
     said.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-        let text = text.unwrap_or("no text");
-        tracing::error!(panic = text, "a worker's function panicked; its message has failed");
+        let text = text.unwrap_or("no panic message");
+        tracing::error!(panic = text, "worker handler panicked; message will be retried");
         Verdict::RetryBecause(Failure::new("panic", text))
     })
 }
 
-/// Replies; says how the message is to be settled, and whether somebody has the reply.
+/// Sends a reply. Returns the action that settles the message, and whether the reply was delivered.
 async fn hand_over(
     client: &Client,
     back: Option<ReplyAddress>,
@@ -424,7 +431,7 @@ async fn hand_over(
     pause: Duration,
 ) -> (Settle, bool) {
     let Some(back) = back else {
-        tracing::warn!("a message without a reply address was replied to; it is acknowledged");
+        tracing::warn!("message has no reply address; acknowledging without a reply");
         return (Settle::Acknowledge, false);
     };
     let mut tries = 0;
@@ -433,19 +440,19 @@ async fn hand_over(
         match client.reply(back.request(response.clone())).await {
             Ok(_) => return (Settle::Acknowledge, true),
             Err(error) if error.code == code::NOBODY_WAITS => {
-                // An earlier attempt may have been the one.
+                // An earlier attempt may have delivered the reply.
                 return (Settle::Acknowledge, tries > 1);
             }
             Err(error) if error.kind == v1::ErrorKind::Invalid => {
-                tracing::warn!(%error, "a reply is refused; its message is rejected");
+                tracing::warn!(%error, "reply is invalid; rejecting the message");
                 return (Settle::Reject(Failure::new("reply", &error)), false);
             }
             Err(error) if tries == REPLY_TRIES => {
-                tracing::warn!(%error, "a reply can't be handed over; its message comes again");
+                tracing::warn!(%error, "failed to send reply; message will be redelivered");
                 return (Settle::Retry(Failure::new("reply", &error)), false);
             }
             Err(error) => {
-                tracing::debug!(%error, "a reply can't be handed over yet");
+                tracing::debug!(%error, "failed to send reply; retrying");
                 tokio::time::sleep(pause).await;
             }
         }
@@ -459,9 +466,7 @@ impl WorkerOptions {
             return wrong("worker: concurrency is 0, expected at least 1");
         }
         if self.lease_ms < 1_000 {
-            return wrong(
-                "worker: lease_ms is less than 1,000, too short to be made longer in time",
-            );
+            return wrong("worker: lease_ms is less than 1000, too short to extend leases in time");
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! The client against nodes that fail as a script says: what is acknowledged is stored once, and in
-//! order; what is read comes once, and in order.
+//! Tests the client against scripted node faults: acknowledged records are stored exactly once and
+//! in order, and consumers read each record once and in order.
 
 #![allow(clippy::unwrap_used)]
 
@@ -37,7 +37,7 @@ fn refusing_socket() -> TcpSocket {
     socket
 }
 
-/// Connects to nobody until it is told to.
+/// A connector whose connections are refused until `open` is set.
 #[derive(Debug)]
 struct Closed {
     open: AtomicBool,
@@ -66,14 +66,14 @@ async fn that_nobody_answers_is_said_while_the_call_is_tried() {
     });
     let said = trouble.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert_eq!(said.kind, ErrorKind::Unavailable);
-    assert!(said.message.contains("can't be reached"), "{said}");
-    assert!(!asking.is_finished(), "it is still tried");
+    assert!(said.message.contains("is unreachable"), "{said}");
+    assert!(!asking.is_finished(), "the call is still being retried");
     closed.open.store(true, Ordering::SeqCst);
     asking.await.unwrap().unwrap();
     assert!(trouble.wait_for(Option::is_none).await.unwrap().is_none());
 }
 
-/// One record in each batch.
+/// Returns options that put each test record in its own batch.
 fn options() -> ProducerOptions {
     ProducerOptions { batch_bytes: 1_024, linger_ms: 0, ..ProducerOptions::default() }
 }
@@ -98,7 +98,7 @@ async fn outcomes(deliveries: Vec<Delivery>) -> Vec<Result<u64, Error>> {
     outcomes
 }
 
-/// Sends `count` records while `faults` happen: each has to be stored once, in order.
+/// Sends `count` records under `faults` and asserts that each is stored once, in order.
 async fn all_stored_once(faults: &[Fault], count: usize) -> Cluster {
     let cluster = Cluster::start().await;
     cluster.script(faults);
@@ -109,7 +109,7 @@ async fn all_stored_once(faults: &[Fault], count: usize) -> Cluster {
     producer.close().await.unwrap();
     let world = cluster.world.lock().unwrap();
     assert_eq!(world.values(), (0..count).map(value).collect::<Vec<_>>());
-    assert!(world.script.is_empty(), "not every fault has happened");
+    assert!(world.script.is_empty(), "not every fault was injected");
     drop(world);
     cluster
 }
@@ -125,8 +125,8 @@ async fn without_faults() {
 async fn a_stream_that_breaks_after_the_batch_was_stored() {
     let cluster = all_stored_once(&[Fault::None, Fault::BreakAfterStoring], 30).await;
     let world = cluster.world.lock().unwrap();
-    assert!(world.duplicates > 0, "the batch was sent again and recognized");
-    assert_eq!(world.epoch, 0, "nothing was given up");
+    assert!(world.duplicates > 0, "the batch was resent and deduplicated");
+    assert_eq!(world.epoch, 0, "no batch failed permanently");
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn a_leader_that_moves_with_and_without_a_hint() {
 #[tokio::test]
 async fn a_leader_that_hangs_while_another_one_takes_over() {
     let cluster = all_stored_once(&[Fault::None, Fault::Hang], 20).await;
-    assert_eq!(cluster.world.lock().unwrap().epoch, 0, "nothing was given up");
+    assert_eq!(cluster.world.lock().unwrap().epoch, 0, "no batch failed permanently");
 }
 
 #[tokio::test]
@@ -228,7 +228,7 @@ async fn a_small_buffer_makes_senders_wait_and_a_large_record_is_refused() {
     let cluster = Cluster::start().await;
     let small = ProducerOptions { buffer_bytes_max: 64 << 10, ..options() };
     let producer = client(&cluster).producer(small).await.unwrap();
-    // Many times the buffer: it only ends if the room comes back.
+    // The records total many times the buffer size, so this finishes only if space is freed.
     let outcomes = outcomes(send(&producer, 0..1_000).await).await;
     assert!(outcomes.iter().all(Result::is_ok));
     let large = producer.send(NewRecord::new("t", vec![0; 65 << 10])).await.unwrap_err();
@@ -239,7 +239,7 @@ async fn a_small_buffer_makes_senders_wait_and_a_large_record_is_refused() {
     assert_eq!(beyond.kind, ErrorKind::NotFound);
     let clone = producer.clone();
     producer.close().await.unwrap();
-    assert!(clone.send(NewRecord::new("t", "x")).await.is_err(), "it is closed");
+    assert!(clone.send(NewRecord::new("t", "x")).await.is_err(), "the producer is closed");
 }
 
 #[tokio::test]
@@ -253,7 +253,7 @@ async fn a_dropped_producer_still_sends_what_it_was_given() {
     assert!(outcomes(deliveries).await.iter().all(Result::is_ok));
     assert!(changed.has_changed().unwrap());
     changed.mark_unchanged();
-    assert_eq!(cluster.world.lock().unwrap().log.len(), 1, "they were one batch");
+    assert_eq!(cluster.world.lock().unwrap().log.len(), 1, "the records share one batch");
 }
 
 #[tokio::test]
@@ -281,11 +281,11 @@ async fn a_consumer_reads_everything_once_while_streams_break() {
         }
     }
     assert_eq!(read, (5..200).map(value).collect::<Vec<_>>());
-    // What is written later comes too.
+    // Records that are written later are delivered too.
     let late = send(&producer, 200..201).await;
     assert_eq!(consumer.next().await.unwrap().records[0].offset, 200);
     assert!(outcomes(late).await[0].is_ok());
-    // And from another position, all again.
+    // Seeking back delivers the records again.
     consumer.assign("t", 0, Position::Timestamp(1)).await.unwrap();
     consumer.assign("t", 0, Position::Earliest).await.unwrap();
     assert_eq!(consumer.next().await.unwrap().records[0].offset, 0);
@@ -337,8 +337,8 @@ async fn nodes_that_cant_be_reached_are_said_to_be_unavailable() {
     assert!(error.message.contains(&address), "{error}");
 }
 
-/// Puts a relay before node 1. Each new connection leads to the node whose index is set at that
-/// moment; `None` freezes all connections without closing them.
+/// Puts a TCP relay in front of node 1. Each new connection goes to the node whose index is in the
+/// returned channel; `None` freezes all connections without closing them.
 async fn relay_before_first_node(cluster: &Cluster, node: usize) -> watch::Sender<Option<usize>> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let nodes = cluster.bootstrap();
@@ -370,7 +370,7 @@ async fn a_call_leaves_a_silent_node_without_waiting_for_the_keepalive() {
         bootstrap: cluster.bootstrap(),
         keepalive_ms: 3_600_000,
         request_timeout_ms: 60_000,
-        // Less than the request timeout: a call that waits for that one fails.
+        // Shorter than the request timeout, so a call that waits for that timeout fails.
         retry_timeout_ms: 50_000,
         ..Options::default()
     };
@@ -388,5 +388,5 @@ async fn a_producer_redials_a_connection_that_leads_to_the_wrong_node() {
     let producer = client(&cluster).producer(patient).await.unwrap();
     relay.send_replace(Some(0));
     assert_eq!(outcomes(send(&producer, 0..1).await).await, [Ok(0)]);
-    assert!(cluster.world.lock().unwrap().forwarded > 0, "the wrong node was never asked");
+    assert!(cluster.world.lock().unwrap().forwarded > 0, "no request reached the wrong node");
 }

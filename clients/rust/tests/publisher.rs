@@ -1,4 +1,4 @@
-//! A publisher against nodes that do as a script says: order, failures, streams that break.
+//! Tests the publisher against scripted fake nodes: ordering, rejections and broken streams.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,21 +15,21 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
 use v1::exchanges_server::{Exchanges, ExchangesServer};
 
-/// What becomes of a request.
+/// The fault to inject into one publish request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
-    /// It is refused, and the stream goes on.
+    /// The request is rejected, and the stream stays open.
     Refuse,
-    /// The stream breaks, and it may have been stored.
+    /// The messages are stored, and the stream breaks before the response.
     Break,
 }
 
-/// What all nodes share.
+/// State shared by all fake nodes.
 #[derive(Default)]
 struct World {
     script: VecDeque<Fault>,
-    /// Exchange, key and body of each message, in the order in which they came.
+    /// The exchange, routing key and body of each message, in arrival order.
     stored: Vec<(String, String, String)>,
     streams: usize,
 }
@@ -37,7 +37,7 @@ struct World {
 #[derive(Clone)]
 struct Node {
     world: Arc<Mutex<World>>,
-    /// Nothing is answered while it is true.
+    /// While true, the node handles no requests.
     held: watch::Receiver<bool>,
 }
 
@@ -49,7 +49,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Two nodes.
+    /// Starts two nodes.
     async fn start(script: &[Fault]) -> Self {
         let world = World { script: script.iter().copied().collect(), ..World::default() };
         let world = Arc::new(Mutex::new(world));
@@ -86,7 +86,12 @@ impl Drop for Cluster {
 
 fn refusal() -> v1::Error {
     let kind = v1::ErrorKind::NotFound.into();
-    v1::Error { kind, code: 1026, message: "there is none".to_owned(), ..v1::Error::default() }
+    v1::Error {
+        kind,
+        code: 1026,
+        message: "exchange does not exist".to_owned(),
+        ..v1::Error::default()
+    }
 }
 
 impl Node {
@@ -94,7 +99,7 @@ impl Node {
         let mut world = self.world.lock().unwrap();
         let fault = world.script.pop_front().unwrap_or(Fault::None);
         let v1::PublishRequest { exchange, messages, correlation_id, timeout_ms } = request;
-        assert!(timeout_ms > 0, "the client says how long it waits");
+        assert!(timeout_ms > 0, "the client must set a timeout");
         if fault == Fault::Refuse {
             let error = Some(refusal());
             return Ok(v1::PublishStreamResponse { correlation_id, error, results: Vec::new() });
@@ -254,16 +259,16 @@ async fn after_a_stream_that_broke_it_is_unknown_and_the_next_calls_have_another
     cluster.hold.send_replace(false);
     let mut expected = numbers(0..3);
     for (number, one) in (2..).zip(all) {
-        // Those that had not left yet when it broke are on the next stream.
+        // Requests that were still unsent when the stream broke use the next stream.
         match one.await {
             Ok(_) => expected.push(number.to_string()),
             Err(error) => assert_eq!(error.kind, v1::ErrorKind::Unknown, "{error}"),
         }
     }
-    assert!(!expected[3..].contains(&"2".to_owned()), "it is unknown");
+    assert!(!expected[3..].contains(&"2".to_owned()), "request 2 must fail with UNKNOWN");
     publish(&publisher, "x", 5).await.await.unwrap();
     expected.push("5".to_owned());
-    // Nothing was published again.
+    // No request was retried.
     assert_eq!(cluster.bodies(), expected);
     assert_eq!(cluster.world.lock().unwrap().streams, 2);
 }
@@ -279,7 +284,7 @@ async fn what_is_not_answered_is_bounded() {
     let second = publisher.publish("x", large()).await.unwrap();
     let third = publisher.publish("x", large());
     tokio::pin!(third);
-    assert!(third.as_mut().now_or_never().is_none(), "there is no room");
+    assert!(third.as_mut().now_or_never().is_none(), "the in-flight limit is reached");
     cluster.hold.send_replace(false);
     for one in [first, second] {
         one.await.unwrap();

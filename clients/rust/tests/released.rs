@@ -1,5 +1,5 @@
-//! Programs written against released versions of the client still compile. `released` has a folder
-//! for each release; its files never change.
+//! Checks that programs written against released versions of the client still compile. `released`
+//! has a directory for each release; its files never change.
 //!
 //! A compile error here means that a change breaks users' programs. CONTRIBUTING.md explains how to
 //! extend the API without that.

@@ -1,5 +1,5 @@
-//! A durable subscription against nodes that break: what was acknowledged is committed, or it isn't
-//! said to be.
+//! Tests a durable subscription against failing nodes: either acknowledgments are committed, or
+//! `close` returns an error.
 
 #![allow(clippy::unwrap_used)]
 
@@ -16,18 +16,18 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
 use v1::pub_sub_server::{PubSub, PubSubServer};
 
-/// One stream: where it begins in topics; then it gives out three records of `t`.
+/// The script of one stream: it reports its start positions, then delivers three records of `t`.
 #[derive(Debug, Clone)]
 struct Script {
     begins: Vec<(&'static str, u64)>,
-    /// It breaks when something is acknowledged.
+    /// Whether the stream breaks on the first acknowledgment.
     breaks: bool,
 }
 
 #[derive(Debug, Default)]
 struct World {
     scripts: VecDeque<Script>,
-    /// Of all streams, as `topic@offset`.
+    /// The acknowledgments received on all streams, as `topic@offset`.
     acknowledged: Vec<String>,
 }
 
@@ -95,7 +95,7 @@ impl PubSub for Node {
         let (answers, out) = mpsc::channel(8);
         let world = Arc::clone(&self.0);
         let script = world.lock().unwrap().scripts.pop_front();
-        let script = script.ok_or_else(|| Status::unavailable("it is gone"))?;
+        let script = script.ok_or_else(|| Status::unavailable("no more scripted streams"))?;
         let begins = script.begins.iter().map(|(topic, offset)| position(topic, *offset));
         let begins = v1::SubscribeResponse { positions: begins.collect(), ..Default::default() };
         let from = script.begins.iter().find(|(topic, _)| *topic == "t").map_or(0, |at| at.1);
@@ -145,8 +145,8 @@ impl PubSub for Node {
     }
 }
 
-/// One that has broken after three records of `t` were acknowledged, and has gone on at a node
-/// that begins where this says, and gives out three more.
+/// Returns a subscription whose stream broke after three records of `t` were acknowledged, and
+/// which has resumed at the positions `begins` and received three more.
 async fn broken(begins: &[(&'static str, u64)]) -> (Fake, Subscription) {
     let first = Script { begins: vec![("gone", 5), ("t", 0)], breaks: true };
     let fake = Fake::start(&[first, Script { begins: begins.to_vec(), breaks: false }]).await;
@@ -166,7 +166,11 @@ async fn what_a_node_that_broke_had_not_committed_is_not_said_to_be() {
     let error = subscription.close().await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Unknown);
     assert!(error.message.contains("below offset 3 of t/0"), "{error}");
-    assert_eq!(fake.acknowledged(), ["t@3"], "it would be of what comes again");
+    assert_eq!(
+        fake.acknowledged(),
+        ["t@3"],
+        "redelivered records must not be acknowledged implicitly"
+    );
 }
 
 #[tokio::test]

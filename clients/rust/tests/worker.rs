@@ -1,4 +1,4 @@
-//! The worker against a queue that is a script: what was leased is settled, whatever happens.
+//! Tests the worker against a fake queue: every leased message is eventually settled.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,22 +15,22 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, Streaming};
 use v1::queue_server::{Queue, QueueServer};
 
-/// A message comes to be looked at in less than this.
+/// Timeout for an expected event.
 const LONG: Duration = Duration::from_secs(60);
 
-/// What happens to a queue, and what was asked of it.
+/// The messages of the fake queue and the log of its events.
 #[derive(Debug, Default)]
 struct World {
     fifo: bool,
     waiting: VecDeque<String>,
-    /// In their order, such as `acknowledge a`.
+    /// Events in order, such as `acknowledge a`.
     asked: Vec<String>,
 }
 
-/// What a call waits for, by what it is about.
+/// Pairs of events: the call that logs the first one blocks until the second is logged.
 const WAITS: [(&str, &str); 2] = [("acknowledge slow", "extend long"), ("lease last", "stopped")];
 
-/// A queue named `q` on a node of its own.
+/// A fake node with one queue, `q`.
 struct Fake {
     node: Node,
     address: String,
@@ -61,7 +61,7 @@ impl Fake {
         self.node.changed.send_replace(());
     }
 
-    /// Works until this was asked.
+    /// Runs a worker until the event `until` is logged.
     async fn work<F, W>(&self, options: WorkerOptions, until: &str, work: W) -> WorkerSummary
     where
         F: Future<Output = Verdict> + Send + 'static,
@@ -72,7 +72,7 @@ impl Fake {
         let stopping = async {
             self.node.asked(until).await;
             stop.send_replace(true);
-            // The worker's turn, so that it sees this first.
+            // Yield so that the worker sees the stop signal first.
             tokio::task::yield_now().await;
             self.node.note("stopped");
         };
@@ -103,7 +103,7 @@ impl Node {
         self.world.lock().unwrap().asked.iter().any(|one| one == what)
     }
 
-    /// Waits until this was asked.
+    /// Waits until the event is logged.
     async fn asked(&self, what: &str) {
         let mut changed = self.changed.subscribe();
         let asked = async {
@@ -115,7 +115,7 @@ impl Node {
         assert!(in_time.is_ok(), "{what}: {:?}", self.world.lock().unwrap().asked);
     }
 
-    /// Notes this, and waits for what it waits for.
+    /// Logs an event, then blocks if `WAITS` lists an event that it depends on.
     async fn begun(&self, what: &str) {
         self.note(what);
         if let Some((_, until)) = WAITS.iter().find(|(begun, _)| *begun == what) {
@@ -123,7 +123,7 @@ impl Node {
         }
     }
 
-    /// Its messages' receipts are their bodies.
+    /// Logs a settle or extend request. Receipts are equal to the message bodies.
     async fn settled(
         &self,
         how: &str,
@@ -177,7 +177,8 @@ macro_rules! not_scripted {
             ) -> Result<Response<v1::SettleResponse>, Status> {
                 let request = request.into_inner();
                 let v1::ReleaseRequest { receipts, failed, error_class, error, .. } = request;
-                assert_ne!(failed, request.unattempted, "it was worked on, or it was not");
+                assert_ne!(failed, request.unattempted, "a released message is failed or \
+                     unattempted");
                 let failure = format!("fail {error_class} {error}:");
                 self.settled(if failed { &failure } else { "release" }, receipts).await
             }
@@ -258,7 +259,7 @@ fn text(message: v1::IncomingMessage) -> String {
     String::from_utf8(message.body.to_vec()).unwrap()
 }
 
-/// Without a verdict, its message would be leased anew for as long as the worker runs.
+/// Without a verdict, the message's lease would be extended for as long as the worker runs.
 #[tokio::test]
 async fn a_function_that_panics_has_failed() {
     let fake = Fake::start().await;
@@ -289,7 +290,7 @@ async fn a_function_that_panics_has_failed() {
     assert_eq!(asked, all);
 }
 
-/// Else the other message would be delivered again while it is worked on.
+/// Otherwise the other message would be redelivered while it is being processed.
 #[tokio::test]
 async fn leases_are_made_longer_while_a_settlement_takes_long() {
     let fake = Fake::start().await;
@@ -309,7 +310,7 @@ async fn leases_are_made_longer_while_a_settlement_takes_long() {
     assert_eq!(summary.await, wanted);
 }
 
-/// The function needs longer for the earlier ones: begun at once, they would end in another order.
+/// Earlier messages take longer, so concurrent processing would finish in a different order.
 #[tokio::test]
 async fn messages_of_a_group_are_done_in_their_order() {
     let fake = Fake::start().await;
@@ -328,7 +329,7 @@ async fn messages_of_a_group_are_done_in_their_order() {
     assert_eq!(*done.lock().unwrap(), [3, 2, 1, 0]);
 }
 
-/// Else a later message would be done before the one that is tried again.
+/// Otherwise a later message would finish before the one that is retried.
 #[tokio::test]
 async fn what_comes_behind_a_failure_in_its_group_is_given_back() {
     let fake = Fake::start().await;
@@ -342,7 +343,7 @@ async fn what_comes_behind_a_failure_in_its_group_is_given_back() {
     assert_eq!(summary.await, WorkerSummary { retried: 3, ..WorkerSummary::default() });
 }
 
-/// What was leased to it, and would come too late, is for others at once.
+/// Messages leased during shutdown become available to other consumers immediately.
 #[tokio::test]
 async fn what_comes_after_the_stop_is_given_back() {
     let fake = Fake::start().await;
@@ -354,7 +355,7 @@ async fn what_comes_after_the_stop_is_given_back() {
     assert!(fake.node.was_asked("release last"));
 }
 
-/// Workers run in tasks of their own: it has to compile.
+/// Compile-time check that the worker's future can be spawned.
 #[expect(dead_code)]
 fn a_worker_can_be_spawned(client: Client, stop: watch::Receiver<bool>) {
     tokio::spawn(async move {

@@ -1,24 +1,24 @@
-//! Batches as a node sends them, to records. Pure.
+//! Decodes fetched record batches into records. Performs no I/O.
 
 use kontiki_records::{Batch, Decompressor, Limits};
 
 use crate::{ConsumedRecord, Error};
 use bytes::Bytes;
 
-/// What came out of some batches.
+/// The result of decoding a list of batches.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Decoded {
     pub(crate) records: Vec<ConsumedRecord>,
-    /// Where to go on reading.
+    /// The next offset to read.
     pub(crate) next: u64,
-    /// The batches don't begin where the reading had come to: they belong to a former position.
+    /// Whether a batch starts after the expected offset, as batches fetched before a seek can.
     pub(crate) gap: bool,
 }
 
-/// The records of `batches` from `wanted` on.
+/// Decodes the records of `batches` from offset `wanted` on.
 ///
 /// # Errors
-/// INVALID, where a batch is damaged or expands beyond the limit.
+/// Returns INVALID if a batch is corrupt or its decompressed size exceeds the limit.
 pub(crate) fn decode(
     batches: Vec<Bytes>,
     wanted: u64,
@@ -32,7 +32,7 @@ pub(crate) fn decode(
         let begin = u64::try_from(header.base_offset).unwrap_or(0);
         let end = u64::try_from(header.next_offset()).unwrap_or(0);
         if end <= decoded.next {
-            // It is from before: a former position, or a repetition.
+            // Skip a batch below the expected offset: a duplicate, or fetched before a seek.
             continue;
         }
         if begin > decoded.next {

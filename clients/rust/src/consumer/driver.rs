@@ -1,8 +1,7 @@
-//! Which partition is read at which node, and what happens when that fails: one task for each
-//! consumer.
+//! The consumer's background task: routes each partition to a node and handles fetch errors.
 //!
-//! It never waits for a reader or for the application: a reader that has no room for an order gets
-//! it a little later, a failure waits until the application's queue has room.
+//! The driver never blocks on a reader or on the application. If a reader's channel is full, the
+//! command is retried shortly after. Errors are buffered until the prefetch queue has capacity.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -19,39 +18,38 @@ use crate::backoff::Backoff;
 use crate::error::code;
 use crate::{Client, Error};
 
-/// Assignments on their way to the driver.
+/// Capacity of the command channel from the consumer to the driver.
 pub(crate) const COMMANDS_MAX: usize = 64;
-/// What readers have to say.
+/// Capacity of the event channel from the readers to the driver.
 const EVENTS_MAX: usize = 256;
-/// How often a topic may be unknown before that is believed: a node that has just started may not
-/// have heard of it yet.
+/// Maximum retries after NOT_FOUND. A node that has just started may not know the topic yet.
 const NOT_FOUND_MAX: u32 = 4;
-/// How long finding out about a leader or an offset may hold the others up.
+/// Timeout of a leader or offset lookup, during which the driver serves no other partition.
 const LOOKUP_MAX: Duration = Duration::from_secs(3);
-/// When a reader had no room for an order.
+/// Retry delay when a reader's command channel is full.
 const AGAIN: Duration = Duration::from_millis(10);
-/// How often is looked whether a partition is read at its leader.
+/// Interval between checks that each partition is read from its leader.
 const REVIEW: Duration = Duration::from_secs(1);
-/// The greatest age of the metadata of a partition that is read at its leader.
+/// Maximum age of the metadata of a partition that is read from its leader.
 const LEADER_AGE: Duration = Duration::from_millis(1_500);
-/// A partition returns to a leader that failed at most this often.
+/// Minimum interval between attempts to move a partition back to a leader that failed.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
-/// The contract's limit on the topics of one metadata request.
+/// The API's limit on the number of topics in a metadata request.
 const REVIEW_TOPICS_MAX: usize = 10_000;
 
-/// What the consumer asks for.
+/// A command from the consumer to the driver.
 #[derive(Debug)]
 pub(crate) enum Command {
     Assign { key: Key, generation: u64, offset: u64 },
     Unassign { key: Key },
 }
 
-/// Where a partition is.
+/// The routing state of a partition.
 #[derive(Debug)]
 enum Place {
-    /// To be read from then on.
+    /// Not being fetched; to be routed to a node at this time.
     Wanted(Instant),
-    /// Read at this node.
+    /// Being fetched from the node at this address.
     At(Arc<str>),
 }
 
@@ -63,9 +61,9 @@ struct Part {
     backoff: Backoff,
     failing_since: Option<Instant>,
     not_found: u32,
-    /// The offset has to be looked up first.
+    /// A position to resolve to an offset before fetching resumes, after an out-of-range error.
     reset: Option<Position>,
-    /// Nodes that could not serve it are passed over.
+    /// The node that last failed to serve the partition. Routing avoids it.
     shunned: Option<Arc<str>>,
 }
 
@@ -75,7 +73,7 @@ struct Handle {
     orders: mpsc::Sender<Order>,
 }
 
-/// See the module.
+/// The background task of a consumer. Owns one reader per node.
 #[derive(Debug)]
 pub(crate) struct Driver {
     client: Client,
@@ -86,7 +84,7 @@ pub(crate) struct Driver {
     parts: HashMap<Key, Part>,
     readers: HashMap<Arc<str>, Handle>,
     next_reader: u64,
-    /// One for each partition at most.
+    /// Errors not yet in the prefetch queue, at most one per partition.
     failures: VecDeque<Item>,
 }
 
@@ -110,7 +108,7 @@ impl Driver {
         }
     }
 
-    /// Runs until the consumer is gone.
+    /// Runs until the consumer is dropped.
     pub(crate) async fn run(mut self) {
         let mut review = tokio::time::interval(REVIEW);
         let mut returns = tokio::time::interval(RETURN_INTERVAL);
@@ -124,7 +122,7 @@ impl Driver {
                     None => return,
                 },
                 event = self.events.1.recv() => {
-                    self.take(event.expect("this task holds a sender itself"));
+                    self.take(event.expect("the driver holds a sender"));
                 }
                 room = self.items.clone().reserve_owned(), if !self.failures.is_empty() => {
                     let Ok(room) = room else { return };
@@ -152,7 +150,7 @@ impl Driver {
         };
         let former = self.parts.remove(&key);
         if let Some(Part { generation, place: Place::At(address), .. }) = former {
-            // If there is no room for the order, what comes is passed over.
+            // If the reader's channel is full, the consumer discards the stale records instead.
             self.order(&address, Order::Close { key: key.clone(), generation });
         }
         self.failures.retain(|item| match item {
@@ -201,7 +199,7 @@ impl Driver {
         }
     }
 
-    /// A partition can't be read: now, or at all.
+    /// Handles a fetch error: schedules a retry, or drops the partition if the error is permanent.
     fn failed(&mut self, key: Key, error: Error) {
         let Some(part) = self.parts.get_mut(&key) else { return };
         if let Place::At(address) = &part.place {
@@ -224,7 +222,7 @@ impl Driver {
         let may_pass = match error.kind {
             ErrorKind::NotFound if out_of_range => position.is_some(),
             ErrorKind::NotFound => part.not_found <= NOT_FOUND_MAX,
-            // A fault of one node: another may have what this one lacks.
+            // An internal error is local to one node, so another node may succeed.
             ErrorKind::Internal => true,
             ErrorKind::Unspecified
             | ErrorKind::Invalid
@@ -264,7 +262,7 @@ impl Driver {
         wanted.min()
     }
 
-    /// Finds a node for each partition whose time has come.
+    /// Routes each pending partition that is due to a node.
     async fn place_wanted(&mut self) {
         let now = Instant::now();
         let is_due = |part: &Part| matches!(part.place, Place::Wanted(at) if at <= now);
@@ -289,7 +287,7 @@ impl Driver {
                         continue;
                     }
                     Err(_) => {
-                        let message = format!("the offsets of {}/{} are not known", key.0, key.1);
+                        let message = format!("offset lookup for {}/{} timed out", key.0, key.1);
                         self.failed(key, Error::new(ErrorKind::Unavailable, message));
                         continue;
                     }
@@ -306,7 +304,7 @@ impl Driver {
         }
     }
 
-    /// Asks who leads, where that isn't known.
+    /// Refreshes the topic's metadata if the partition's leader is unknown or the cache is stale.
     async fn learn_about(&self, key: &Key) {
         let cache = self.client.cache();
         if cache.leader(&key.0, key.1).is_some() && !cache.is_stale(&key.0)
@@ -316,12 +314,13 @@ impl Driver {
         }
         let asked = tokio::time::timeout(LOOKUP_MAX, self.client.refresh(&key.0)).await;
         if asked.is_err() {
-            // Whoever was asked first holds the others up.
+            // The lookup timed out on the first candidate, so try other nodes first next time.
             cache.candidates().first().inspect(|first| cache.avoid(first));
         }
     }
 
-    /// The leader; where it isn't known or has just failed, another node, which passes on.
+    /// Returns the partition's leader. If the leader is unknown or has just failed, returns another
+    /// node, which forwards the fetch.
     fn node_for(&self, key: &Key, part: &Part) -> Arc<str> {
         let cache = self.client.cache();
         let is_shunned = |address: &Arc<str>| part.shunned.as_ref() == Some(address);
@@ -333,7 +332,8 @@ impl Driver {
         other.or(candidates.first()).expect("there is at least one bootstrap address").clone()
     }
 
-    /// Tells a reader something; false if it has no room for it.
+    /// Sends a command to a node's reader, starting the reader if needed. Returns false if its
+    /// channel is full.
     fn order(&mut self, address: &Arc<str>, order: Order) -> bool {
         let is_open = matches!(order, Order::Open { .. });
         let ended = self.readers.get(address).is_none_or(|reader| reader.orders.is_closed());
@@ -344,7 +344,7 @@ impl Driver {
             let reader = self.start_reader(address);
             self.readers.insert(address.clone(), reader);
         }
-        let reader = self.readers.get(address).expect("it was put there");
+        let reader = self.readers.get(address).expect("the reader exists or was just inserted");
         reader.orders.try_send(order).is_ok()
     }
 
@@ -365,7 +365,8 @@ impl Driver {
         Handle { id, orders }
     }
 
-    /// Moves partitions that are read elsewhere to their leaders.
+    /// Refreshes stale metadata and moves partitions that are read from other nodes to their
+    /// leaders.
     fn review(&mut self) {
         let mut moves = Vec::new();
         let mut stale = Vec::new();

@@ -1,4 +1,4 @@
-//! Which offset a position is.
+//! Offset lookups: resolves a position (earliest, latest or a timestamp) to an offset.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{Key, Position};
 use crate::backoff::Backoff;
 use crate::{Client, Error};
 
-/// The offset of a position in a partition, as its leader knows it.
+/// Resolves a position to an offset by querying the partition's leader.
 pub(crate) async fn find(
     client: &Client,
     topic: &str,
@@ -23,8 +23,8 @@ pub(crate) async fn find(
         Position::Latest => At::Latest(true),
         Position::Timestamp(ms) => At::TimestampMs(ms),
     };
-    // For a time that no record has reached. An end that is read after the search would skip the
-    // records that arrived in between.
+    // The end offset is the fallback if no record is as new as the timestamp. Reading it after the
+    // search would skip the records that arrived in between.
     let end = match at {
         At::TimestampMs(_) => ask(client, topic, partition, At::Latest(true)).await?,
         At::Earliest(_) | At::Latest(_) => None,
@@ -32,7 +32,8 @@ pub(crate) async fn find(
     Ok(ask(client, topic, partition, at).await?.or(end).unwrap_or(0))
 }
 
-/// Where partitions begin or end, asked about together and once; at most 1,024.
+/// Looks up the start or end offsets of up to 1,024 partitions in one request, without retrying
+/// failed partitions.
 pub(crate) async fn find_all(
     client: &Client,
     partitions: Vec<Key>,
@@ -57,7 +58,8 @@ pub(crate) async fn find_all(
     }
 }
 
-/// One query, again while its partition has no leader. `None`: there is no such record.
+/// Looks up one offset, retrying while the partition has no leader. Returns `None` if no record
+/// matches.
 async fn ask(client: &Client, topic: &str, partition: u32, at: At) -> Result<Option<u64>, Error> {
     let options = client.options();
     let end = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
@@ -68,7 +70,7 @@ async fn ask(client: &Client, topic: &str, partition: u32, at: At) -> Result<Opt
         let request = v1::ListOffsetsRequest { queries: vec![query], routing };
         let answer = client.admin().list_offsets(request).await?;
         let result = answer.results.into_iter().next().ok_or_else(|| {
-            let message = format!("no answer about the offsets of {topic}/{partition}");
+            let message = format!("offset response has no result for {topic}/{partition}");
             Error::new(v1::ErrorKind::Internal, message)
         })?;
         let Some(error) = result.error else {

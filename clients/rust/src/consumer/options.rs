@@ -1,55 +1,55 @@
-//! What may be set of a consumer, with its limits.
+//! Consumer options and their valid ranges.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::options::in_range;
 
-/// Where to begin to read a partition.
+/// The position at which to start reading a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Position {
-    /// With the oldest record that is there.
+    /// The oldest retained record.
     Earliest,
-    /// With the next record that is written.
+    /// The end of the partition: only records written from now on are read.
     Latest,
-    /// With this offset.
+    /// The given offset.
     Offset(u64),
-    /// With the first record whose time is this or later, in milliseconds since 1970; if there is
-    /// none, with the next record that is written.
+    /// The first record with this timestamp or a later one, in milliseconds since the Unix epoch.
+    /// If there is no such record, the end of the partition.
     Timestamp(i64),
 }
 
-/// What to do when a partition no longer has, or does not have yet, the offset that is to be read.
+/// The action to take when the offset to read is below the log start or beyond the end of the
+/// partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OutOfRange {
-    /// [`crate::Consumer::next`] returns NOT_FOUND, and the partition is no longer assigned.
+    /// [`crate::Consumer::next`] returns NOT_FOUND, and the partition is unassigned.
     #[default]
     Error,
-    /// Go on with the oldest record that is there.
+    /// Continue from the oldest retained record.
     Earliest,
-    /// Go on with the next record that is written.
+    /// Continue from the end of the partition.
     Latest,
 }
 
-/// How a consumer prefetches.
+/// Options for a [`Consumer`](crate::Consumer).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConsumerOptions {
-    /// Records that each node may send ahead, in bytes as they are stored. 1 KiB ..= 64 MiB;
-    /// default 8 MiB.
+    /// Prefetch window per node, in bytes of records as stored. 1 KiB ..= 64 MiB; default 8 MiB.
     pub credit_bytes: u32,
-    /// Records of one partition that come at once, in bytes as they are stored; at least one batch
-    /// comes always. 1 KiB ..= 64 MiB; default 1 MiB.
+    /// Maximum size of one fetch from a partition, in bytes as stored. A fetch always returns at
+    /// least one batch. 1 KiB ..= 64 MiB; default 1 MiB.
     pub partition_bytes_max: u32,
-    /// Groups of records that wait for [`crate::Consumer::next`]. 1 ..= 100,000; default 64.
+    /// Maximum number of fetch results buffered for [`crate::Consumer::next`]. 1 ..= 100,000;
+    /// default 64.
     pub queue_max: usize,
-    /// What one batch may expand to when it is decompressed, in bytes. 1 KiB ..= 2 GiB - 1;
-    /// default 64 MiB.
+    /// Maximum decompressed size of a batch, in bytes. 1 KiB ..= 2 GiB - 1; default 64 MiB.
     pub decompressed_bytes_max: u32,
-    /// What to do when an offset is not there. Default `error`.
+    /// Action to take when an offset is out of range. Default `error`.
     pub on_out_of_range: OutOfRange,
-    /// Partitions that may be assigned at once. 1 ..= 1,000,000; default 20,000.
+    /// Maximum number of assigned partitions. 1 ..= 1,000,000; default 20,000.
     pub partitions_max: usize,
 }
 
@@ -70,7 +70,7 @@ impl ConsumerOptions {
     /// Checks every field against its range.
     ///
     /// # Errors
-    /// INVALID, naming the first field that is out of range.
+    /// Returns INVALID, naming the first field that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
         in_range("credit_bytes", self.credit_bytes.into(), 1_024, 64 << 20)?;
         in_range("partition_bytes_max", self.partition_bytes_max.into(), 1_024, 64 << 20)?;
@@ -89,7 +89,7 @@ mod tests {
     fn the_defaults_are_valid_and_the_contracts_limit_is_held() {
         assert!(ConsumerOptions::default().validate().is_ok());
         let greedy = ConsumerOptions { credit_bytes: 65 << 20, ..ConsumerOptions::default() };
-        let message = greedy.validate().expect_err("more than a stream may have").message;
+        let message = greedy.validate().expect_err("exceeds the credit limit of a stream").message;
         assert_eq!(message, "credit_bytes is 68157440, expected 1024 to 67108864");
     }
 }

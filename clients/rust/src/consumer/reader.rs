@@ -1,8 +1,8 @@
-//! One fetch stream to one node, with all partitions that are read there.
+//! The fetch stream to one node, shared by all partitions that are read from that node.
 //!
-//! It never takes a message from the stream without having a place for it in the consumer's queue,
-//! so it can always do what it is told. It ends with its stream, and says then where each of its
-//! partitions had come to.
+//! The reader reserves a slot in the prefetch queue before it reads a response, so a full queue
+//! never blocks command handling. When the stream ends, the reader reports the next offset of each
+//! of its partitions and exits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,30 +18,31 @@ use super::decode::{self, Decoded};
 use super::{ConsumerOptions, Fetched, Item, Key};
 use crate::{Client, Error};
 
-/// Requests on their way to the node.
+/// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 256;
-/// Orders that wait for a reader.
+/// Capacity of a reader's command channel.
 pub(crate) const ORDERS_MAX: usize = 256;
 
-/// What a reader is told.
+/// A command from the driver to a reader.
 #[derive(Debug)]
 pub(crate) enum Order {
-    /// Read a partition from an offset on.
+    /// Start fetching a partition at an offset.
     Open { key: Key, generation: u64, offset: u64 },
-    /// Stop reading a partition, and say where it had come to.
+    /// Stop fetching a partition and report its next offset.
     Close { key: Key, generation: u64 },
 }
 
-/// What a reader says.
+/// An event from a reader to the driver.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// A partition is no longer read here.
+    /// The reader has stopped fetching a partition.
     Off { key: Key, generation: u64, next: u64, error: Option<Error> },
-    /// The reader has ended.
+    /// The reader has exited.
     Gone { address: Arc<str>, id: u64 },
 }
 
-/// What the application has taken out of the queue, in bytes: the node may send as much again.
+/// Bytes that the application has consumed from the prefetch queue. They are granted to the node as
+/// new credit.
 #[derive(Debug, Default)]
 pub(crate) struct Returned {
     bytes: AtomicU64,
@@ -61,7 +62,7 @@ struct Reading {
     next: u64,
 }
 
-/// See the module.
+/// The task that runs the fetch stream to one node.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) client: Client,
@@ -74,7 +75,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Runs until the stream breaks or the consumer is gone.
+    /// Runs until the stream breaks or the consumer is dropped.
     pub(crate) async fn run(mut self) {
         let mut session = Session::new(&self.options);
         let ended = self.serve(&mut session).await;
@@ -82,12 +83,12 @@ impl Reader {
             Ok(()) => return,
             Err(error) => error,
         };
-        tracing::debug!(address = %self.address, %error, "a fetch stream broke");
+        tracing::debug!(address = %self.address, %error, "fetch stream failed");
         self.client.pool().discard(&self.address);
-        // Orders that came too late are part of what is no longer read here.
+        // Drain queued commands, so that their partitions are reported too.
         self.orders.close();
         while let Some(order) = self.orders.recv().await {
-            // A partition that is closed now is in no session any more: only this says so.
+            // A close removes the partition from the session, so the loop below would miss it.
             if let Some(event) = session.obey(order).event
                 && self.events.send(event).await.is_err()
             {
@@ -101,14 +102,14 @@ impl Reader {
             }
         }
         let gone = Event::Gone { address: self.address.clone(), id: self.id };
-        // Nobody listens once the consumer is gone.
+        // The send fails only if the consumer was dropped.
         let _ = self.events.send(gone).await;
     }
 
     async fn serve(&mut self, session: &mut Session) -> Result<(), Error> {
         let channel = self.client.pool().get(&self.address).await?;
         let (requests, outgoing) = mpsc::channel(REQUESTS_MAX);
-        // The first message says how records shall come.
+        // The first request selects the record format.
         let _ = requests.try_send(session.grant(self.options.credit_bytes, true));
         let mut log = self.client.log(channel);
         let broken = |status: tonic::Status| Error::from_status(&status, &self.address);
@@ -116,7 +117,7 @@ impl Reader {
         let patience = std::time::Duration::from_millis(self.client.options().request_timeout_ms);
         let opened = tokio::time::timeout(patience, opening).await.map_err(|_| {
             let ms = patience.as_millis();
-            let message = format!("{} did not answer within {ms} ms", self.address);
+            let message = format!("{} did not respond within {ms} ms", self.address);
             Error::new(v1::ErrorKind::Unknown, message)
         })?;
         let mut answers = opened.map_err(broken)?.into_inner();
@@ -127,7 +128,7 @@ impl Reader {
                 order = self.orders.recv(), if room => {
                     let Some(order) = order else { return Ok(()) };
                     let told = session.obey(order);
-                    // There is room, and the other end is gone only when the answers end too.
+                    // Capacity was checked. If the channel is closed, the response stream ends too.
                     told.request.into_iter().for_each(|told| drop(requests.try_send(told)));
                     if let Some(event) = told.event {
                         let _ = self.events.send(event).await;
@@ -169,7 +170,7 @@ enum Taken {
     Nothing,
 }
 
-/// What a stream has come to; no I/O.
+/// The state of a fetch stream. Performs no I/O.
 #[derive(Debug)]
 struct Session {
     readings: HashMap<Key, Reading>,
@@ -205,8 +206,8 @@ impl Session {
         v1::FetchStreamRequest { request, format: format.into() }
     }
 
-    /// Credit for what was taken out of the queue, once it is worth a message. What is held back
-    /// is less than a quarter, so the node always has some.
+    /// Returns a credit request once a quarter of the prefetch window has been consumed. Less than
+    /// a quarter is ever withheld, so the node does not run out of credit.
     fn grant_returned(&self) -> Option<v1::FetchStreamRequest> {
         let bytes = self.returned.bytes.load(Ordering::Acquire);
         if bytes == 0 || bytes < u64::from(self.credit_bytes / 4) {
@@ -253,7 +254,7 @@ impl Session {
         };
         let key: Key = (Arc::from(&part.topic[..]), part.partition);
         let Some(reading) = self.readings.get(&key).copied() else {
-            // It was on its way when the partition was closed.
+            // The response was in flight when the partition was closed.
             self.returned.add(used);
             return Taken::Nothing;
         };
@@ -275,7 +276,8 @@ impl Session {
         if gap && !moved {
             self.returned.add(used);
             self.readings.remove(&key);
-            let message = format!("{}/{} skipped records after {next}", key.0, key.1);
+            let message =
+                format!("fetch from {}/{} skipped records after offset {next}", key.0, key.1);
             let error = Some(Error::new(v1::ErrorKind::Unavailable, message));
             return Taken::Event(Event::Off { key, generation, next, error });
         }

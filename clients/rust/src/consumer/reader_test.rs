@@ -1,4 +1,4 @@
-//! Tests of what a reader makes of messages.
+//! Tests of the reader's handling of commands and fetch responses.
 
 use kontiki_records::{BatchBuilder, Compression};
 
@@ -40,7 +40,7 @@ async fn records_come_with_the_offset_to_go_on_at() {
     let Item::Fetched { fetched, generation, used, .. } = *item else { panic!("records") };
     assert_eq!((generation, used, fetched.next_offset), (1, 500, 15));
     assert_eq!(fetched.records.len(), 3);
-    assert_eq!(session.grant_returned(), None, "they are not taken yet");
+    assert_eq!(session.grant_returned(), None, "the records are not consumed yet");
 }
 
 #[tokio::test]
@@ -49,7 +49,7 @@ async fn credit_comes_back_for_what_nobody_will_take() {
     assert!(matches!(session.take(message(0, 1, 600)), Taken::Nothing), "not opened");
     assert_eq!(session.grant_returned(), None, "less than a quarter");
     open(&mut session, 1, 50);
-    assert!(matches!(session.take(message(0, 5, 600)), Taken::Nothing), "of a former position");
+    assert!(matches!(session.take(message(0, 5, 600)), Taken::Nothing), "fetched before the seek");
     let granted = session.grant_returned().unwrap().request;
     assert_eq!(granted, Some(Request::Credit(Credit { bytes: 1_200 })));
     assert_eq!(session.grant_returned(), None);
@@ -61,7 +61,7 @@ async fn a_gap_and_an_error_put_the_partition_off() {
     open(&mut session, 4, 7);
     let Taken::Event(Event::Off { generation, next, error, .. }) = session.take(message(9, 1, 1))
     else {
-        panic!("what is between is missing")
+        panic!("expected the gap to close the partition")
     };
     assert_eq!((generation, next), (4, 7));
     assert!(error.is_some_and(|error| error.is_retriable()));
@@ -85,7 +85,7 @@ async fn a_close_says_where_it_had_come_to_unless_it_is_outdated() {
     assert!(session.obey(Order::Close { key: key(), generation: 2 }).request.is_none());
 }
 
-/// A partition that nobody reports is never read again.
+/// The driver never fetches a partition again unless the reader reports it as closed.
 #[tokio::test]
 async fn a_reader_that_cannot_connect_reports_what_was_closed_meanwhile() {
     // Bound but not listening: connections are refused, and no other process can take the port.
@@ -112,11 +112,11 @@ async fn a_reader_that_cannot_connect_reports_what_was_closed_meanwhile() {
     orders.try_send(Order::Close { key: closed.clone(), generation: 1 }).unwrap();
     reader.run().await;
     let Some(Event::Off { key, next: 5, error: None, .. }) = told.recv().await else {
-        panic!("it was closed")
+        panic!("expected the closed partition without an error")
     };
     assert_eq!(key, closed);
     let Some(Event::Off { key, next: 5, error: Some(_), .. }) = told.recv().await else {
-        panic!("it is not read here")
+        panic!("expected the open partition with an error")
     };
     assert_eq!(key, open);
     assert!(matches!(told.recv().await, Some(Event::Gone { .. })));

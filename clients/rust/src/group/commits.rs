@@ -1,4 +1,4 @@
-//! Offsets on their way to the group: one request at a time, so that a newer one never comes first.
+//! Offset commits. Only one request is in flight at a time, so commits cannot be reordered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use super::shared::{Asker, Offset, Said, Shared};
 use crate::Error;
 use crate::consumer::Key;
 
-/// Offsets in one request: the contract's limit.
+/// The API's limit on the number of offsets in a commit request.
 const OFFSETS_MAX: usize = 10_000;
-/// What couldn't be committed is tried again after so long, at least.
+/// Minimum delay before a failed commit is retried.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// See the module.
+/// Schedules commit requests and tracks the one in flight.
 #[derive(Debug)]
 pub(super) struct Commits {
-    /// Zero: only when somebody asks for it.
+    /// The auto-commit interval. Zero: commit only on request.
     every: Duration,
-    /// When there was one last.
+    /// The time at which the last commit completed.
     last_at: Option<Instant>,
-    /// After a failure.
+    /// The earliest time at which a failed commit is retried.
     again_at: Option<Instant>,
     next_id: u64,
     under_way: Option<UnderWay>,
@@ -37,7 +37,7 @@ struct UnderWay {
 }
 
 fn answer(askers: Vec<Asker>, outcome: &Result<(), Error>) {
-    // Whoever asked may have stopped waiting.
+    // The caller may have stopped waiting.
     askers.into_iter().for_each(|asker| drop(asker.send(outcome.clone())));
 }
 
@@ -50,12 +50,12 @@ impl Commits {
         self.under_way.is_some()
     }
 
-    /// Whether an offset of this partition is under way.
+    /// Whether the in-flight request includes an offset of this partition.
     pub(super) fn has(&self, key: &Key) -> bool {
         self.under_way.as_ref().is_some_and(|its| its.offsets.contains_key(key))
     }
 
-    /// The next request, if it is time for it; and when it will be.
+    /// Returns the next commit request if one is due, or else the time at which one will be.
     pub(super) fn next(
         &mut self,
         said: &mut Said,
@@ -65,7 +65,7 @@ impl Commits {
         if self.under_way.is_some() {
             return (None, None);
         }
-        // Nobody commits for others.
+        // Drop the offsets of partitions that the member no longer owns.
         said.due.retain(|key, _| has.contains_key(key));
         if said.due.is_empty() {
             answer(std::mem::take(&mut said.askers), &Ok(()));
@@ -94,7 +94,7 @@ impl Commits {
         (Some(v1::JoinGroupRequest { commit, commit_id: id, ..Default::default() }), None)
     }
 
-    /// A request has been answered. What may be committed later is tried again.
+    /// Handles a commit response. Offsets that failed with a retryable error are queued again.
     pub(super) fn done(&mut self, shared: &Shared, id: u64, failures: Vec<Failure>) {
         let Some(UnderWay { mut offsets, askers, .. }) = self.under_way.take_if(|its| its.id == id)
         else {
@@ -105,7 +105,7 @@ impl Commits {
         let (mut refused, mut said) = (None, shared.said());
         for Failure { topic, partition, error } in failures {
             let error = Error::from(error.unwrap_or_default());
-            tracing::debug!(topic, partition, %error, "an offset is not committed");
+            tracing::debug!(topic, partition, %error, "offset commit failed");
             let key: Key = (topic.into(), partition);
             match offsets.remove(&key) {
                 Some(offset) if error.is_retriable() => {
@@ -123,7 +123,7 @@ impl Commits {
         }
     }
 
-    /// The stream has broken: nobody knows what became of a request.
+    /// Queues the in-flight offsets again after the stream broke, since their outcome is unknown.
     pub(super) fn put_back(&mut self, shared: &Shared) {
         let Some(UnderWay { offsets, askers, .. }) = self.under_way.take() else { return };
         let mut said = shared.said();
@@ -134,7 +134,7 @@ impl Commits {
         said.urgent = true;
     }
 
-    /// Nothing can be committed any more.
+    /// Discards all pending offsets and fails every caller that waits for a commit.
     pub(super) fn fail(&mut self, shared: &Shared, why: &Error) {
         let mut said = shared.said();
         said.due.clear();
@@ -178,12 +178,12 @@ mod tests {
         let mut commits = Commits::new(every);
         shared.note(key(0), 5);
         shared.note(key(7), 5);
-        assert_eq!(next(&mut commits, &shared, false), [(0, 5)], "the first one at once");
+        assert_eq!(next(&mut commits, &shared, false), [(0, 5)], "the first commit is immediate");
         shared.note(key(0), 6);
-        assert_eq!(next(&mut commits, &shared, true), [], "one at a time");
-        // What comes later takes the place of what has failed.
+        assert_eq!(next(&mut commits, &shared, true), [], "one request at a time");
+        // The newer offset replaces the one that failed.
         commits.done(&shared, 1, failure(ErrorKind::Unavailable));
-        assert_eq!(next(&mut commits, &shared, true), [], "not at once");
+        assert_eq!(next(&mut commits, &shared, true), [], "the retry is delayed");
         tokio::time::advance(every).await;
         assert_eq!(next(&mut commits, &shared, false), [(0, 6)]);
         commits.put_back(&shared);
@@ -208,7 +208,7 @@ mod tests {
         let mut first = ask(1);
         assert_eq!(next(&mut commits, &shared, true), [(0, 1)]);
         commits.done(&shared, 1, failure(ErrorKind::Unknown));
-        assert!(first.try_recv().is_err(), "it is tried again");
+        assert!(first.try_recv().is_err(), "the commit is being retried");
         tokio::time::advance(AGAIN).await;
         assert_eq!(next(&mut commits, &shared, true), [(0, 1)]);
         commits.done(&shared, 2, Vec::new());
@@ -216,10 +216,10 @@ mod tests {
         let refused = ask(2);
         assert_eq!(next(&mut commits, &shared, true), [(0, 2)]);
         commits.done(&shared, 3, failure(ErrorKind::Conflict));
-        assert!(refused.await.expect("it is answered").is_err());
+        assert!(refused.await.expect("the waiter is notified").is_err());
         let lost = ask(3);
         commits.fail(&shared, &Error::invalid("gone"));
-        assert!(lost.await.expect("it is answered").is_err());
+        assert!(lost.await.expect("the waiter is notified").is_err());
         assert_eq!(next(&mut commits, &shared, true), []);
     }
 }

@@ -1,8 +1,9 @@
-//! Keeps the membership: one task for each member, with a stream to one node after the other.
+//! The membership task of a group consumer. It keeps a stream open to one node, and reconnects to
+//! another node if the stream fails.
 //!
-//! It says that the member is there while the application works, commits offsets, and gives up
-//! partitions once the application is done with them and their offsets are committed. It tells the
-//! application's side what to read, and never waits for it.
+//! The task sends heartbeats while the application processes records, and commits offsets. It
+//! releases revoked partitions once the application has finished with them and their offsets are
+//! committed. It publishes assignments to the application without blocking.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,42 +26,42 @@ use crate::consumer::Key;
 use crate::error::code;
 use crate::{Client, Error};
 
-/// Requests that wait for the connection.
+/// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 16;
-/// So often in a session the node hears of the member, at least.
+/// Minimum number of heartbeats per session timeout.
 const SESSION_PART: u32 = 3;
-/// How long a node may take to end the stream of a member that leaves.
+/// Timeout of each step of leaving the group: the final commit, and the end of the stream.
 const LEAVING: Duration = Duration::from_secs(5);
 
 type Requests = mpsc::Sender<v1::JoinGroupRequest>;
 
-/// What comes after a stream.
+/// The recovery action after a stream fails.
 enum Next {
-    /// Another one, with what the member has.
+    /// Open a new stream and keep the assigned partitions.
     GoOn,
-    /// The member has nothing any more, and joins again.
+    /// Drop all partitions and join the group again.
     Anew,
-    /// Nothing: it can't be a member.
+    /// Stop: the error is permanent.
     End,
 }
 
-/// See the module.
+/// The task that maintains one group membership.
 pub(crate) struct Member {
     client: Client,
     options: GroupOptions,
     shared: Arc<Shared>,
     told: watch::Sender<Told>,
-    /// For the application.
+    /// Reports errors to the application.
     errors: mpsc::Sender<Error>,
     id: String,
     epoch: i32,
-    /// What it has, also what it is to give up.
+    /// The partitions that the member owns, including revoked ones that are not yet released.
     has: BTreeMap<Key, Option<u64>>,
-    /// The first parts of an assignment.
+    /// The partitions received so far of an assignment that spans several responses.
     parts: Vec<Assigned>,
     commits: Commits,
     heard_at: Instant,
-    /// The stream at hand has said something.
+    /// Whether the current stream has received a response.
     heard: bool,
     leaves_at: Option<Instant>,
     failing_since: Option<Instant>,
@@ -97,11 +98,11 @@ impl Member {
         Duration::from_millis(self.options.session_ms.into())
     }
 
-    /// Runs until the application leaves or is gone, or can't be a member.
+    /// Runs until the consumer is closed or dropped, or the membership fails permanently.
     pub(crate) async fn run(mut self) {
         let mut backoff = Backoff::new(self.client.options());
         loop {
-            // One node after the other; who was asked in vain is asked last.
+            // Try the nodes in turn; those that failed recently come last.
             let candidates = self.client.cache().candidates();
             let mut retry_after_ms = 0;
             for address in candidates {
@@ -109,14 +110,14 @@ impl Member {
                     Ok(()) => return,
                     Err(failure) => failure,
                 };
-                tracing::debug!(%address, error = %failure, "a group's member goes on elsewhere");
+                tracing::debug!(%address, error = %failure, "group stream failed");
                 let was_heard = std::mem::take(&mut self.heard);
                 match self.after(&failure) {
                     Next::GoOn => self.client.cache().avoid(&address),
                     Next::Anew => self.lose(&failure).await,
                     Next::End => {
                         self.commits.fail(&self.shared, &failure);
-                        // Nobody listens once the application is gone.
+                        // The send fails only if the consumer was dropped.
                         let _ = self.errors.send(failure).await;
                         return;
                     }
@@ -129,7 +130,7 @@ impl Member {
                 self.report(failure);
             }
             if self.heard_at.elapsed() >= self.session() {
-                let message = "no node has answered for the whole session of this member";
+                let message = "group session expired: no node responded within session_ms";
                 self.lose(&Error::new(ErrorKind::Unavailable, message)).await;
             }
             tokio::select! {
@@ -146,25 +147,26 @@ impl Member {
         match failure.code {
             code::GROUP_UNKNOWN_MEMBER | code::GROUP_EPOCH_FENCED => Next::Anew,
             code::GROUP_INSTANCE_FENCED if self.options.instance.is_empty() => Next::Anew,
-            // The former one may be taken for alive for a moment.
+            // The member's previous session may briefly still count as alive.
             code::GROUP_INSTANCE_IN_USE | code::GROUP_EPOCH_STALE => Next::GoOn,
             _ if failure.is_retriable() => Next::GoOn,
             _ => Next::End,
         }
     }
 
-    /// Tells the application what is wrong, when it has been so for long.
+    /// Reports a failure to the application once failures have lasted for `retry_timeout_ms`.
     fn report(&mut self, failure: Error) {
         let since = *self.failing_since.get_or_insert_with(Instant::now);
         let patience = Duration::from_millis(self.client.options().retry_timeout_ms);
         if since.elapsed() >= patience {
             self.failing_since = None;
-            // It has one to read already.
+            // If the channel is full, the application already has an error to read.
             let _ = self.errors.try_send(failure);
         }
     }
 
-    /// Whatever the member had may be others' by now. It joins again when the application knows.
+    /// Drops all partitions, which other members may own by now. Returns once the application has
+    /// seen the loss, so that the member can rejoin.
     async fn lose(&mut self, why: &Error) {
         self.epoch = 0;
         self.commits.fail(&self.shared, why);
@@ -172,7 +174,7 @@ impl Member {
             return;
         }
         let group = &self.options.group;
-        tracing::warn!(group, error = why.to_string(), "a member has lost its partitions");
+        tracing::warn!(group, error = why.to_string(), "group member lost its partitions");
         self.has.clear();
         let mut number = 0;
         self.told.send_modify(|told| {
@@ -180,7 +182,7 @@ impl Member {
             *told = Told { number, life: told.life + 1, partitions: Arc::default() };
         });
         loop {
-            // Nobody else answers those who ask meanwhile.
+            // Fail commits requested during the wait, since nothing else would complete them.
             self.commits.fail(&self.shared, why);
             if self.shared.has_settled(number) {
                 return;
@@ -192,7 +194,8 @@ impl Member {
         }
     }
 
-    /// A member at one node, until it has left.
+    /// Joins the group through one node and serves the stream. Returns `Ok` after leaving the
+    /// group.
     async fn attend(&mut self, address: &Arc<str>) -> Result<(), Error> {
         let options = self.client.options();
         let patience = Duration::from_millis(options.request_timeout_ms).min(self.session());
@@ -204,12 +207,12 @@ impl Member {
         let mut client = GroupsClient::new(channel).max_decoding_message_size(bytes_max);
         let broken = |status: tonic::Status| Error::from_status(&status, address);
         let silent = || {
-            let message = format!("{address} has not answered for too long");
+            let message = format!("{address} stopped responding to the group member");
             Error::new(ErrorKind::Unavailable, message)
         };
         let joined = async {
             let mut answers = client.join(ReceiverStream::new(received)).await?.into_inner();
-            // The first answer says that it is a member.
+            // The first response confirms the membership.
             let first = answers.message().await?;
             Ok((answers, first))
         };
@@ -219,7 +222,7 @@ impl Member {
         self.failing_since = None;
         self.take(first.ok_or_else(silent)?);
         let done = self.serve(&requests, answers, broken, silent).await;
-        // What was under way is committed over the next stream.
+        // An in-flight commit is retried on the next stream.
         self.commits.put_back(&self.shared);
         done
     }
@@ -252,7 +255,7 @@ impl Member {
                 () = self.told.closed(), if !leaves => self.shared.said().leaves = true,
                 () = tokio::time::sleep_until(beat_at) => {
                     beat_at = Instant::now() + every;
-                    // Where there is no room, it is heard of by what is there.
+                    // If the channel is full, the queued requests serve as heartbeats.
                     let _ = requests.try_send(v1::JoinGroupRequest::default());
                 }
                 () = tokio::time::sleep_until(silent_at) => return Err(silent()),
@@ -261,7 +264,8 @@ impl Member {
         }
     }
 
-    /// Of one that leaves: nothing is left to commit, or it has had its time.
+    /// Whether a leaving member can leave now: all offsets are committed, or the wait has timed
+    /// out.
     fn is_done(&mut self, commit_at: Option<Instant>) -> bool {
         let leaves_at = *self.leaves_at.get_or_insert_with(Instant::now);
         let all_committed = commit_at.is_none() && !self.commits.are_under_way();
@@ -270,15 +274,15 @@ impl Member {
 
     fn stuck(&self) -> Error {
         let message = format!(
-            "the application has worked on records for more than busy_ms = {}: its partitions go \
-             to others until it asks for more",
+            "record processing took longer than busy_ms = {}: the member has left the group and \
+             rejoins when the application next requests records",
             self.options.busy_ms
         );
         let error = Error::new(ErrorKind::NotFound, message);
         Error { code: code::GROUP_UNKNOWN_MEMBER, ..error }
     }
 
-    /// Others get its partitions at once.
+    /// Leaves the group, so that the partitions are reassigned immediately.
     async fn leave(&self, requests: &Requests, mut answers: Streaming<v1::JoinGroupResponse>) {
         let leaves = v1::JoinGroupRequest { leave: true, ..Default::default() };
         let ended = async {
@@ -286,7 +290,7 @@ impl Member {
                 while let Ok(Some(_)) = answers.message().await {}
             }
         };
-        // If it takes longer, they get them when the session ends.
+        // On timeout, the partitions are reassigned when the session expires.
         let _ = tokio::time::timeout(LEAVING, ended).await;
     }
 
@@ -309,7 +313,8 @@ impl Member {
         }
     }
 
-    /// Says what the application is done with. Returns when something is to be committed.
+    /// Sends due commits and releases the partitions that the application has finished with.
+    /// Returns the time of the next commit.
     fn say(&mut self, requests: &Requests, leaves: bool) -> Option<Instant> {
         let Ok(room) = requests.try_reserve() else { return Some(Instant::now() + LEAVING) };
         let mut said = self.shared.said();
@@ -319,7 +324,7 @@ impl Member {
             gone.extend(self.has.keys().filter(|key| !told.partitions.contains_key(*key)).cloned());
         }
         drop(told);
-        // Others begin where this one has ended, so that is committed first.
+        // Commit a partition's offset before releasing it, since the next owner starts there.
         let is_due = |key: &Key| said.due.contains_key(key) || self.commits.has(key);
         let hurries = leaves || !said.askers.is_empty() || gone.iter().any(is_due);
         gone.retain(|key| !is_due(key));
@@ -348,7 +353,7 @@ impl Member {
         let mut all = BTreeMap::new();
         for Assigned { topic, partition, offset } in std::mem::take(&mut self.parts) {
             let key: Key = (Arc::from(topic), partition);
-            // The offset is said once, when the partition is new.
+            // The node sends the committed offset only when the partition is first assigned.
             let begin = *self.has.entry(key.clone()).or_insert(offset);
             all.insert(key, begin);
         }

@@ -1,18 +1,18 @@
-//! What may be set of a member of a consumer group, with its limits.
+//! Group consumer options and their valid ranges.
 
 use kontiki_proto::v1;
 
 use crate::options::in_range;
 use crate::{ConsumerOptions, Error, OutOfRange};
 
-/// Where a group begins in a partition in which it has committed nothing, or where the offset that
-/// it has committed is not there any more.
+/// The start position in a partition for which the group has no committed offset, or whose
+/// committed offset is out of range.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Begin {
-    /// With the oldest record that is there.
+    /// The oldest retained record.
     #[default]
     Earliest,
-    /// With the next record that is written.
+    /// The end of the partition: only records written from now on are read.
     Latest,
 }
 
@@ -25,40 +25,42 @@ impl From<Begin> for OutOfRange {
     }
 }
 
-/// Which group to join, and how.
+/// Options for [`Client::join_group`](crate::Client::join_group).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupOptions {
-    /// The group: 1 to 255 bytes. It is there as soon as somebody joins.
+    /// The group name, 1 to 255 bytes. The group is created when its first member joins.
     pub group: String,
-    /// The topics to read, by their names.
+    /// The names of the topics to read.
     pub topics: Vec<String>,
-    /// And all whose names match, such as `orders.*`, also those that are created later. Default:
-    /// none.
+    /// A pattern such as `orders.*`. Matching topics are read in addition to `topics`, including
+    /// topics that are created later. Default: none.
     pub pattern: String,
-    /// How the pattern is written. Default: as in NATS.
+    /// The syntax of `pattern`. Default: NATS subject wildcards.
     pub syntax: v1::PatternSyntax,
-    /// Where to begin where the group has committed nothing. Default: with the oldest record.
+    /// The start position in partitions without a committed offset. Default: the oldest record.
     pub begin: Begin,
-    /// How often offsets are committed, in milliseconds: those of records that were handed out
-    /// before the last call of [`next`](crate::GroupConsumer::next). 0: only by
-    /// [`commit`](crate::GroupConsumer::commit). At most 3,600,000; default 1,000.
+    /// Auto-commit interval, in milliseconds. A commit covers the records returned before the
+    /// latest call to [`next`](crate::GroupConsumer::next). 0 disables auto-commit: call
+    /// [`commit`](crate::GroupConsumer::commit) instead. At most 3,600,000; default 1,000.
     pub commit_ms: u64,
-    /// A member that isn't heard of for so long loses its partitions, in milliseconds. It is heard
-    /// of while the application works, too. 1,000 ..= 1,800,000; default 45,000.
+    /// Session timeout, in milliseconds: a member that sends no heartbeat for this long loses its
+    /// partitions. Heartbeats are sent in the background, also while the application processes
+    /// records. 1,000 ..= 1,800,000; default 45,000.
     pub session_ms: u32,
-    /// So long the application may work on the records that it was handed out, in milliseconds:
-    /// after it, the member leaves, and others get its partitions. It is also what the group waits
-    /// for a partition that is to move. 1,000 ..= 86,400,000; default 300,000.
+    /// Maximum time the application may spend processing records before it requests more, in
+    /// milliseconds. After that, the member leaves the group and its partitions are reassigned. It
+    /// is also how long the group waits for the member to release a revoked partition. 1,000 ..=
+    /// 86,400,000; default 300,000.
     pub busy_ms: u32,
-    /// A name for a member that is restarted: if it comes back within its session, it gets the
-    /// partitions that it had, and nobody else has to do anything. Default: none.
+    /// Instance name for static membership. A member that restarts within its session timeout gets
+    /// its partitions back without a rebalance. Default: none.
     pub instance: String,
-    /// How partitions are shared out: `uniform` or `range`. Default: as the group has it, else
-    /// `uniform`.
+    /// The partition assignment strategy: `uniform` or `range`. Default: the group's current
+    /// strategy, or else `uniform`.
     pub assignor: String,
-    /// What the application calls itself, for those who look at the group. Default: `rust`.
+    /// A client name that is shown when the group is described. Default: `rust`.
     pub client: String,
-    /// How records are read ahead. `begin` takes the place of its `on_out_of_range`.
+    /// Prefetch options. `begin` overrides their `on_out_of_range`.
     pub consumer: ConsumerOptions,
 }
 
@@ -82,7 +84,7 @@ impl Default for GroupOptions {
 }
 
 impl GroupOptions {
-    /// The defaults, for a group that reads these topics.
+    /// Returns the default options for a group that reads `topics`.
     #[must_use]
     pub fn new(group: impl Into<String>, topics: &[&str]) -> Self {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
@@ -92,11 +94,11 @@ impl GroupOptions {
     /// Checks every field against its range.
     ///
     /// # Errors
-    /// INVALID, naming the first field that is out of range.
+    /// Returns INVALID, naming the first field that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
         in_range("the length of group", self.group.len() as u64, 1, 255)?;
         if self.topics.is_empty() && self.pattern.is_empty() {
-            return Err(Error::invalid("topics and pattern are empty: say what to read"));
+            return Err(Error::invalid("topics and pattern are both empty: set at least one"));
         }
         in_range("commit_ms", self.commit_ms, 0, 3_600_000)?;
         in_range("session_ms", self.session_ms.into(), 1_000, 1_800_000)?;

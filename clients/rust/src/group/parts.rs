@@ -1,4 +1,4 @@
-//! The partitions of a member: they come, are read, and go.
+//! Applies assignment changes to a group consumer and starts fetching its partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,25 +13,25 @@ use super::{Begin, GroupConsumer, GroupEvent};
 use crate::consumer::{Failed, Key, offsets};
 use crate::{Error, Fetched, Position};
 
-/// Partitions that are asked about together: the contract's limit.
+/// The API's limit on the number of partitions in an offset lookup.
 const FOUND_AT_ONCE: usize = 1_024;
-/// When a partition that couldn't be read is tried again.
+/// Delay before a partition that failed is retried.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// A partition of this member.
+/// The state of a partition that is assigned to this member.
 #[derive(Debug, Default)]
 pub(super) struct Part {
-    /// Where reading goes on; `None`: that has to be found out.
+    /// The next offset to read; `None` until it is looked up.
     pub(super) next: Option<u64>,
     pub(super) paused: bool,
-    /// The consumer reads it.
+    /// Whether the inner consumer is fetching the partition.
     open: bool,
-    /// It is others' as soon as the application is done with it.
+    /// Whether the partition will be released when the application requests the next event.
     revoked: bool,
 }
 
 impl GroupConsumer {
-    /// What was handed out last is done.
+    /// Marks the records returned last as processed.
     pub(super) fn pass(&mut self) {
         if let Some((key, next)) = self.last.take() {
             self.note(key, next);
@@ -45,7 +45,7 @@ impl GroupConsumer {
         }
     }
 
-    /// Looks at what this member is to read.
+    /// Applies the latest assignment and returns the resulting event, if any.
     pub(super) async fn look(&mut self) -> Result<Option<GroupEvent>, Error> {
         let told = self.told.borrow().clone();
         if told.number == self.settled {
@@ -71,7 +71,7 @@ impl GroupConsumer {
             gone.iter().map(revoked).for_each(drop);
             return Ok(Some(GroupEvent::Revoked(gone)));
         }
-        // The application is done with what it had.
+        // The application has finished with the revoked partitions.
         self.parts.retain(|_, part| !part.revoked);
         self.done.retain(|key, _| self.parts.contains_key(key));
         self.settled = told.number;
@@ -86,8 +86,8 @@ impl GroupConsumer {
         Ok((!assigned.is_empty()).then_some(GroupEvent::Assigned(assigned)))
     }
 
-    /// Reads the partitions that are to be read. Of those that begin nobody knows where, that is
-    /// found out meanwhile.
+    /// Starts fetching newly assigned, resumed and repositioned partitions. Unknown start offsets
+    /// are looked up in the background.
     pub(super) async fn open(&mut self) -> Result<(), Error> {
         while let Some(key) = self.to_open.last() {
             match self.parts.get_mut(key) {
@@ -116,7 +116,8 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Where partitions begin is committed at once: whoever reads them next begins there, too.
+    /// Applies looked-up start offsets and commits them immediately, so that the next owner of a
+    /// partition starts at the same offset.
     pub(super) fn found(&mut self, found: Vec<(Key, Result<u64, Error>)>) -> Result<(), Error> {
         let mut refused = Ok(());
         for (key, offset) in found {
@@ -138,10 +139,11 @@ impl GroupConsumer {
         refused
     }
 
-    /// A partition can't be read: it is tried again, and the application hears of what it can do
-    /// something about. A topic that isn't there is soon known to be new, or deleted.
+    /// Schedules a retry of a partition that failed, and returns the error unless it is transient.
+    /// NOT_FOUND counts as transient: the topic is either new or about to be unassigned.
     fn failed(&mut self, key: Key, error: Error) -> Result<(), Error> {
-        tracing::debug!(topic = %key.0, partition = key.1, %error, "a partition is read later");
+        tracing::debug!(topic = %key.0, partition = key.1, %error, "failed to read partition; \
+             retrying");
         if self.again.0.is_empty() {
             self.again.1 = Instant::now() + AGAIN;
         }
@@ -182,7 +184,7 @@ impl GroupConsumer {
     }
 }
 
-/// What was found out, when it is.
+/// Waits for the offset lookup task. Never completes if there is none.
 pub(super) async fn found<T>(finding: &mut Option<JoinHandle<T>>) -> T {
     if let Some(task) = finding {
         let found = task.await;

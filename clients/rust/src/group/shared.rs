@@ -1,5 +1,5 @@
-//! What the application's side and the task that keeps the membership tell each other. It is locked
-//! for a moment once for each group of records, and never for each record.
+//! State shared by the application and the membership task. The lock is taken briefly once per
+//! fetch, never per record.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,14 +12,14 @@ use tokio::time::Instant;
 use crate::Error;
 use crate::consumer::Key;
 
-/// What a member is to read, as the task tells the application's side.
+/// The member's assignment, as the membership task publishes it to the application.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Told {
-    /// Rises with each change.
+    /// Incremented on every change.
     pub(crate) number: u64,
-    /// Rises when the group has the member no more: everything before it is lost.
+    /// Incremented when the member is removed from the group and loses all its partitions.
     pub(crate) life: u64,
-    /// With where the group had come to when they were assigned; `None`: it had committed nothing.
+    /// The assigned partitions, each with its committed offset at the time of assignment, if any.
     pub(crate) partitions: Arc<BTreeMap<Key, Option<u64>>>,
 }
 
@@ -36,31 +36,33 @@ impl From<u64> for Offset {
     }
 }
 
-/// Whoever waits for offsets to be committed.
+/// Notifies a caller that is waiting for a commit.
 pub(crate) type Asker = oneshot::Sender<Result<(), Error>>;
 
-/// What the application's side has said.
+/// Offsets and requests from the application to the membership task.
 #[derive(Debug, Default)]
 pub(crate) struct Said {
-    /// What is to be committed.
+    /// Offsets to commit.
     pub(crate) due: BTreeMap<Key, Offset>,
-    /// It isn't to wait for the time of the next commit.
+    /// Whether to commit immediately instead of at the next interval.
     pub(crate) urgent: bool,
-    /// Those who wait until nothing is due.
+    /// Callers waiting until all pending offsets are committed.
     pub(crate) askers: Vec<Asker>,
-    /// The application has what was told with this number, and is done with all else.
+    /// The latest assignment version that the application has applied. It no longer uses partitions
+    /// outside that assignment.
     pub(crate) settled: u64,
-    /// It leaves.
+    /// Whether the consumer is leaving the group.
     pub(crate) leaves: bool,
 }
 
-/// See the module.
+/// The application's state, and the means to wake the membership task when it changes.
 #[derive(Debug)]
 pub(crate) struct Shared {
     said: Mutex<Said>,
     wake: Notify,
     begun: Instant,
-    /// When the application went to work, in milliseconds since `begun`; 0: it waits for records.
+    /// The time at which the application started processing, in milliseconds since `started_at`; 0
+    /// while it waits for records.
     away_since: AtomicU64,
 }
 
@@ -74,14 +76,14 @@ impl Shared {
         self.said.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Says something to the task, which then looks at it.
+    /// Updates the application's state and wakes the membership task.
     pub(crate) fn say(&self, say: impl FnOnce(&mut Said)) {
         say(&mut self.said());
         self.wake.notify_one();
     }
 
-    /// Notes how far the application has come. The task is told of the first note only: it commits
-    /// them together.
+    /// Stores a processed offset. Only the first pending offset wakes the task, which commits them
+    /// together.
     pub(crate) fn note(&self, key: Key, offset: u64) {
         let mut said = self.said();
         let is_first = said.due.is_empty();
@@ -92,7 +94,7 @@ impl Shared {
         }
     }
 
-    /// Whether the application knows of this assignment, or leaves.
+    /// Whether the application has applied this assignment version or is leaving.
     pub(crate) fn has_settled(&self, number: u64) -> bool {
         let said = self.said();
         said.settled == number || said.leaves
@@ -102,19 +104,19 @@ impl Shared {
         self.wake.notified().await;
     }
 
-    /// The application waits for records until this is dropped.
+    /// Marks the application as waiting for records until the guard is dropped.
     pub(crate) fn enter(self: &Arc<Self>) -> Inside {
         self.away_since.store(0, Ordering::Release);
         Inside(Arc::clone(self))
     }
 
-    /// It works, and is not stuck.
+    /// Restarts the processing timer that is checked against `busy_ms`.
     pub(crate) fn touch(&self) {
         let ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.away_since.store(ms.max(1), Ordering::Release);
     }
 
-    /// For how long the application has worked without a word.
+    /// Returns how long the application has been processing without calling the consumer.
     pub(crate) fn away_for(&self) -> Duration {
         match self.away_since.load(Ordering::Acquire) {
             0 => Duration::ZERO,
@@ -123,7 +125,7 @@ impl Shared {
     }
 }
 
-/// See [`Shared::enter`].
+/// Starts the processing timer when dropped; see [`Shared::enter`].
 pub(crate) struct Inside(Arc<Shared>);
 
 impl Drop for Inside {

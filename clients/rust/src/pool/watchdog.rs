@@ -1,8 +1,9 @@
-//! Fails the calls of a connection whose node has gone silent, long before the keepalive does.
+//! Fails the calls of a connection whose node is unresponsive, long before the keepalive would.
 //!
-//! A short keepalive would also break sound connections: its ping waits behind queued data, and
-//! its timer runs while this process is stalled. Here a late probe only raises a suspicion. The
-//! node counts as silent if it does not answer on a new connection either, while another node does.
+//! A short keepalive would also break healthy connections: its ping waits behind queued data, and
+//! its timer runs while this process is stalled. Here a late probe only triggers a second check.
+//! The node counts as unresponsive if it does not respond on a new connection either, while another
+//! node (a witness) does.
 
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Weak};
@@ -19,19 +20,20 @@ use super::{Pool, QUARANTINE};
 use crate::connection::Connection;
 use crate::security::Channel;
 
-/// The pause between probes of a connection with open calls. Idle connections are not probed.
+/// Interval between probes of a connection with open calls. Idle connections are not probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(1_500);
-/// The least time for an answer: first on the connection itself, then on a new one.
+/// Minimum probe timeout, first on the existing connection and then on a new one.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// On slow links, the time for an answer is this multiple of the measured round trip.
+/// On slow networks, the probe timeout is this multiple of the measured round-trip time.
 const ROUND_TRIPS: u32 = 4;
-/// The final wait is counted in such steps, so that a stall of this process uses up only one.
+/// The final wait is split into steps of this length, so a stall of this process uses up only one.
 const STEP: Duration = Duration::from_millis(100);
-/// The pause between checks on new connections doubles up to this while the node answers them: at
-/// a full stream limit, the probe of a sound connection waits indefinitely.
+/// Maximum interval between checks on new connections. The interval doubles while they succeed,
+/// since a probe on a healthy connection waits indefinitely at the stream limit.
 const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(16);
 const REDIAL_PAUSE: Duration = Duration::from_millis(500);
-/// Other nodes that are probed for comparison: one of them is sound if a majority of five is.
+/// Number of other nodes probed for comparison. If a majority of five nodes is healthy, at least
+/// one of these is.
 const WITNESSES_MAX: usize = 3;
 
 /// Runs until the connection is dropped or aborted.
@@ -58,7 +60,8 @@ pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Co
             }
             () = until_silent(&pool, &address, &witnesses, round_trip) => {}
         }
-        tracing::debug!(%address, "node is silent while others answer; closing its connection");
+        tracing::debug!(%address, "node is unresponsive while others respond; closing its \
+                                   connection");
         pool.quarantine(&address);
         connection.abort();
         let _ = timeout(QUARANTINE, until_reachable(&pool, &address)).await;
@@ -67,7 +70,7 @@ pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Co
     }
 }
 
-/// Returns once the node has failed to answer on a new connection although a witness has.
+/// Returns once the node has failed to respond on a new connection although a witness has.
 async fn until_silent(pool: &Pool, address: &Arc<str>, witnesses: &[Arc<str>], usual: Duration) {
     let mut pause = PROBE_TIMEOUT;
     loop {
@@ -91,7 +94,8 @@ async fn until_silent(pool: &Pool, address: &Arc<str>, witnesses: &[Arc<str>], u
     }
 }
 
-/// Probes over a new connection. False: the node closed it, as it does at its connection limit.
+/// Probes over a new connection. Returns false if the node closed it, as it does at its connection
+/// limit.
 async fn until_reachable(pool: &Pool, address: &Arc<str>) -> bool {
     loop {
         match Box::pin(pool.connect(address)).await {
@@ -108,7 +112,8 @@ async fn until_answered(pool: &Pool, address: &Arc<str>) {
     }
 }
 
-/// Sends a gRPC health check. Any response counts, a refusal too; false: the connection broke.
+/// Sends a gRPC health check. Returns true for any response, even an error status, and false if the
+/// connection broke.
 async fn probe(mut channel: Channel) -> bool {
     // The gRPC frame of an empty message.
     let body = Body::new(Full::new(Bytes::from_static(&[0; 5])));

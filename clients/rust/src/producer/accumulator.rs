@@ -1,7 +1,7 @@
-//! Records of one partition, gathered into batches until they are due.
+//! Collects the records of one partition into batches until they are due to be sent.
 //!
-//! Pure: time comes in from outside. Records are encoded as they arrive; sequences and compression
-//! come later, when a batch is taken to be sent.
+//! The accumulator reads no clock: callers pass in the time. Records are encoded as they arrive;
+//! sequence numbers and compression are applied when a batch is taken for sending.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use super::delivery::{BatchState, Delivery, Ticket};
 use super::refill::Refill;
 use crate::Error;
 
-/// Builders that are kept for the next batches, with their memory.
+/// Maximum number of batch builders kept to reuse their memory.
 const SPARE_MAX: usize = 2;
 
-/// A batch that is full or lingers.
+/// A batch that has not been sent yet: either sealed or still accepting records.
 #[derive(Debug)]
 pub(crate) struct Gathered {
     pub(crate) builder: BatchBuilder,
@@ -26,15 +26,15 @@ pub(crate) struct Gathered {
     pub(crate) opened_at: Instant,
 }
 
-/// What a record became part of.
+/// The result of adding a record to a batch.
 #[derive(Debug)]
 pub(crate) struct Pushed {
     pub(crate) delivery: Delivery,
-    /// A batch was begun or filled: whoever sends them has to look.
+    /// Whether to wake the partition's writer, because a batch was started or became due.
     pub(crate) wake: bool,
 }
 
-/// A record's parts as they are encoded.
+/// The borrowed fields of a record to encode.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Parts<'a> {
     pub(crate) timestamp_ms: i64,
@@ -44,13 +44,13 @@ pub(crate) struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    /// What it takes in a batch, at most.
+    /// Returns an upper bound on the record's encoded size.
     pub(crate) fn bytes_max(&self) -> usize {
         BatchBuilder::record_bytes_max(self.key, self.value, self.headers)
     }
 }
 
-/// See the module.
+/// The unsent batches of one partition.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
     partition: u32,
@@ -62,7 +62,7 @@ pub(crate) struct Accumulator {
     open: Option<Gathered>,
     refill: Refill,
     spare: Vec<BatchBuilder>,
-    /// Batches without an outcome, oldest first, and some that have one.
+    /// All incomplete batches, oldest first. Completed batches are pruned lazily.
     unsettled: VecDeque<Arc<BatchState>>,
     closed: Option<Error>,
 }
@@ -90,11 +90,11 @@ impl Accumulator {
         }
     }
 
-    /// Takes a record in, for which `parts.bytes_max()` of the buffer are reserved; they belong to
-    /// its batch then.
+    /// Adds a record. The caller has reserved `fields.bytes_max()` bytes of the buffer, which the
+    /// batch then owns.
     ///
     /// # Errors
-    /// INVALID, if the record is not one that can be encoded; why the partition was closed.
+    /// Returns INVALID if the record cannot be encoded, or the error that closed the accumulator.
     pub(crate) fn push(&mut self, now: Instant, parts: Parts<'_>) -> Result<Pushed, Error> {
         if let Some(error) = &self.closed {
             return Err(error.clone());
@@ -136,21 +136,22 @@ impl Accumulator {
         Ok(Pushed { delivery, wake: begun || filled || rolled || completed })
     }
 
-    /// So many records of the partition were answered; whoever sent them doesn't know yet.
+    /// Reports that a batch of `records` records has completed. Call this before resolving their
+    /// deliveries.
     pub(crate) fn answered(&mut self, now: Instant, records: usize) {
         let waiting = self.open.as_ref().map_or(0, count);
         self.refill.told(now, records, waiting);
     }
 
-    /// What is gathered is due now. Returns whether there was anything.
+    /// Makes the open batch due immediately. Returns whether there was one.
     pub(crate) fn seal(&mut self) -> bool {
         let Some(open) = self.open.take() else { return false };
         self.full.push_back(open);
         true
     }
 
-    /// The next batch that is due. With `idle`, nothing of the partition is under way: then nothing
-    /// is gained by waiting for more records, but for those that come at once.
+    /// Removes and returns the next batch that is due. If the partition is `idle` (no batch in
+    /// flight), the open batch lingers only for records that are expected immediately.
     pub(crate) fn take(&mut self, now: Instant, idle: bool) -> Option<Gathered> {
         if let Some(full) = self.full.pop_front() {
             self.refill.forget();
@@ -164,7 +165,7 @@ impl Accumulator {
         Some(open)
     }
 
-    /// The next batch, if it was begun before `moment`.
+    /// Removes and returns the oldest batch if it was opened at or before `moment`.
     pub(crate) fn take_older(&mut self, moment: Instant) -> Option<Gathered> {
         let oldest = self.full.front().or(self.open.as_ref())?;
         if oldest.opened_at > moment {
@@ -173,7 +174,7 @@ impl Accumulator {
         self.full.pop_front().or_else(|| self.open.take())
     }
 
-    /// When [`Accumulator::take`] will have something; none while there are no records.
+    /// Returns the time at which [`Accumulator::take`] will return a batch, or `None` if empty.
     pub(crate) fn due_at(&self, idle: bool) -> Option<Instant> {
         if let Some(full) = self.full.front() {
             return Some(full.opened_at);
@@ -190,12 +191,12 @@ impl Accumulator {
         refilled.map_or(open.opened_at, |until| until.min(lingered))
     }
 
-    /// When the oldest batch that was not taken was begun.
+    /// Returns the time at which the oldest unsent batch was opened.
     pub(crate) fn oldest(&self) -> Option<Instant> {
         self.full.front().or(self.open.as_ref()).map(|batch| batch.opened_at)
     }
 
-    /// Keeps a builder, with its memory, for one of the next batches.
+    /// Keeps a builder so that a later batch can reuse its memory.
     pub(crate) fn recycle(&mut self, mut builder: BatchBuilder) {
         builder.clear();
         if self.spare.len() < SPARE_MAX {
@@ -203,17 +204,17 @@ impl Accumulator {
         }
     }
 
-    /// All batches whose outcome is not known.
+    /// Returns all batches that have no outcome yet.
     pub(crate) fn unsettled(&self) -> Vec<Arc<BatchState>> {
         self.unsettled.iter().filter(|state| !state.is_settled()).cloned().collect()
     }
 
-    /// Refuses all further records with this error.
+    /// Rejects all further records with `error`.
     pub(crate) fn close(&mut self, error: Error) {
         self.closed.get_or_insert(error);
     }
 
-    /// True without records that wait.
+    /// Whether there are no unsent records.
     pub(crate) fn is_empty(&self) -> bool {
         self.full.is_empty() && self.open.is_none()
     }

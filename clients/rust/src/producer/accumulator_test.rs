@@ -1,4 +1,4 @@
-//! Tests of gathering.
+//! Tests of batching and lingering.
 
 use kontiki_records::Compression;
 
@@ -25,7 +25,7 @@ fn records(gathered: &mut Gathered) -> Vec<Vec<u8>> {
 async fn a_batch_is_due_when_it_has_lingered() {
     let mut accumulator = accumulator(10_000);
     let now = Instant::now();
-    assert!(accumulator.push(now, value(b"a")).unwrap().wake, "the timer has to be set");
+    assert!(accumulator.push(now, value(b"a")).unwrap().wake, "the writer must set its timer");
     assert!(!accumulator.push(now + LINGER / 2, value(b"b")).unwrap().wake);
     assert!(accumulator.take(now + LINGER / 2, false).is_none());
     assert_eq!(accumulator.due_at(false), Some(now + LINGER));
@@ -40,7 +40,7 @@ async fn with_nothing_under_way_a_record_goes_at_once() {
     let now = Instant::now();
     let _ = accumulator.push(now, value(b"a")).unwrap();
     assert_eq!(accumulator.due_at(true), Some(now));
-    assert!(accumulator.take(now, false).is_none(), "something is under way: it lingers");
+    assert!(accumulator.take(now, false).is_none(), "lingers while a batch is in flight");
     assert!(accumulator.take(now, true).is_some());
 }
 
@@ -52,12 +52,12 @@ async fn a_full_batch_is_due_at_once_and_order_is_kept() {
     for byte in 0..4 {
         woken += usize::from(accumulator.push(now, value(&[byte; 100])).unwrap().wake);
     }
-    assert_eq!(woken, 4, "each batch holds one of these, with its overhead, and begins another");
+    assert_eq!(woken, 4, "each record starts a new batch");
     let mut all = Vec::new();
     while let Some(mut batch) = accumulator.take(now, false) {
         all.extend(records(&mut batch).into_iter().map(|value| value[0]));
     }
-    assert_eq!(all, [0, 1, 2], "the last one lingers");
+    assert_eq!(all, [0, 1, 2], "the last batch lingers");
     assert!(accumulator.seal() && !accumulator.seal());
     assert_eq!(records(&mut accumulator.take(now, false).unwrap())[0][0], 3);
 }
@@ -80,7 +80,7 @@ async fn a_refused_record_leaves_the_others_alone() {
     let now = Instant::now();
     let too_many = vec![Header::new("name", "value"); 2_000];
     let parts = Parts { headers: &too_many, ..value(b"bad") };
-    let error = accumulator.push(now, parts).expect_err("more headers than a record may have");
+    let error = accumulator.push(now, parts).expect_err("too many headers");
     assert!(error.message.contains("headers_max"), "{error}");
     assert!(accumulator.is_empty(), "no empty batch is left behind");
     let _ = accumulator.push(now, value(b"good")).unwrap();
@@ -109,13 +109,13 @@ async fn after_an_answer_those_that_come_at_once_share_a_batch() {
     let mut accumulator = accumulator(10_000);
     let now = Instant::now();
     accumulator.answered(now, 3);
-    assert!(accumulator.push(now, value(b"a")).unwrap().wake, "the timer has to be set");
+    assert!(accumulator.push(now, value(b"a")).unwrap().wake, "the writer must set its timer");
     assert!(accumulator.take(now, true).is_none());
     assert!(!accumulator.push(now, value(b"b")).unwrap().wake);
-    assert!(accumulator.push(now, value(b"c")).unwrap().wake, "all have come");
+    assert!(accumulator.push(now, value(b"c")).unwrap().wake, "all expected records arrived");
     let mut batch = accumulator.take(now, true).unwrap();
     assert_eq!(records(&mut batch), [b"a", b"b", b"c"]);
-    // Of the next ones, one doesn't come.
+    // In the next round, one of the expected records does not arrive.
     accumulator.answered(now, 3);
     let _ = accumulator.push(now, value(b"d")).unwrap();
     let _ = accumulator.push(now, value(b"e")).unwrap();
@@ -123,7 +123,7 @@ async fn after_an_answer_those_that_come_at_once_share_a_batch() {
     assert!(due > now && due < now + LINGER);
     assert!(accumulator.take(due - Duration::from_micros(1), true).is_none());
     assert_eq!(records(&mut accumulator.take(due, true).unwrap()), [b"d", b"e"]);
-    // So the next answer is not followed by a wait.
+    // After that miss, the next response is not followed by a wait.
     accumulator.answered(due, 2);
     let _ = accumulator.push(due, value(b"f")).unwrap();
     assert!(accumulator.take(due, true).is_some());

@@ -1,4 +1,4 @@
-//! What a node's answer to one attempt means for the batch.
+//! Classifies the response to a produce attempt.
 
 use kontiki_proto::v1;
 use v1::ErrorKind;
@@ -8,13 +8,13 @@ use super::pipeline::Answer;
 use crate::Error;
 use crate::error::code;
 
-/// How often a topic may be unknown before that is believed: a node that has just started may not
-/// have heard of it yet.
+/// Maximum retries after NOT_FOUND. A node that has just started may not know the topic yet.
 const NOT_FOUND_MAX: u32 = 4;
-/// Codes from here on are faults of one node (its storage, its replica), not of the batch.
+/// Error codes from this value on are faults of one node (its storage or replica), not of the
+/// batch.
 const NODE_FAULTS_FROM: u32 = 1_050;
 
-/// What is known of the first record of a batch.
+/// Converts a produce result to the outcome of the batch's first record.
 pub(crate) fn outcome(
     partition: u32,
     result: Result<v1::ProduceResult, Error>,
@@ -33,7 +33,8 @@ pub(crate) fn outcome(
     }
 }
 
-/// What the pipeline has to know. `not_found` is how often the topic was unknown before.
+/// Classifies an outcome for the pipeline. `not_found` is the number of earlier NOT_FOUND errors
+/// for the batch.
 pub(crate) fn judge(
     outcome: &Result<Delivered, Error>,
     not_found: u32,

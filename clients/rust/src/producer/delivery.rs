@@ -1,5 +1,5 @@
-//! What becomes of a record. All records of a batch share one state: a delivery is a reference to
-//! it and a position, and costs no allocation, channel or task.
+//! The outcome of a sent record. All records of a batch share one state: a delivery is a reference
+//! to it plus an index, and needs no allocation, channel or task.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,28 +11,29 @@ use tokio::sync::Semaphore;
 
 use crate::Error;
 
-/// A record that was stored.
+/// Metadata of a successfully sent record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delivered {
-    /// Where it is.
+    /// The partition that the record was written to.
     pub partition: u32,
-    /// Its place in the partition; none where the acknowledgement says nothing about it.
+    /// The record's offset, or `None` if the acknowledgment does not include it (see
+    /// [`Acks`](crate::Acks)).
     pub offset: Option<u64>,
-    /// When it was appended, by the time of the cluster, in milliseconds since 1970.
+    /// The append time by the cluster's clock, in milliseconds since the Unix epoch.
     pub append_time_ms: i64,
-    /// It was there already: an earlier attempt had succeeded after all.
+    /// Whether this was a retry of a record that an earlier attempt had already stored.
     pub duplicate: bool,
-    /// What the acknowledgement means.
+    /// The durability that the acknowledgment guarantees.
     pub durability: v1::Durability,
 }
 
-/// The outcome of one record, to be awaited. Dropping it does not call the record back.
+/// A future that resolves to the outcome of one record. Dropping it does not cancel the send.
 #[derive(Debug)]
-#[must_use = "a record is known to be stored only when its delivery says so"]
+#[must_use = "await the delivery to find out whether the record was stored"]
 pub struct Delivery {
     batch: Arc<BatchState>,
     index: u32,
-    /// Where this one's waker is among those of the batch.
+    /// The index of this future's waker in the batch's list of wakers.
     slot: Option<usize>,
 }
 
@@ -41,13 +42,13 @@ impl Delivery {
         Self { batch, index, slot: None }
     }
 
-    /// The partition that was chosen for the record.
+    /// Returns the partition that was chosen for the record.
     #[must_use]
     pub fn partition(&self) -> u32 {
         self.batch.partition
     }
 
-    /// The outcome, if there is one already.
+    /// Returns the outcome without waiting, or `None` if the record is still pending.
     #[must_use]
     pub fn now(&self) -> Option<Result<Delivered, Error>> {
         self.batch.outcome.get().map(|outcome| self.of(outcome))
@@ -69,7 +70,7 @@ impl Future for Delivery {
         }
         {
             let mut wakers = self.batch.wakers();
-            // Whoever sets the outcome takes the wakers afterwards, under this lock.
+            // No wakeup is lost: the outcome is set before the wakers are taken under this lock.
             if self.batch.outcome.get().is_none() {
                 let slot = match self.slot.and_then(|slot| wakers.get_mut(slot)) {
                     Some(waker) => {
@@ -86,16 +87,16 @@ impl Future for Delivery {
                 return Poll::Pending;
             }
         }
-        let outcome = self.now().expect("it was there a moment ago, and is never taken back");
+        let outcome = self.now().expect("the outcome was set and is never cleared");
         Poll::Ready(outcome)
     }
 }
 
-/// What all records of a batch share.
+/// State shared by the deliveries of one batch.
 #[derive(Debug)]
 pub(crate) struct BatchState {
     partition: u32,
-    /// Of the first record.
+    /// The outcome of the batch's first record.
     outcome: OnceLock<Result<Delivered, Error>>,
     wakers: Mutex<Vec<Waker>>,
 }
@@ -117,8 +118,8 @@ impl BatchState {
     }
 }
 
-/// The other side: whoever holds it owes the batch an outcome. Dropped without one, the records'
-/// fate is unknown. It also holds the room that the records take in the producer's buffer.
+/// The sending half of a batch's deliveries. Dropping it without an outcome fails them with
+/// UNKNOWN. It also owns the batch's space in the producer's buffer.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     state: Arc<BatchState>,
@@ -137,7 +138,7 @@ impl Ticket {
         &self.state
     }
 
-    /// Takes over the room of one more record.
+    /// Takes ownership of the buffer space that was reserved for one more record.
     pub(crate) fn hold(&mut self, bytes: usize) {
         self.reserved_bytes += bytes;
     }
@@ -151,7 +152,7 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         self.buffer.add_permits(self.reserved_bytes);
         if !self.state.is_settled() {
-            let message = "the producer was stopped before the record was acknowledged";
+            let message = "producer stopped before the record was acknowledged";
             self.state.settle(Err(Error::new(v1::ErrorKind::Unknown, message)));
         }
     }
@@ -182,10 +183,10 @@ mod tests {
         let waiting = tokio::spawn(async move { tokio::join!(first, third) });
         tokio::task::yield_now().await;
         ticket.settle(Ok(stored(40)));
-        let (first, third) = waiting.await.expect("does not panic");
+        let (first, third) = waiting.await.expect("the task does not panic");
         assert_eq!(first.expect("stored").offset, Some(40));
         assert_eq!(third.expect("stored").offset, Some(42));
-        assert_eq!(buffer.available_permits(), 10, "the room is free again");
+        assert_eq!(buffer.available_permits(), 10, "the buffer space is freed");
     }
 
     #[tokio::test]
@@ -193,7 +194,7 @@ mod tests {
         let ticket = Ticket::new(0, Arc::new(Semaphore::new(0)));
         let delivery = Delivery::new(ticket.state().clone(), 0);
         drop(ticket);
-        let error = delivery.await.expect_err("nobody knows");
+        let error = delivery.await.expect_err("the batch was dropped");
         assert_eq!(error.kind, v1::ErrorKind::Unknown);
     }
 }

@@ -1,31 +1,32 @@
-//! The producer's id and its newest epoch. Partitions take a new epoch one by one, when they need
-//! one: a node compares epochs within a partition only.
+//! The producer id and its latest epoch. Each partition switches to a new epoch only when it needs
+//! one, because nodes compare epochs per partition.
 
 use kontiki_proto::v1;
 use tokio::sync::Mutex;
 
 use crate::{Client, Error};
 
-/// See the module.
+/// The id and latest epoch of an idempotent producer.
 #[derive(Debug)]
 pub(crate) struct Identity {
     newest: Mutex<(u64, u32)>,
 }
 
 impl Identity {
-    /// A new id, with epoch 0.
+    /// Requests a new producer id, with epoch 0.
     pub(crate) async fn new(client: &Client) -> Result<Self, Error> {
         let request = v1::InitProducerRequest { current: None };
         let answer = client.admin().init_producer(request).await?;
         Ok(Self { newest: Mutex::new((answer.producer_id, answer.producer_epoch)) })
     }
 
-    /// The newest id and epoch.
+    /// Returns the latest id and epoch.
     pub(crate) async fn newest(&self) -> (u64, u32) {
         *self.newest.lock().await
     }
 
-    /// An id and epoch that are newer than `used`: those of another partition, or new ones.
+    /// Returns an id and epoch newer than `used`. Requests a new epoch unless another partition has
+    /// already done so.
     pub(crate) async fn newer_than(
         &self,
         used: (u64, u32),

@@ -1,8 +1,8 @@
-//! What sends the records of one partition: one task for each partition that is written to.
+//! The partition writer: one task for each partition that the producer writes to.
 //!
-//! It takes batches that are due, stamps them, and keeps up to the window of them under way on the
-//! stream to the partition's leader. All decisions about order and repetition are
-//! [`Pipeline`]'s; this is the part with clocks and connections.
+//! It takes due batches, assigns their sequence numbers, and keeps up to `in_flight_max` of them in
+//! flight on the stream to the partition's leader. [`Pipeline`] decides on ordering and retries;
+//! this module adds the timers and connections.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -27,14 +27,14 @@ use crate::Error;
 use crate::backoff::Backoff;
 use crate::link::GRACE;
 
-/// How long a node may be silent before others are asked whether it still leads.
+/// Time without a response after which the writer checks whether the leader has changed.
 const SILENT_MAX: Duration = Duration::from_secs(2);
-/// How long until that is asked again.
+/// Interval between further leader checks while the node remains unresponsive.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
-/// How long finding out about a leader may hold a partition up.
+/// Timeout of a metadata or epoch request, during which the partition sends nothing.
 const LOOKUP_MAX: Duration = Duration::from_secs(3);
 
-/// What the producer and the task of a partition share.
+/// State shared by the producer and a partition's writer task.
 #[derive(Debug)]
 pub(crate) struct LaneShared {
     pub(crate) partition: u32,
@@ -55,27 +55,27 @@ impl LaneShared {
         self.accumulator.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The task has to look again.
+    /// Wakes the writer task.
     pub(crate) fn wake(&self) {
         self.wake.notify_one();
     }
 }
 
-/// A batch as it is sent.
+/// An encoded batch and its retry state.
 #[derive(Debug)]
 struct Sending {
     records: u32,
     bytes: Bytes,
     ticket: Ticket,
     deadline: Instant,
-    /// How often a node didn't know the topic.
+    /// The number of NOT_FOUND errors for this batch.
     not_found: u32,
     last: Option<Error>,
 }
 
 type Answered = (u64, Result<v1::ProduceResult, Error>);
 
-/// See the module.
+/// The task that sends the batches of one partition.
 pub(crate) struct Lane {
     core: Arc<Core>,
     topic: Arc<Topic>,
@@ -84,9 +84,9 @@ pub(crate) struct Lane {
     under_way: FuturesUnordered<BoxFuture<'static, Answered>>,
     router: Router,
     backoff: Backoff,
-    /// The pause that the last failure asked for.
+    /// The retry delay that the last error suggested.
     retry_after_ms: u32,
-    /// When the silence of the node, if it goes on, is to be doubted.
+    /// The time of the next leader check, unless a response arrives first.
     doubt_at: Instant,
 }
 
@@ -113,7 +113,7 @@ impl Lane {
         }
     }
 
-    /// Runs until the producer is closed and everything has an outcome.
+    /// Runs until the producer is closed and every record has an outcome.
     pub(crate) async fn run(mut self) {
         loop {
             self.expire();
@@ -142,7 +142,7 @@ impl Lane {
         !self.pipeline.is_empty() || !self.shared.accumulator().is_empty()
     }
 
-    /// Whether the producer is closed and nothing is left; nothing can be added then.
+    /// Whether the producer is closed and no records remain. If so, also closes the accumulator.
     fn is_done(&self) -> bool {
         if !self.core.is_closing() || !self.pipeline.is_empty() {
             return false;
@@ -158,12 +158,12 @@ impl Lane {
         false
     }
 
-    /// Waits for whatever comes first: an answer, a record, a time.
+    /// Waits for a response, a new record or a timer, whichever comes first.
     async fn wait(&mut self) {
         let timer = match self.pipeline.step() {
             Step::Send => self.next_time(),
             Step::Drain => None,
-            // There is something to be done at once.
+            // These steps can run immediately.
             Step::Resume | Step::Stop => return,
             Step::NewEpoch if self.has_work() => return,
             Step::NewEpoch => None,
@@ -185,19 +185,19 @@ impl Lane {
         }
     }
 
-    /// The node has been silent. Where it is known that another one leads by now, its answers are
-    /// not waited for any more: it may be stopped, and its connection looks alive for long.
+    /// Handles an unresponsive node. If another node is now the leader, stops waiting for the
+    /// in-flight responses: the connection of a frozen node looks alive for a long time.
     fn doubt(&mut self) {
         self.doubt_at = Instant::now() + ASK_AGAIN;
         let client = &self.core.client;
         if self.core.options.idempotent && self.router.is_replaced(client) {
             self.under_way.clear();
-            let message = "the node is silent, and another one leads now";
+            let message = "the node stopped responding and is no longer the leader";
             for key in self.pipeline.keys_in_flight() {
                 self.take(key, Err(Error::new(v1::ErrorKind::Unknown, message)));
             }
         } else {
-            // After a failure there may be none, while older batches are still under way.
+            // After a failure, no node may be selected while older batches are still in flight.
             if let Some(address) = self.router.asked() {
                 client.cache().avoid(address);
             }
@@ -216,7 +216,7 @@ impl Lane {
         due.into_iter().chain(overdue).min()
     }
 
-    /// Sends what may be sent: first what is sent again, then new batches.
+    /// Sends batches as far as the window allows: retries first, then new batches.
     async fn send_due(&mut self) {
         let in_flight = self.pipeline.in_flight();
         if !self.router.choose(&self.core.client, in_flight) {
@@ -233,7 +233,7 @@ impl Lane {
         }
     }
 
-    /// Encodes a batch with the place that it has in the sequence.
+    /// Encodes a batch with the next sequence number and adds it to the pipeline.
     fn admit(&mut self, gathered: Gathered) {
         let Gathered { mut builder, ticket, opened_at } = gathered;
         let records = builder.len();
@@ -273,7 +273,12 @@ impl Lane {
             let link = self.core.link(&address);
             let sent = link.send(Job { request, answer, share: () }).await.is_ok();
             self.under_way.push(Box::pin(async move {
-                let lost = || Error::new(v1::ErrorKind::Unknown, "the connection was given up");
+                let lost = || {
+                    Error::new(
+                        v1::ErrorKind::Unknown,
+                        "connection closed before a response arrived",
+                    )
+                };
                 let result = match tokio::time::timeout(timeout + GRACE, answered).await {
                     Ok(Ok(result)) => result,
                     Ok(Err(_)) if !sent => {
@@ -282,7 +287,7 @@ impl Lane {
                     Ok(Err(_)) => Err(lost()),
                     Err(_) => Err(Error::new(
                         v1::ErrorKind::Unknown,
-                        format!("{address} did not answer within {} ms", timeout.as_millis()),
+                        format!("{address} did not respond within {} ms", timeout.as_millis()),
                     )),
                 };
                 (key, result)
@@ -290,7 +295,7 @@ impl Lane {
         }
     }
 
-    /// Takes the answer to one attempt in.
+    /// Handles the result of one produce attempt.
     fn take(&mut self, key: u64, result: Result<v1::ProduceResult, Error>) {
         let outcome = answer::outcome(self.shared.partition, result);
         let Some(sending) = self.pipeline.in_flight_mut(key) else { return };
@@ -303,7 +308,7 @@ impl Lane {
                 self.retry_after_ms = error.retry_after_ms;
                 self.router.failed(&self.core.client, error);
                 tracing::debug!(topic = %self.topic.name, partition = self.shared.partition,
-                    %error, ?verdict, "a batch was not stored");
+                    %error, ?verdict, "produce request failed");
             }
         }
         if verdict == Answer::Fenced {
@@ -316,7 +321,7 @@ impl Lane {
         }
     }
 
-    /// Gives up what is overdue, also what was never sent.
+    /// Fails the batches whose delivery timeout has expired, including unsent ones.
     fn expire(&mut self) {
         let now = Instant::now();
         self.pipeline.expire(now).into_iter().for_each(|ended| settle(ended, None));
@@ -325,15 +330,14 @@ impl Lane {
             let Some(overdue) = self.shared.accumulator().take_older(moment) else { return };
             let ms = self.core.delivery_timeout.as_millis();
             let message = format!(
-                "{}/{} took no records for {ms} ms (delivery_timeout_ms), so this one was not \
-                 sent",
+                "record was not sent: {}/{} accepted no records for {ms} ms (delivery_timeout_ms)",
                 self.topic.name, self.shared.partition
             );
             overdue.ticket.settle(Err(Error::new(v1::ErrorKind::Unavailable, message)));
         }
     }
 
-    /// After a failure: a pause, and a look at who leads now.
+    /// Backs off after a failure, then refreshes the partition's leader if it is unknown.
     async fn find_leader(&mut self) {
         if !self.pipeline.is_empty() {
             self.pause().await;
@@ -342,7 +346,7 @@ impl Lane {
         if self.router.wants_metadata(client) {
             let lookup = tokio::time::timeout(LOOKUP_MAX, client.refresh(&self.topic.name)).await;
             if lookup.is_err() {
-                // Whoever was asked first holds the others up.
+                // The lookup timed out on the first candidate, so try other nodes first next time.
                 client.cache().candidates().first().inspect(|first| client.cache().avoid(first));
             }
         }
@@ -358,8 +362,9 @@ impl Lane {
     }
 
     async fn take_new_epoch(&mut self) {
-        let identity = self.core.identity.as_ref().expect("only sequences have holes");
-        let used = self.pipeline.stamp().expect("only sequences have holes");
+        let identity =
+            self.core.identity.as_ref().expect("only idempotent producers change epochs");
+        let used = self.pipeline.stamp().expect("only idempotent producers change epochs");
         let used = (used.producer_id, used.epoch);
         let newer = identity.newer_than(used, &self.core.client);
         match tokio::time::timeout(LOOKUP_MAX, newer).await {
@@ -370,14 +375,15 @@ impl Lane {
                 ended.into_iter().for_each(|ended| settle(ended, None));
             }
             Ok(Err(error)) => {
-                tracing::debug!(topic = %self.topic.name, %error, "no new producer epoch yet");
+                tracing::debug!(topic = %self.topic.name, %error, "failed to get a new producer \
+                     epoch");
                 self.pause().await;
             }
             Err(_) => self.pause().await,
         }
     }
 
-    /// The producer is fenced: nothing is sent any more.
+    /// Fails all remaining batches after the producer was fenced.
     async fn stop(mut self) {
         while let Some((key, result)) = self.under_way.next().await {
             self.take(key, result);
@@ -400,17 +406,17 @@ impl Lane {
     }
 }
 
-/// Tells a batch's records what became of them.
+/// Resolves the deliveries of a finished batch.
 fn settle(ended: Ended<Sending>, delivered: Option<Delivered>) {
     let Ended { payload: Sending { ticket, last, .. }, ending } = ended;
     let last = last.unwrap_or_else(|| {
-        Error::new(v1::ErrorKind::Unavailable, "the records were given up before they were sent")
+        Error::new(v1::ErrorKind::Unavailable, "records expired before they were sent")
     });
     ticket.settle(match (ending, delivered) {
         (Ending::Stored, Some(delivered)) => Ok(delivered),
         (Ending::Stored | Ending::Unknown, _) if last.is_retriable() => {
             let message = format!(
-                "it can't be told whether the records are stored; the last attempt: {}",
+                "outcome unknown: the records may have been stored; last error: {}",
                 last.message
             );
             Err(Error { kind: v1::ErrorKind::Unknown, message, ..last })
@@ -428,19 +434,19 @@ fn records_producer(stamp: Stamp) -> RecordsProducer {
     }
 }
 
-/// The same batch with another stamp, and its checksum computed anew.
+/// Returns a copy of a batch with a new producer id, epoch and sequence number, and a new checksum.
 fn restamped(bytes: &Bytes, stamp: Stamp) -> Bytes {
     let limits = Limits { batch_bytes_max: u32::MAX, records_max: u32::MAX, ..Limits::default() };
     let batch = Batch::from_verified(bytes.clone(), &limits);
-    let mut header = *batch.expect("it was encoded here").header();
+    let mut header = *batch.expect("this producer encoded the batch").header();
     header.producer = Some(records_producer(stamp));
     let mut changed = BytesMut::from(&bytes[..]);
     let front = header.encode();
     changed[..front.len()].copy_from_slice(&front);
     let changed = Batch::from_verified(changed.freeze(), &limits);
-    // Writing a header field computes the checksum; this one is written as it was.
+    // Rewriting the max timestamp with its current value recomputes the checksum.
     changed
-        .expect("only the stamp has changed")
+        .expect("only the producer fields changed")
         .with_max_timestamp(header.max_timestamp)
         .into_bytes()
 }

@@ -1,4 +1,4 @@
-//! What may be set of a producer, with its limits.
+//! Producer options and their valid ranges.
 
 use kontiki_proto::v1;
 use kontiki_records::Compression;
@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 use crate::Error;
 use crate::options::in_range;
 
-/// When a write counts as done.
+/// The acknowledgment level: the point at which a write counts as successful.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Acks {
-    /// At once; failures are not reported, offsets are not known.
+    /// Immediately. Failures are not reported, and offsets are not returned.
     None,
-    /// When at least the leader has it in its log; offsets are not known.
+    /// Once at least the leader has the record in its log. Offsets are not returned.
     Leader,
-    /// When a quorum has it on disk.
+    /// Once a quorum of replicas has the record on disk.
     #[default]
     Quorum,
 }
@@ -30,36 +30,40 @@ impl Acks {
     }
 }
 
-/// How a producer gathers, sends and repeats. Times are in milliseconds.
+/// Batching and retry options of a [`Producer`](crate::Producer). Durations are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProducerOptions {
-    /// When a write counts as done. Default `quorum`.
+    /// The acknowledgment level. Default `quorum`.
     pub acks: Acks,
-    /// Whether every record is stored once and in order, whatever is repeated on the way. Needs
-    /// `acks = quorum`. Default true. Without it, only what was surely not stored is sent again,
-    /// and may then come after what was sent later; `in_flight_max = 1` prevents that.
+    /// Whether each record is stored exactly once and in order, even if it is retried. Requires
+    /// `acks = quorum`. Default true.
+    ///
+    /// If false, a batch is retried only if it was certainly not stored, and a retry may reorder
+    /// records unless `in_flight_max` is 1.
     pub idempotent: bool,
-    /// How long the first record of a batch waits for others while an earlier batch of the
-    /// partition is under way. When none is, it doesn't wait, but after an answer for up to 1 ms
-    /// until as many have come as were answered, as long as they do come. 0: it never waits.
-    /// 0 ..= 60,000; default 5.
+    /// Maximum time that a batch waits for more records while an earlier batch of the partition is
+    /// in flight. 0 ..= 60,000, where 0 never waits; default 5.
+    ///
+    /// With nothing in flight, a batch is sent immediately, except right after a response: it then
+    /// waits up to 1 ms for as many records as were just acknowledged, provided that such waits
+    /// have recently succeeded.
     pub linger_ms: u64,
-    /// A batch that is as large as this, before compression, is sent at once; a larger record has a
-    /// batch to itself. In bytes, 1,024 ..= 64 MiB; default 256 KiB.
+    /// Uncompressed size in bytes at which a batch is sent without lingering. A larger record gets
+    /// its own batch. 1,024 ..= 64 MiB; default 256 KiB.
     pub batch_bytes: usize,
-    /// How batches are compressed. Default `none`.
+    /// The compression codec for batches. Default `none`.
     pub compression: Compression,
-    /// Records that are not yet stored, in bytes: `send` waits for room. A record that is larger is
-    /// refused. 64 KiB ..= 1 GiB; default 64 MiB.
+    /// Maximum total size of unacknowledged records, in bytes. `send` waits while the buffer is
+    /// full, and rejects a record that is larger than the buffer. 64 KiB ..= 1 GiB; default 64 MiB.
     pub buffer_bytes_max: usize,
-    /// Batches of one partition that are under way at once. 1 ..= 5, because nodes recognize a
-    /// repeated batch among a producer's last five; default 5.
+    /// Maximum number of in-flight batches per partition. 1 ..= 5, because nodes detect duplicates
+    /// only among a producer's last five batches; default 5.
     pub in_flight_max: usize,
-    /// After how long a record that could not be stored is given up: as UNAVAILABLE, where it was
-    /// surely not stored, else as UNKNOWN. 100 ..= 3,600,000; default 120,000.
+    /// Time after which an unacknowledged record fails: with UNAVAILABLE if it was certainly not
+    /// stored, otherwise with UNKNOWN. 100 ..= 3,600,000; default 120,000.
     pub delivery_timeout_ms: u64,
-    /// Partitions that one producer writes to. 1 ..= 1,000,000; default 20,000.
+    /// Maximum number of partitions that the producer writes to. 1 ..= 1,000,000; default 20,000.
     pub partitions_max: usize,
 }
 
@@ -83,12 +87,12 @@ impl ProducerOptions {
     /// Checks every field against its range.
     ///
     /// # Errors
-    /// INVALID, naming the first field that is out of range.
+    /// Returns INVALID, naming the first field that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
         if self.idempotent && self.acks != Acks::Quorum {
             return Err(Error::invalid(
-                "an idempotent producer needs acks = quorum: what isn't known to be stored can't \
-                 be told from what has to be repeated; set idempotent to false",
+                "an idempotent producer requires acks = quorum: set acks to quorum or idempotent \
+                 to false",
             ));
         }
         in_range("linger_ms", self.linger_ms, 0, 60_000)?;
@@ -108,10 +112,15 @@ mod tests {
     fn the_defaults_are_valid_and_weak_acks_are_not_idempotent() {
         assert!(ProducerOptions::default().validate().is_ok());
         let weak = ProducerOptions { acks: Acks::Leader, ..ProducerOptions::default() };
-        assert!(weak.validate().expect_err("is refused").message.contains("idempotent"));
+        assert!(
+            weak.validate()
+                .expect_err("idempotence requires quorum acks")
+                .message
+                .contains("idempotent")
+        );
         assert!(ProducerOptions { idempotent: false, ..weak }.validate().is_ok());
         let wide = ProducerOptions { in_flight_max: 6, ..ProducerOptions::default() };
-        let message = wide.validate().expect_err("the nodes remember five").message;
+        let message = wide.validate().expect_err("nodes track only five batches").message;
         assert_eq!(message, "in_flight_max is 6, expected 1 to 5");
     }
 }

@@ -1,40 +1,40 @@
-//! Which partition a record goes to.
+//! Chooses the partition of a record.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use kontiki_records::partition_for_key;
 
-/// For records without a key: one partition until its batch is sent, then the next. Few large
-/// batches instead of many small ones, and all partitions alike after a while.
+/// The sticky partitioner for records without a key. It uses one partition until its batch is sent,
+/// then the next, which yields large batches and an even distribution over time.
 #[derive(Debug)]
 pub(crate) struct Sticky {
     current: AtomicU32,
 }
 
 impl Sticky {
-    /// Begins at some partition; producers that begin at different ones don't follow each other.
+    /// Starts at a partition derived from `seed`, so that producers do not move in lockstep.
     pub(crate) fn new(seed: u32) -> Self {
         Self { current: AtomicU32::new(seed) }
     }
 
-    /// The partition among `count`, which is not 0.
+    /// Returns the current partition. `count` must not be 0.
     pub(crate) fn current(&self, count: u32) -> u32 {
         self.current.load(Ordering::Relaxed) % count
     }
 
-    /// The batch of `partition` is closed: if it is the current one, the next follows.
+    /// Advances to the next partition if `partition`, whose batch was just closed, is current.
     pub(crate) fn closed(&self, partition: u32, count: u32) {
         let now = self.current.load(Ordering::Relaxed);
         if count > 0 && now % count == partition {
             let next = (partition + 1) % count;
-            // If another thread was faster, one of the two has moved on: that is enough.
+            // If the exchange fails, another thread has already advanced the partition.
             let _ = self.current.compare_exchange(now, next, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 }
 
-/// The partition of a record among `count`, which is not 0: the one that is asked for, the key's,
-/// or the sticky one. None if there is no such partition.
+/// Returns the explicitly requested partition, else the key's partition, else the sticky one.
+/// Returns `None` if the requested partition does not exist. `count` must not be 0.
 pub(crate) fn choose(
     asked: Option<u32>,
     key: Option<&[u8]>,
@@ -68,7 +68,7 @@ mod tests {
         let first = sticky.current(3);
         assert_eq!(choose(None, None, &sticky, 3), Some(first));
         sticky.closed((first + 1) % 3, 3);
-        assert_eq!(sticky.current(3), first, "another one's batch doesn't matter");
+        assert_eq!(sticky.current(3), first, "another partition's batch has no effect");
         let mut seen = vec![first];
         for _ in 0..2 {
             sticky.closed(sticky.current(3), 3);

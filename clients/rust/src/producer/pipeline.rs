@@ -1,27 +1,25 @@
-//! The batches of one partition that are under way: their sequences, and in which order they are
-//! sent again when something fails.
+//! The in-flight batches of one partition: their sequence numbers and the order of retries.
 //!
-//! Pure: no clock, no task, no connection. The rules, with an idempotent producer:
+//! This module uses no clock, task or connection. The rules for an idempotent producer:
 //!
-//! - A node recognizes a repeated batch among the last five of a producer. So the distance from the
-//!   oldest batch without an outcome to the newest one never exceeds the window; a batch that has
-//!   an outcome keeps its place until those before it have theirs.
-//! - After any failure nothing is sent until every batch has an answer or is known to have none.
-//!   Then all that are left are sent again, in order, with the sequences that they had: those that
-//!   had been stored are recognized, those that had been refused because one before them was
-//!   missing now follow it.
-//! - A batch that is given up leaves a hole in the sequence. A new epoch begins then, in which the
-//!   batches after it are numbered from 0. One of them that may have been stored in the old epoch
-//!   would be stored twice that way: it fails, as unknown.
+//! - A node detects duplicates among a producer's last five batches. The distance from the oldest
+//!   unfinished batch to the newest batch therefore never exceeds the window: a finished batch
+//!   occupies its slot until all earlier batches have finished.
+//! - After a failure, nothing is sent until every in-flight attempt has a result. The remaining
+//!   batches are then resent in order with their original sequence numbers. Batches that were
+//!   stored are detected as duplicates, and batches that were out of sequence now succeed.
+//! - A batch that fails permanently leaves a gap in the sequence. The producer then starts a new
+//!   epoch and renumbers the later batches from 0. A batch that may have been stored in the old
+//!   epoch could be duplicated that way, so it fails with an unknown outcome instead.
 
 use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-/// Sequences count from 0 to 2^31 - 1, and go on at 0.
+/// Sequence numbers range from 0 to 2^31 - 1 and then wrap to 0.
 const SEQUENCE_MASK: u32 = i32::MAX as u32;
 
-/// Who writes, and at which place of the sequence a batch begins.
+/// The producer id, epoch and base sequence number that identify a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) producer_id: u64,
@@ -35,53 +33,53 @@ impl Stamp {
     }
 }
 
-/// What is known of one attempt.
+/// The result of one attempt to store a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// It is stored, now or before.
+    /// The batch was stored, by this attempt or an earlier one.
     Stored,
-    /// This attempt stored nothing; another may.
+    /// This attempt stored nothing; a retry may succeed.
     NotDone,
-    /// It may have been stored.
+    /// The batch may have been stored.
     Unknown,
-    /// Its sequence doesn't follow what the partition has of this producer.
+    /// The batch's sequence number is not the next one that the partition expects.
     Gap,
-    /// It is refused, and will always be.
+    /// The batch was rejected permanently.
     Refused,
     /// A newer instance of this producer has taken over.
     Fenced,
 }
 
-/// How a batch ended.
+/// The final outcome of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// Stored once.
+    /// Stored exactly once.
     Stored,
-    /// Surely not stored.
+    /// Certainly not stored.
     Failed,
-    /// It may be stored.
+    /// Possibly stored.
     Unknown,
 }
 
-/// A batch that has ended.
+/// A batch and its final outcome.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Ended<T> {
     pub(crate) payload: T,
     pub(crate) ending: Ending,
 }
 
-/// What is to be done next.
+/// The next action for the partition's writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Send.
+    /// Send batches.
     Send,
-    /// Wait for the answers that are missing.
+    /// Wait for the in-flight responses.
     Drain,
-    /// Find out whom to ask, then [`Pipeline::resume`].
+    /// Find the leader, then call [`Pipeline::resume`].
     Resume,
-    /// Get a new epoch, then [`Pipeline::restart`].
+    /// Get a new epoch, then call [`Pipeline::restart`].
     NewEpoch,
-    /// Nothing, ever again.
+    /// Stop permanently: the producer is fenced.
     Stop,
 }
 
@@ -97,16 +95,17 @@ struct Entry<T> {
     key: u64,
     records: u32,
     deadline: Instant,
-    /// An attempt ended without an answer.
+    /// Whether an attempt had an unknown outcome.
     maybe_stored: bool,
     place: Place<T>,
 }
 
-/// See the module. `T` is what the caller knows of a batch.
+/// The window of pending and in-flight batches of one partition. `T` is the caller's data for a
+/// batch.
 #[derive(Debug)]
 pub(crate) struct Pipeline<T> {
     window: usize,
-    /// What the next new batch is stamped with; none without idempotence.
+    /// The id of the next new batch; `None` without idempotence.
     next: Option<Stamp>,
     entries: VecDeque<Entry<T>>,
     next_key: u64,
@@ -116,9 +115,10 @@ pub(crate) struct Pipeline<T> {
 }
 
 impl<T> Pipeline<T> {
-    /// An empty one for at most `window` batches; idempotent if there is a producer id and epoch.
+    /// Creates a pipeline for at most `window` batches. It is idempotent if `producer` (id and
+    /// epoch) is given.
     pub(crate) fn new(window: usize, producer: Option<(u64, u32)>) -> Self {
-        assert!(window > 0, "a window of 0 never sends");
+        assert!(window > 0, "the window must not be 0");
         let next = producer.map(|(producer_id, epoch)| Stamp { producer_id, epoch, sequence: 0 });
         Self {
             window,
@@ -131,7 +131,7 @@ impl<T> Pipeline<T> {
         }
     }
 
-    /// What is to be done next.
+    /// Returns the next action for the writer.
     pub(crate) fn step(&self) -> Step {
         if self.fenced {
             Step::Stop
@@ -151,15 +151,15 @@ impl<T> Pipeline<T> {
         self.step() == Step::Send && self.entries.len() < self.window
     }
 
-    /// What the next new batch has to be stamped with; none without idempotence.
+    /// Returns the id that the next new batch must carry, or `None` without idempotence.
     pub(crate) fn stamp(&self) -> Option<Stamp> {
         self.next
     }
 
-    /// Takes in a batch that carries [`Pipeline::stamp`]; it is given up at `deadline`.
+    /// Adds a batch that was encoded with [`Pipeline::stamp`]. It expires at `deadline`.
     pub(crate) fn admit(&mut self, records: u32, deadline: Instant, payload: T) {
-        assert!(self.has_room(), "asked for before");
-        assert!(records > 0, "a batch has records");
+        assert!(self.has_room(), "the caller must check the capacity first");
+        assert!(records > 0, "a batch must not be empty");
         self.next = self.next.map(|stamp| stamp.after(records));
         let place = Place::Waiting(payload);
         let key = self.next_key;
@@ -167,7 +167,8 @@ impl<T> Pipeline<T> {
         self.entries.push_back(Entry { key, records, deadline, maybe_stored: false, place });
     }
 
-    /// The next batch to be sent, in order. It is under way then, and owes an answer.
+    /// Returns the oldest pending batch and marks it as in flight. The caller must report the
+    /// result of the attempt.
     pub(crate) fn send_next(&mut self) -> Option<(u64, &T)> {
         if self.step() != Step::Send {
             return None;
@@ -176,7 +177,7 @@ impl<T> Pipeline<T> {
             self.entries.iter_mut().find(|entry| matches!(entry.place, Place::Waiting(_)))?;
         entry.place = match std::mem::replace(&mut entry.place, Place::Over) {
             Place::Waiting(payload) => Place::InFlight(payload),
-            Place::InFlight(_) | Place::Over => unreachable!("one that waits was found"),
+            Place::InFlight(_) | Place::Over => unreachable!("the entry is pending"),
         };
         match &entry.place {
             Place::InFlight(payload) => Some((entry.key, payload)),
@@ -184,7 +185,7 @@ impl<T> Pipeline<T> {
         }
     }
 
-    /// What a batch that is under way knows.
+    /// Returns the caller's data for an in-flight batch.
     pub(crate) fn in_flight_mut(&mut self, key: u64) -> Option<&mut T> {
         let entry = self.entries.iter_mut().find(|entry| entry.key == key)?;
         match &mut entry.place {
@@ -193,13 +194,13 @@ impl<T> Pipeline<T> {
         }
     }
 
-    /// Takes the answer to one attempt. Returns the batch if it has ended with it.
+    /// Handles the result of an attempt. Returns the batch if it is now finished.
     pub(crate) fn answer(&mut self, key: u64, answer: Answer) -> Option<Ended<T>> {
         let index = self.entries.iter().position(|entry| entry.key == key)?;
         let idempotent = self.next.is_some();
         let entry = &mut self.entries[index];
         let Place::InFlight(payload) = std::mem::replace(&mut entry.place, Place::Over) else {
-            unreachable!("batch {key} gets an answer although it is not under way");
+            unreachable!("result for batch {key}, which is not in flight");
         };
         entry.maybe_stored |= answer == Answer::Unknown;
         let failed = if entry.maybe_stored { Ending::Unknown } else { Ending::Failed };
@@ -207,10 +208,10 @@ impl<T> Pipeline<T> {
             Answer::Stored => Some(Ending::Stored),
             Answer::NotDone => None,
             Answer::Unknown => (!idempotent).then_some(failed),
-            // Those before it have no outcome yet: once they have, it may follow.
+            // Earlier batches are unfinished, so a retry after them may succeed.
             Answer::Gap if index > 0 => None,
-            // Nothing is before it: the partition has lost track of this producer. If it can't
-            // have been stored, it may begin a new epoch.
+            // No earlier batch explains the gap: the partition has lost this producer's state. A
+            // batch that was certainly not stored can be resent in a new epoch.
             Answer::Gap if idempotent && !entry.maybe_stored => {
                 self.hole = true;
                 None
@@ -232,32 +233,32 @@ impl<T> Pipeline<T> {
         Some(Ended { payload, ending })
     }
 
-    /// Gives up what waits and is overdue.
+    /// Removes and returns the pending batches whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<Ended<T>> {
         let overdue = |entry: &Entry<T>| entry.deadline <= now;
         self.give_up(overdue)
     }
 
-    /// When the next batch that waits is overdue.
+    /// Returns the earliest deadline of the pending batches.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let waits = |entry: &&Entry<T>| matches!(entry.place, Place::Waiting(_));
         self.entries.iter().filter(waits).map(|entry| entry.deadline).min()
     }
 
-    /// Goes on after [`Step::Resume`]: what is left is sent again, in order.
+    /// Continues after [`Step::Resume`]: the remaining batches are resent in order.
     pub(crate) fn resume(&mut self) {
-        assert_eq!(self.step(), Step::Resume, "only when every batch has an answer");
+        assert_eq!(self.step(), Step::Resume, "no batch may be in flight");
         self.stalled = false;
     }
 
-    /// Goes on after [`Step::NewEpoch`]: what is left is stamped anew, from 0, and sent. What may
-    /// have been stored before has ended.
+    /// Continues after [`Step::NewEpoch`]: the remaining batches are renumbered from 0 and resent.
+    /// Batches that may already be stored are removed and returned instead.
     pub(crate) fn restart(
         &mut self,
         (producer_id, epoch): (u64, u32),
         mut restamp: impl FnMut(&mut T, Stamp),
     ) -> Vec<Ended<T>> {
-        assert_eq!(self.step(), Step::NewEpoch, "only when every batch has an answer");
+        assert_eq!(self.step(), Step::NewEpoch, "no batch may be in flight");
         let ended = self.give_up(|entry| entry.maybe_stored);
         let mut stamp = Stamp { producer_id, epoch, sequence: 0 };
         for entry in &mut self.entries {
@@ -272,24 +273,24 @@ impl<T> Pipeline<T> {
         ended
     }
 
-    /// Ends all that wait: the producer is fenced.
+    /// Removes and returns all pending batches after the producer was fenced.
     pub(crate) fn stop(&mut self) -> Vec<Ended<T>> {
         self.give_up(|_| true)
     }
 
-    /// How many are under way.
+    /// Returns the number of in-flight batches.
     pub(crate) fn in_flight(&self) -> usize {
         let in_flight = |entry: &&Entry<T>| matches!(entry.place, Place::InFlight(_));
         self.entries.iter().filter(in_flight).count()
     }
 
-    /// The batches that are under way, in order.
+    /// Returns the keys of the in-flight batches, in order.
     pub(crate) fn keys_in_flight(&self) -> Vec<u64> {
         let in_flight = |entry: &&Entry<T>| matches!(entry.place, Place::InFlight(_));
         self.entries.iter().filter(in_flight).map(|entry| entry.key).collect()
     }
 
-    /// True without batches that wait or are under way.
+    /// Whether no batch is pending or in flight.
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -1,5 +1,5 @@
-//! Tests of sequences and of the order of retries: by cases, and against a partition that behaves
-//! as a node's does while chance decides about every answer.
+//! Tests of sequence numbers and retry order: specific cases, and a randomized test against a model
+//! of a partition.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn admit(pipeline: &mut Pipeline<Stamp>, records: u32) {
     pipeline.admit(records, later(), stamp);
 }
 
-/// Sends everything that may be sent: keys and sequences.
+/// Sends all pending batches and returns their keys and sequence numbers.
 fn send_all(pipeline: &mut Pipeline<Stamp>) -> Vec<(u64, u32)> {
     let mut sent = Vec::new();
     while let Some((key, stamp)) = pipeline.send_next() {
@@ -77,7 +77,7 @@ async fn the_window_reaches_from_the_oldest_without_an_outcome() {
     (0..5).for_each(|_| admit(&mut pipeline, 1));
     send_all(&mut pipeline);
     (1..5).for_each(|key| stored(&mut pipeline, key));
-    assert!(!pipeline.has_room(), "a node would no longer recognize the first one");
+    assert!(!pipeline.has_room(), "a node could no longer deduplicate the first batch");
     stored(&mut pipeline, 0);
     assert!(pipeline.has_room());
 }
@@ -118,7 +118,7 @@ async fn a_gap_in_front_begins_a_new_epoch() {
     stored(&mut pipeline, 0);
     admit(&mut pipeline, 3);
     assert_eq!(send_all(&mut pipeline), [(1, 3)]);
-    assert!(pipeline.answer(1, Answer::Gap).is_none(), "the partition forgot this producer");
+    assert!(pipeline.answer(1, Answer::Gap).is_none(), "the partition lost the producer state");
     assert_eq!(pipeline.step(), Step::NewEpoch);
     assert_eq!(pipeline.restart((7, 1), |payload, stamp| *payload = stamp), []);
     assert_eq!(send_all(&mut pipeline), [(1, 0)]);
@@ -133,7 +133,10 @@ async fn overdue_batches_end_and_what_follows_is_numbered_anew() {
         pipeline.admit(1, now + Duration::from_millis(millis), stamp);
     }
     send_all(&mut pipeline);
-    assert!(pipeline.expire(now + Duration::from_millis(10)).is_empty(), "all are under way");
+    assert!(
+        pipeline.expire(now + Duration::from_millis(10)).is_empty(),
+        "all batches are in flight"
+    );
     assert!(pipeline.answer(0, Answer::Unknown).is_none());
     assert!(pipeline.answer(1, Answer::NotDone).is_none());
     assert!(pipeline.answer(2, Answer::NotDone).is_none());
@@ -177,7 +180,7 @@ async fn sequences_go_on_at_zero() {
     assert_eq!(stamp.after(6).sequence, 5);
 }
 
-/// What a node remembers of a producer in a partition, and what it has stored.
+/// A model of a partition: one producer's epoch and recent batches, and the log.
 #[derive(Default)]
 struct Partition {
     known: Option<(u32, Vec<(u32, u32)>)>,
@@ -212,7 +215,7 @@ impl Partition {
     }
 }
 
-/// Chance with a seed.
+/// A seeded xorshift random number generator.
 struct Chance(u64);
 
 impl Chance {
@@ -224,7 +227,7 @@ impl Chance {
     }
 }
 
-/// One run: batches 0, 1, 2 and so on; returns what was stored and how each ended.
+/// Produces numbered batches under random faults. Returns the log and each batch's outcome.
 fn run(seed: u64, batches: u32) -> (Vec<u32>, Vec<(u32, Ending)>) {
     let mut chance = Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let mut pipeline: Pipeline<(u32, Option<Stamp>)> = Pipeline::new(5, Some((1, 0)));
@@ -251,9 +254,9 @@ fn run(seed: u64, batches: u32) -> (Vec<u32>, Vec<(u32, Ending)>) {
                 ended.extend(given_up.into_iter().map(|e| (e.payload.0, e.ending)));
             }
             Step::Drain => {}
-            Step::Stop => panic!("nobody else writes (seed {seed})"),
+            Step::Stop => panic!("no other producer can fence this one (seed {seed})"),
         }
-        // They arrive in order; each is lost, or refused, or its answer is lost.
+        // Batches arrive in order. The request may be lost or rejected, or the response lost.
         let Some((key, number, stamp)) = under_way.pop_front() else { continue };
         let answer = match chance.below(12) {
             0 => Answer::NotDone,
@@ -279,8 +282,10 @@ async fn whatever_happens_each_batch_is_stored_once_and_in_order() {
         for (number, ending) in ended {
             let is_there = log.contains(&number);
             match ending {
-                Ending::Stored => assert!(is_there, "seed {seed}: {number} is lost"),
-                Ending::Failed => assert!(!is_there, "seed {seed}: {number} is there after all"),
+                Ending::Stored => assert!(is_there, "seed {seed}: batch {number} was lost"),
+                Ending::Failed => {
+                    assert!(!is_there, "seed {seed}: failed batch {number} is stored")
+                }
                 Ending::Unknown => {}
             }
         }

@@ -1,46 +1,47 @@
-//! Whether what was just told to be stored brings records at once.
+//! Adaptive lingering: waits briefly for the records that an acknowledgment is likely to trigger.
 //!
-//! An application with a fixed number of records under way sends as many as it is told are stored.
-//! If the first of these went by itself, the others would wait for its answer: two small batches by
-//! turns, instead of one of all records. So after an answer a batch waits until as many have come
-//! as were answered, but not long, and only where they have come before.
+//! An application with a fixed number of records in flight sends one new record for each
+//! acknowledged one. If the first new record were sent alone, the others would wait for its
+//! response, and two small batches would alternate instead of one large batch. After a response,
+//! the next batch therefore waits briefly for as many records as were acknowledged, provided that
+//! recent waits have succeeded.
 //!
-//! Pure: time comes in from outside.
+//! This module reads no clock: callers pass in the time.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long they are waited for, at most.
+/// Maximum time to wait for the expected records.
 const WAIT: Duration = Duration::from_millis(1);
-/// After they haven't come, so many answers pass before they are waited for again: one at first, as
-/// many at most.
+/// Maximum number of responses to skip after a wait that timed out. The number starts at one and
+/// doubles with each timeout.
 const PAUSE_MAX: u32 = 64;
 
-/// See the module.
+/// Predicts how many records will follow a response.
 #[derive(Debug)]
 pub(crate) struct Refill {
     expected: Option<Expected>,
-    /// Answers after which nothing is expected yet.
+    /// The number of responses to skip before waiting again.
     skip: u32,
     pause: u32,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Expected {
-    /// So many records there will be.
+    /// The expected number of records in the next batch.
     records: usize,
     until: Instant,
 }
 
 impl Refill {
-    /// Nothing is known yet: it is tried.
+    /// Creates a state that waits after the first response.
     pub(crate) fn new() -> Self {
         Self { expected: None, skip: 0, pause: 1 }
     }
 
-    /// Records were answered, while others wait already. To be called before the application
-    /// hears of it.
+    /// Reports that `records` records were acknowledged while `waiting` others are buffered. Call
+    /// this before the application is notified.
     pub(crate) fn told(&mut self, now: Instant, records: usize, waiting: usize) {
         if self.skip > 0 {
             self.skip -= 1;
@@ -50,17 +51,18 @@ impl Refill {
         self.expected = Some(Expected { records: before + records, until: now + WAIT });
     }
 
-    /// Until when a batch of so many records waits for more.
+    /// Returns the time until which a batch of `records` records should wait for more, if at all.
     pub(crate) fn until(&self, records: usize) -> Option<Instant> {
         self.expected.filter(|expected| records < expected.records).map(|expected| expected.until)
     }
 
-    /// Whether this record is the last one of those that were expected.
+    /// Whether a batch of `records` records has just reached the expected size.
     pub(crate) fn completes(&self, records: usize) -> bool {
         self.expected.is_some_and(|expected| records == expected.records)
     }
 
-    /// A batch of so many records is sent.
+    /// Reports that a batch of `records` records is sent, and backs off if it is smaller than
+    /// expected.
     pub(crate) fn sent(&mut self, records: usize) {
         let Some(expected) = self.expected.take() else { return };
         if records >= expected.records {
@@ -71,7 +73,7 @@ impl Refill {
         }
     }
 
-    /// What is sent says nothing about what was expected.
+    /// Clears the expectation without counting it as met or missed.
     pub(crate) fn forget(&mut self) {
         self.expected = None;
     }
@@ -84,7 +86,7 @@ mod tests {
     #[tokio::test]
     async fn as_many_are_waited_for_as_were_answered() {
         let (mut refill, now) = (Refill::new(), Instant::now());
-        assert_eq!(refill.until(1), None, "nothing was answered");
+        assert_eq!(refill.until(1), None, "no response yet");
         refill.told(now, 10, 3);
         refill.told(now, 5, 4);
         assert_eq!(refill.until(17), Some(now + WAIT));
@@ -112,9 +114,9 @@ mod tests {
             refill.told(now, 10, 0);
             refill.until(1).is_some()
         });
-        assert!(waits, "it is tried again, for as long as it takes");
+        assert!(waits, "waiting resumes eventually");
         refill.sent(10);
         refill.told(now, 10, 0);
-        assert!(refill.until(9).is_some(), "they have come: they are waited for each time");
+        assert!(refill.until(9).is_some(), "a successful wait resets the backoff");
     }
 }

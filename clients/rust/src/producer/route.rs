@@ -1,7 +1,7 @@
-//! To which node a partition's batches go: to its leader, which then must not pass them on; or,
-//! while that isn't known or can't be reached, to any other node, which passes them on.
+//! Chooses the node for a partition's batches. This is the leader, with forwarding disabled, or any
+//! other node, with forwarding enabled, while the leader is unknown or unreachable.
 //!
-//! The node changes only while nothing is under way, so that batches can't overtake each other.
+//! The node changes only while no batch is in flight, so batches cannot be reordered.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +12,20 @@ use v1::{ErrorKind, Routing};
 
 use crate::{Client, Error};
 
-/// For how long a node that failed is passed over, where there is another.
+/// Time for which a failed node is avoided if another node is available.
 const SHUNNED: Duration = Duration::from_secs(5);
-/// While a node passes batches on, or a leader has just failed: how old the metadata may be.
+/// Maximum age of the metadata while batches are forwarded through a node other than the leader.
 const AGE_WITHOUT_LEADER: Duration = Duration::from_secs(1);
-/// What was asked as recently as this needn't be asked again after a failure.
+/// Metadata younger than this is not refreshed after a failure.
 const AGE_FRESH: Duration = Duration::from_millis(100);
 
-/// See the module.
+/// The routing state of one partition.
 #[derive(Debug)]
 pub(crate) struct Router {
     topic: Arc<str>,
     partition: u32,
     current: Option<(Arc<str>, Routing)>,
-    /// Another node is to be asked once nothing is under way.
+    /// Whether to switch to another node once no batch is in flight.
     switching: bool,
     shunned: Option<(Arc<str>, Instant)>,
 }
@@ -35,22 +35,22 @@ impl Router {
         Self { topic, partition, current: None, switching: false, shunned: None }
     }
 
-    /// Whether the answers that are missing are waited for.
+    /// Whether a node switch is waiting for in-flight batches to complete.
     pub(crate) fn is_switching(&self) -> bool {
         self.switching
     }
 
-    /// The node that is asked, unless it has failed and no other was chosen yet.
+    /// Returns the selected node, or `None` if it has failed and no other is selected yet.
     pub(crate) fn asked(&self) -> Option<&Arc<str>> {
         self.current.as_ref().map(|(address, _)| address)
     }
 
-    /// The node that is asked, and what it shall do.
+    /// Returns the selected node and its routing mode.
     pub(crate) fn current(&self) -> (Arc<str>, Routing) {
-        self.current.clone().expect("chosen before it is used")
+        self.current.clone().expect("a node is selected before sending")
     }
 
-    /// Chooses a node. False: something is under way at another one.
+    /// Selects a node. Returns false if batches are still in flight to a different node.
     pub(crate) fn choose(&mut self, client: &Client, in_flight: usize) -> bool {
         let cache = client.cache();
         let forwarded = matches!(self.current, Some((_, Routing::Forward)));
@@ -67,13 +67,13 @@ impl Router {
         !self.switching
     }
 
-    /// Takes in that the node that is asked didn't store a batch.
+    /// Updates the routing and the metadata cache after the selected node failed to store a batch.
     pub(crate) fn failed(&mut self, client: &Client, error: &Error) {
         let Some((address, routing)) = self.current.clone() else { return };
         let cache = client.cache();
         match error.kind {
             ErrorKind::NotLeader => {
-                // Unless it names another address, the connection may lead to the wrong node.
+                // Unless the hint names another address, the connection may lead to the wrong node.
                 let hint = error.leader.as_ref().map_or("", |leader| leader.address.as_str());
                 if hint.is_empty() || hint == &*address {
                     client.pool().redial(&address);
@@ -102,14 +102,14 @@ impl Router {
         }
     }
 
-    /// Whether another node than the one that is asked is known to lead.
+    /// Whether the cached leader differs from the selected node.
     pub(crate) fn is_replaced(&self, client: &Client) -> bool {
         let leader = client.cache().leader(&self.topic, self.partition);
         let current = self.current.as_ref().map(|(address, _)| address);
         leader.is_some_and(|leader| current.is_some_and(|current| *current != leader))
     }
 
-    /// Whether to ask who leads before going on.
+    /// Whether the leader must be looked up before sending resumes.
     pub(crate) fn wants_metadata(&self, client: &Client) -> bool {
         let cache = client.cache();
         let unknown = cache.leader(&self.topic, self.partition).is_none();
@@ -124,7 +124,7 @@ impl Router {
         if let Some(leader) = leader.filter(|leader| !is_shunned(leader)) {
             return (leader, Routing::LeaderOnly);
         }
-        // As long as a node passes on, it goes on.
+        // Keep the current forwarding node until it fails.
         if let Some((address, Routing::Forward)) = &self.current
             && !is_shunned(address)
         {

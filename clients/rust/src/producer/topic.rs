@@ -1,4 +1,4 @@
-//! A topic that is written to: how many partitions it has, and those that have a task.
+//! The producer's state for one topic: its partition count and partition writers.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -10,7 +10,7 @@ use super::lane::{Lane, LaneShared};
 use super::partitioner::{self, Sticky};
 use crate::{Client, Error, NewRecord};
 
-/// See the module.
+/// A topic that the producer writes to.
 #[derive(Debug)]
 pub(crate) struct Topic {
     pub(crate) name: Arc<str>,
@@ -25,10 +25,10 @@ impl Topic {
         Self { name, count, sticky, lanes: RwLock::default() }
     }
 
-    /// The partition of a record.
+    /// Chooses the partition of a record.
     ///
     /// # Errors
-    /// NOT_FOUND, if there is no such partition.
+    /// Returns NOT_FOUND if the requested partition does not exist.
     pub(crate) async fn partition(
         &self,
         record: &NewRecord,
@@ -41,17 +41,20 @@ impl Topic {
         if let Some(partition) = choose(self.count.load(Ordering::Relaxed)) {
             return Ok(partition);
         }
-        // It may have been added in the meantime.
+        // The partition may have been added since the last metadata refresh.
         let count = client.refresh(&self.name).await?;
         self.count.store(count, Ordering::Relaxed);
         choose(count).ok_or_else(|| {
             let asked = record.partition.unwrap_or(0);
-            let message = format!("{} has no partition {asked}: it has {count}, from 0", self.name);
+            let message = format!(
+                "partition {asked} of topic {} does not exist (partition count: {count})",
+                self.name
+            );
             Error::new(v1::ErrorKind::NotFound, message)
         })
     }
 
-    /// The batch of a partition is on its way: records without a key go to the next one.
+    /// Advances the sticky partitioner after a partition's batch was taken for sending.
     pub(crate) fn closed_batch(&self, partition: u32, client: &Client) {
         if let Some((count, _)) = client.cache().partitions(&self.name) {
             self.count.store(count, Ordering::Relaxed);
@@ -59,10 +62,10 @@ impl Topic {
         self.sticky.closed(partition, self.count.load(Ordering::Relaxed));
     }
 
-    /// The lane of a partition; its task is started with it.
+    /// Returns the writer of a partition, and spawns its task on first use.
     ///
     /// # Errors
-    /// THROTTLED, if the producer writes to too many partitions.
+    /// Returns THROTTLED if the producer has reached `partitions_max`.
     pub(crate) fn lane(
         self: &Arc<Self>,
         partition: u32,
@@ -90,7 +93,7 @@ impl Topic {
         Ok(shared)
     }
 
-    /// All lanes.
+    /// Returns the writers of all partitions used so far.
     pub(crate) fn lanes(&self) -> Vec<Arc<LaneShared>> {
         let lanes = self.lanes.read().unwrap_or_else(PoisonError::into_inner);
         lanes.iter().flatten().cloned().collect()

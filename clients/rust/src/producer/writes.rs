@@ -1,5 +1,5 @@
-//! The produce stream to one node, which all partitions that the node leads share. It is opened
-//! with the next request after it broke.
+//! The produce stream to one node, shared by all partitions that are routed to that node. After a
+//! failure, the next request reopens it.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::link::{Call, Link};
 use crate::security::Channel;
 use crate::{Client, Error};
 
-/// `ProduceStream`, with one partition in each request.
+/// The `ProduceStream` RPC, with one partition per request.
 pub(crate) struct Write;
 
 pub(crate) type Job = crate::link::Job<Write>;
@@ -40,7 +40,7 @@ impl Call for Write {
     }
 }
 
-/// It ends when all senders of `jobs` are gone and all is answered.
+/// Runs the stream until all senders of `jobs` are dropped and all requests have completed.
 pub(crate) async fn run(client: Client, address: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
     let mut next = jobs.recv().await;
     while let Some(first) = next {
@@ -61,12 +61,12 @@ pub(crate) async fn run(client: Client, address: Arc<str>, mut jobs: mpsc::Recei
                 error
             }
             Err(error) => {
-                // Nothing was sent.
+                // The request was not sent.
                 let _ = first.answer.send(Err(error.clone()));
                 error
             }
         };
-        tracing::debug!(%address, %error, "a produce stream broke");
+        tracing::debug!(%address, %error, "produce stream failed");
         next = jobs.recv().await;
     }
 }

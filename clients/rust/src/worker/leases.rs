@@ -1,5 +1,5 @@
-//! Up to when messages are surely leased to a worker. Afterwards somebody else may have them, so a
-//! message that has not been begun by then is not begun.
+//! Tracks when a worker's leases expire. After that another consumer may have the message, so the
+//! worker must not start processing it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// See the module. Shared by those who begin messages and those who make leases longer.
+/// Lease expiry times by receipt, shared by the worker loop and the settler.
 #[derive(Debug, Clone)]
 pub(super) struct Leases {
     lease: Duration,
@@ -19,7 +19,7 @@ impl Leases {
         Self { lease, ends: Arc::default() }
     }
 
-    /// How long a lease lasts.
+    /// Returns the lease duration.
     pub(super) fn length(&self) -> Duration {
         self.lease
     }
@@ -28,13 +28,13 @@ impl Leases {
         self.ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// These have come, or their leases were made longer at `since`.
+    /// Records leases that were granted or extended at `since`.
     pub(super) fn renew<'a>(&self, receipts: impl Iterator<Item = &'a String>, since: Instant) {
         let end = since + self.lease;
         self.lock().extend(receipts.map(|receipt| (receipt.clone(), end)));
     }
 
-    /// Their leases have ended, or they are settled.
+    /// Removes the leases of expired or settled messages.
     pub(super) fn end<'a>(&self, receipts: impl Iterator<Item = &'a String>) {
         let mut ends = self.lock();
         for receipt in receipts {
@@ -42,7 +42,7 @@ impl Leases {
         }
     }
 
-    /// Whether a message is still leased to this worker, for all that is known.
+    /// Whether a message is still leased to this worker, according to the local clock.
     pub(super) fn hold(&self, receipt: &str) -> bool {
         self.lock().get(receipt).is_some_and(|end| *end > Instant::now())
     }

@@ -1,4 +1,4 @@
-//! Settles what was worked on, and makes the leases of the rest longer.
+//! Settles processed messages and extends the leases of the others.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,32 +12,31 @@ use super::leases::Leases;
 use super::{Failure, Judged, Settle, VERDICTS_MAX, WorkerSummary};
 use crate::{Admin, Error};
 
-/// Calls that settle at a time.
+/// Maximum number of concurrent settle requests.
 const SETTLING_MAX: usize = 4;
 
-/// Settles, and makes leases longer.
+/// The task that settles a worker's messages and extends their leases.
 pub(super) struct Settler {
     admin: Admin,
     queue: String,
     leases: Leases,
-    /// Receipts of what is worked on, and when their leases are to be made longer.
+    /// The receipts of unsettled messages, each with the time at which to extend its lease.
     held: BTreeMap<String, Instant>,
-    /// What is to be settled by a call each.
+    /// Batches of receipts that wait to be settled, one request each.
     waiting: VecDeque<(Settle, Vec<String>)>,
-    /// Calls that are under way: a slow one must not hold up the others, least of all those that
-    /// make leases longer.
+    /// In-flight requests. They run concurrently so that a slow one cannot delay a lease extension.
     calls: JoinSet<Called>,
-    /// Those of them that settle.
+    /// The number of in-flight settle requests.
     settling: usize,
-    /// One of them makes leases longer.
+    /// Whether an extend request is in flight.
     extending: bool,
     summary: WorkerSummary,
 }
 
-/// The end of a call.
+/// The result of a settle or extend request.
 enum Called {
     Settled(Settle, Result<v1::SettleResponse, Error>),
-    /// With the receipts, and when they were asked for.
+    /// The receipts, the time at which the request was sent, and its result.
     Extended(Vec<String>, Instant, Result<v1::SettleResponse, Error>),
 }
 
@@ -74,7 +73,7 @@ impl Settler {
                 }
                 count = verdicts.recv_many(&mut some, VERDICTS_MAX), if room => {
                     ended = count == 0;
-                    // Those that were taken meanwhile are known before they are settled.
+                    // Register new receipts first, so that none is added after it is settled.
                     while let Ok(receipt) = taken.try_recv() {
                         self.held.insert(receipt, Instant::now() + half);
                     }
@@ -133,9 +132,9 @@ impl Settler {
         }
     }
 
-    /// Takes over what a call has come to.
+    /// Handles the result of a settle or extend request.
     fn called(&mut self, called: Result<Called, JoinError>) {
-        match called.expect("a call neither panics nor is aborted") {
+        match called.expect("request tasks neither panic nor are aborted") {
             Called::Settled(settle, done) => {
                 self.settling -= 1;
                 self.count(&settle, done);
@@ -149,19 +148,19 @@ impl Settler {
                     self.held.remove(&result.receipt);
                 }
                 self.leases.end(ended.iter().map(|result| &result.receipt));
-                // What was settled meanwhile is nobody's concern any more.
+                // Skip messages that were settled in the meantime.
                 let held = last.iter().map(|result| &result.receipt);
                 self.leases.renew(held.filter(|receipt| self.held.contains_key(*receipt)), since);
-                // There may be more than go into one call.
+                // More leases may be due than fit in one request.
                 self.extend();
             }
             Called::Extended(receipts, _, Err(error)) => {
                 self.extending = false;
                 let queue = &self.queue;
-                tracing::warn!(%queue, %error, "leases can't be made longer yet");
+                tracing::warn!(%queue, %error, "failed to extend leases; retrying");
                 let now = Instant::now();
                 for receipt in receipts {
-                    // Unless it is settled.
+                    // Retry at the next tick, unless the message was settled meanwhile.
                     self.held.entry(receipt).and_modify(|at| *at = now);
                 }
             }
@@ -173,7 +172,8 @@ impl Settler {
             Ok(answer) => answer.results,
             Err(error) => {
                 let queue = &self.queue;
-                tracing::warn!(%queue, %error, "messages can't be settled; they may come again");
+                tracing::warn!(%queue, %error, "failed to settle messages; they may be \
+                     redelivered");
                 return;
             }
         };
@@ -189,8 +189,8 @@ impl Settler {
         }
     }
 
-    /// Makes leases longer for which it is time, unless that is under way. What fails is tried
-    /// again at the next tick.
+    /// Extends the leases that are due, unless an extend request is in flight. Failures are retried
+    /// at the next tick.
     fn extend(&mut self) {
         if self.extending {
             return;
@@ -213,16 +213,15 @@ impl Settler {
         let lease_ms = u64::try_from(self.leases.length().as_millis()).unwrap_or(u64::MAX);
         self.calls.spawn(async move {
             let request = v1::ExtendRequest { queue, receipts: due.clone(), lease_ms };
-            // There has to be time for another one before the leases end.
+            // The timeout leaves time for a retry before the leases expire.
             let extended = tokio::time::timeout(half / 2, admin.extend(request)).await;
-            let late = |_| Error::new(v1::ErrorKind::Unavailable, "no answer in time");
+            let late = |_| Error::new(v1::ErrorKind::Unavailable, "lease extension timed out");
             Called::Extended(due, now, extended.map_err(late).flatten())
         });
     }
 }
 
-/// A request that gives messages back: because they have failed, or because nobody has begun to
-/// work on them.
+/// Builds a release request for failed messages, or for unprocessed ones if `failure` is `None`.
 fn release(queue: String, receipts: Vec<String>, failure: Option<Failure>) -> v1::ReleaseRequest {
     let failed = failure.is_some();
     let Failure { class: error_class, error } = failure.unwrap_or_default();
@@ -243,7 +242,7 @@ mod tests {
         let later = now + settler.half();
         settler.held = BTreeMap::from(["a", "b"].map(|receipt| (receipt.to_owned(), later)));
         let both = vec!["b".to_owned(), "settled".to_owned()];
-        let failed = Error::new(v1::ErrorKind::Unavailable, "no node answers");
+        let failed = Error::new(v1::ErrorKind::Unavailable, "no node responds");
         settler.called(Ok(Called::Extended(both, now, Err(failed))));
         assert_eq!(settler.held.keys().collect::<Vec<_>>(), ["a", "b"]);
         assert!(settler.held["a"] == later && settler.held["b"] < later);

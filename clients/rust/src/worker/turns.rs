@@ -1,26 +1,26 @@
-//! Which of a worker's messages are begun: all that come, or in a FIFO queue one of each group at a
-//! time, in their order.
+//! Decides which of a worker's messages start: all of them, or in a FIFO queue one per group at a
+//! time, in order.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use kontiki_proto::v1::IncomingMessage;
 use tokio::task::Id;
 
-/// So many times as many messages as are worked on at a time may wait for their turn.
+/// Maximum number of messages blocked behind their group, as a multiple of the concurrency.
 const WAITING_RATIO: usize = 4;
 
-/// See the module.
+/// The received messages of a worker that have not finished yet.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// Whether messages of one group have an order, once that is known.
+    /// Whether the queue is FIFO; `None` until known.
     ordered: Option<bool>,
-    /// To be begun now.
+    /// Messages that can start now.
     ready: VecDeque<IncomingMessage>,
-    /// What is worked on, by its task, with its group.
+    /// The message group of each running task.
     under_way: HashMap<Id, String>,
-    /// Of groups of which one is ready or under way: those that come after it.
+    /// For each group with a ready or running message, the messages queued behind it.
     waiting: BTreeMap<String, VecDeque<IncomingMessage>>,
-    /// Receipts of those that nobody will begin here.
+    /// Receipts of messages to release without processing.
     given_back: Vec<String>,
 }
 
@@ -29,12 +29,12 @@ impl Turns {
         self.ordered.is_some()
     }
 
-    /// As long as it isn't known, groups count as if they had an order.
+    /// Sets whether the queue is FIFO. While that is unknown, the queue is treated as FIFO.
     pub(super) fn note_order(&mut self, ordered: Option<bool>) {
         self.ordered = ordered;
     }
 
-    /// How many messages may be received, if so many are worked on at a time.
+    /// Returns how many more messages may be received with the given concurrency.
     pub(super) fn room(&self, concurrency: usize) -> usize {
         let busy = self.under_way.len() + self.ready.len();
         let waiting: usize = self.waiting.values().map(VecDeque::len).sum();
@@ -42,9 +42,10 @@ impl Turns {
         concurrency.saturating_sub(busy).min(may_wait)
     }
 
-    /// Takes messages that were received, in their order.
+    /// Adds received messages, in order.
     pub(super) fn came(&mut self, messages: Vec<IncomingMessage>) {
-        // One by itself comes after all of its group, or the node would not have delivered it.
+        // A single message needs no ordering: a node delivers it only after its group's earlier
+        // messages are settled.
         let alone = messages.len() == 1 && self.ordered.is_none();
         for message in messages {
             if alone || self.ordered == Some(false) {
@@ -61,7 +62,7 @@ impl Turns {
         }
     }
 
-    /// A message whose turn it is; [`Turns::begun`] is to be told.
+    /// Returns the next message to start. The caller must then call [`Turns::begun`].
     pub(super) fn next(&mut self) -> Option<IncomingMessage> {
         self.ready.pop_front()
     }
@@ -70,15 +71,16 @@ impl Turns {
         self.under_way.insert(task, group);
     }
 
-    /// A message whose turn it was may be with somebody else by now, and so may those behind it in
-    /// its group.
+    /// Marks a message whose lease has expired for release, along with the rest of its group.
+    /// Another consumer may have them by now.
     pub(super) fn lost(&mut self, message: IncomingMessage) {
         let behind = self.waiting.remove(&message.group).unwrap_or_default();
         let all = std::iter::once(message).chain(behind);
         self.given_back.extend(all.map(|message| message.receipt));
     }
 
-    /// A message is done, or is to be delivered again: then those behind it in its group are too.
+    /// Handles a finished task. If `goes_on` is true, the next message of its group becomes ready;
+    /// otherwise the rest of the group is marked for release.
     pub(super) fn ended(&mut self, task: Id, goes_on: bool) {
         let Some(group) = self.under_way.remove(&task) else { return };
         let Some(waiting) = self.waiting.get_mut(&group) else { return };
@@ -90,12 +92,12 @@ impl Turns {
         self.given_back.extend(left.into_iter().map(|message| message.receipt));
     }
 
-    /// Receipts of messages that are to be given back now.
+    /// Removes and returns the receipts of the messages to release.
     pub(super) fn given_back(&mut self) -> Vec<String> {
         std::mem::take(&mut self.given_back)
     }
 
-    /// Receipts of all that has not been begun: nothing is begun any more.
+    /// Returns the receipts of all unstarted messages at shutdown.
     pub(super) fn all_waiting(self) -> Vec<String> {
         let waiting = self.ready.into_iter().chain(self.waiting.into_values().flatten());
         self.given_back.into_iter().chain(waiting.map(|message| message.receipt)).collect()
@@ -116,7 +118,7 @@ mod tests {
         turns.came(names.iter().map(|name| message(name)).collect());
     }
 
-    /// Begins all whose turn it is, in tasks that do nothing.
+    /// Starts all ready messages as empty tasks.
     fn begin(turns: &mut Turns) -> Vec<(String, Id)> {
         let mut begun = Vec::new();
         while let Some(message) = turns.next() {
@@ -144,7 +146,7 @@ mod tests {
         turns.ended(next[0].1, false);
         assert_eq!(names(&begin(&mut turns)), [""; 0]);
         assert_eq!(turns.given_back(), ["a3"]);
-        // The group is free again.
+        // The group is no longer blocked.
         came(&mut turns, &["a2"]);
         assert_eq!(names(&begin(&mut turns)), ["a2"]);
         assert_eq!(turns.all_waiting(), ["b2"]);

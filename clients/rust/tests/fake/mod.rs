@@ -1,6 +1,6 @@
-//! A cluster in this process: nodes on loopback that share one log and answer as a script says.
+//! An in-process fake cluster: loopback nodes that share one log and inject scripted faults.
 //!
-//! A partition judges sequences as a node's does. What goes wrong, and when, is written by a test.
+//! The partition checks sequence numbers as a real node does. Each test supplies the faults.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
@@ -17,30 +17,29 @@ use tonic::{Request, Response, Status, Streaming};
 use v1::log_server::{Log, LogServer};
 use v1::{ErrorKind, fetch_stream_request};
 
-/// What becomes of one produce request.
+/// The fault to inject into one produce request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Nothing special.
+    /// The request is handled normally.
     None,
-    /// It is stored, and the stream breaks before the answer.
+    /// The batch is stored, and the stream breaks before the response.
     BreakAfterStoring,
-    /// The stream breaks before it is stored.
+    /// The stream breaks before the batch is stored.
     BreakBefore,
-    /// It is refused with this kind and number, and not stored.
+    /// The batch is rejected with this error kind and code.
     Refuse(ErrorKind, u32),
-    /// The other node becomes the leader, and this one says so.
+    /// The other node becomes the leader, and this one returns NOT_LEADER with a leader hint.
     LeaderMoves,
-    /// The other node becomes the leader, and this one says so without a hint.
+    /// The other node becomes the leader, and this one returns NOT_LEADER without a hint.
     LeaderMovesSilently,
     /// The node hangs with its connection open, and another one becomes the leader.
     Hang,
 }
 
-/// What a partition knows of a producer: its epoch, and its last five batches as sequence, number
-/// of records and offset.
+/// A producer's epoch and its last five batches, each as (sequence, record count, offset).
 type Known = (i16, VecDeque<(i32, u32, u64)>);
 
-/// What all nodes share.
+/// State shared by all fake nodes.
 #[derive(Debug, Default)]
 pub struct World {
     /// Encoded batches with their offsets.
@@ -50,21 +49,21 @@ pub struct World {
     known: HashMap<i64, Known>,
     /// Faults of the next produce requests.
     pub script: VecDeque<Fault>,
-    /// After how many messages each of the next fetch streams breaks.
+    /// For each upcoming fetch stream, the number of responses after which it breaks.
     pub fetch_breaks: VecDeque<usize>,
     pub leader: u32,
     pub addresses: Vec<String>,
     pub epoch: u32,
     pub forwarded: u32,
     pub duplicates: u32,
-    /// The end of the log as clients see it until the next search by time.
+    /// The end offset that clients see until the next timestamp lookup.
     pub end_before_search: Option<u64>,
 }
 
 impl World {
     fn append(&mut self, bytes: &Bytes) -> Result<(u64, bool), (ErrorKind, u32)> {
         let limits = Limits::default();
-        let batch = Batch::parse(bytes.clone(), &limits).expect("the client encodes batches");
+        let batch = Batch::parse(bytes.clone(), &limits).expect("the client sends valid batches");
         let count = batch.header().record_count;
         if let Some(producer) = batch.header().producer {
             let got = producer.base_sequence;
@@ -79,7 +78,7 @@ impl World {
                         self.duplicates += 1;
                         return Ok((*offset, true));
                     }
-                    let last = window.back().expect("begins with one");
+                    let last = window.back().expect("the window is never empty");
                     if last.0 + last.1 as i32 != got {
                         return Err((ErrorKind::Conflict, 106));
                     }
@@ -91,7 +90,8 @@ impl World {
                     self.known.insert(producer.id, fresh);
                 }
             }
-            let window = &mut self.known.get_mut(&producer.id).expect("put there").1;
+            let window =
+                &mut self.known.get_mut(&producer.id).expect("the producer was inserted above").1;
             window.push_back((got, count, self.end));
             if window.len() > 5 {
                 window.pop_front();
@@ -103,7 +103,7 @@ impl World {
         Ok((offset, false))
     }
 
-    /// The values of all records, in order.
+    /// Returns the values of all records, in order.
     pub fn values(&self) -> Vec<String> {
         let limits = Limits::default();
         let batches = self.log.iter().map(|b| Batch::parse(b.clone(), &limits).unwrap());
@@ -119,7 +119,7 @@ impl World {
     }
 }
 
-/// A running cluster of two nodes with one topic, `t`, of one partition; node 1 leads.
+/// A running two-node cluster with one single-partition topic, `t`. Node 1 starts as the leader.
 pub struct Cluster {
     pub world: Arc<Mutex<World>>,
     pub changed: watch::Sender<()>,
@@ -172,7 +172,7 @@ fn error(kind: ErrorKind, code: u32, leader: Option<v1::LeaderHint>) -> v1::Erro
 }
 
 impl Node {
-    /// One answer, or the end of the stream.
+    /// Handles a produce request. Returns `None` to hang, or an error to break the stream.
     fn answer(&self, request: &v1::ProduceRequest) -> Result<Option<v1::ProduceResponse>, Status> {
         let mut world = self.world.lock().unwrap();
         let part = &request.partitions[0];
@@ -228,7 +228,7 @@ impl Node {
         Ok(Some(v1::ProduceResponse { correlation_id, results: vec![result] }))
     }
 
-    /// What a reader at `offset` gets next.
+    /// Returns the next fetch response for a reader at `offset`, if there is one.
     fn read(&self, offset: u64) -> Option<v1::FetchStreamResponse> {
         let world = self.world.lock().unwrap();
         let mut part = v1::FetchedPartition {
@@ -313,7 +313,7 @@ impl Log for Node {
         tokio::spawn(async move {
             while let Ok(Some(request)) = requests.message().await {
                 let Some(answer) = node.answer(&request).transpose() else {
-                    // Until the other end gives up.
+                    // Hang until the client closes the stream.
                     answers.closed().await;
                     return;
                 };
