@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line definition and dispatch to the subcommands.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -11,64 +11,64 @@ use crate::config::{self, Config, ConfigError, Layer};
 use crate::exit::{self, Failure};
 use crate::{dev, server};
 
-/// A replicated log and message queue: the server, a cluster for development, and the commands of a
-/// client.
+/// Kontiki, a replicated log and message queue: server, development cluster and client commands
 #[derive(Debug, Parser)]
 #[command(name = "kontiki", version, propagate_version = true, max_term_width = 100)]
 #[command(after_long_help = exit::COMMANDS)]
 pub struct Cli {
-    /// What the commands of a client are told.
+    /// Flags shared by all client commands.
     #[command(flatten)]
     pub globals: GlobalArgs,
-    /// What to do.
+    /// The subcommand to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What to do.
+/// Top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Runs a node
+    /// Run a node
     ///
-    /// Settings come from defaults, then the file, then KONTIKI_* variables (such as
-    /// KONTIKI_RAFT__HEARTBEAT_MS for heartbeat_ms in [raft]), then flags. `kontiki config print`
-    /// lists them all with what they mean. SIGTERM and SIGINT stop the node in order: leaderships
-    /// are handed over, what is under way is finished.
+    /// Settings are applied in this order, with later ones taking precedence: defaults, the
+    /// configuration file, KONTIKI_* environment variables (such as KONTIKI_RAFT__HEARTBEAT_MS for
+    /// heartbeat_ms in [raft]), flags. `kontiki config print` lists and describes all settings. On
+    /// SIGTERM or SIGINT the node shuts down gracefully: it transfers its leaderships and completes
+    /// in-flight requests.
     #[command(after_long_help = exit::table())]
     Server(server::Args),
-    /// Runs a cluster of several nodes on this machine, for development
+    /// Run a local multi-node cluster for development
     Dev(dev::Args),
-    /// What a client can do.
+    /// Client commands.
     #[command(flatten)]
     Client(ClientCommand),
-    /// Measures this release on this machine
+    /// Run benchmarks on this machine
     Bench(kontiki_bench::BenchArgs),
-    /// Runs whole clusters on a simulated clock, network and disk, and checks every promise
+    /// Test clusters on a simulated clock, network and disk
     ///
-    /// The program `kontiki-sim` does so, which `make sim` builds; `kontiki sim --help` shows what
-    /// it can do.
+    /// Runs the separate program `kontiki-sim`, which `make sim` builds. See `kontiki sim --help`
+    /// for its commands.
     #[command(disable_help_flag = true, disable_version_flag = true)]
     Sim(commands::SimArgs),
-    /// Shows and checks the configuration of a node
+    /// Print or check the configuration of a node
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Shows the release, and what it speaks
+    /// Print the version and the supported feature levels
     Version,
-    /// Writes a script that completes this command line, for a shell
+    /// Print a shell completion script
     Completion {
-        /// The shell.
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
 }
 
-/// What to do with the configuration.
+/// Subcommands of `kontiki config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Prints every setting that is in force, with what it means; a configuration file by itself
+    /// Print the effective configuration, with a description of each setting
     ///
-    /// Without --output json it is TOML.
+    /// The output is a valid TOML configuration file, unless --output json is set.
     Print {
-        /// Where settings come from.
+        /// Configuration file and overrides.
         #[command(flatten)]
         settings: SettingArgs,
     },
@@ -78,7 +78,7 @@ pub enum ConfigCommand {
     /// the data directory and the audit file. Fails with the exit status that the server would
     /// have. A missing node id is only a warning, because nodes may share a configuration file.
     Check {
-        /// Where settings come from.
+        /// Configuration file and overrides.
         #[command(flatten)]
         settings: SettingArgs,
         /// Check for a server that is started with --insecure
@@ -90,72 +90,73 @@ pub enum ConfigCommand {
     },
 }
 
-/// Settings of a node, and the file with the rest of them.
+/// Flags that select a node's configuration file and override its settings.
 #[derive(Debug, Clone, Default, Args)]
 pub struct SettingArgs {
-    /// A configuration file, in TOML.
+    /// Configuration file, in TOML format
     #[arg(long, env = "KONTIKI_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// This node's number, from 1 [node.id].
+    /// Node id, starting at 1 [node.id]
     #[arg(long, env = "KONTIKI_NODE_ID", value_name = "NUMBER")]
     pub node_id: Option<String>,
-    /// This node's name, in place of its number, where names count from 0 as those of a StatefulSet
-    /// do: kontiki-0 is node 1, kontiki-1 is node 2 [node.id].
+    /// Derive the node id from a name numbered from 0, as in a StatefulSet: kontiki-0 is node 1,
+    /// kontiki-1 is node 2 [node.id]
     #[arg(long, env = "KONTIKI_NODE_NAME", value_name = "NAME-NUMBER", conflicts_with = "node_id")]
     pub node_name: Option<String>,
-    /// The folder for all data [node.data_dir].
+    /// Data directory [node.data_dir]
     #[arg(long, env = "KONTIKI_DATA_DIR", value_name = "FOLDER")]
     pub data_dir: Option<PathBuf>,
-    /// Where clients connect [node.client_listen].
+    /// Listen address for gRPC clients [node.client_listen]
     #[arg(long, env = "KONTIKI_CLIENT_LISTEN", value_name = "HOST:PORT")]
     pub client_listen: Option<String>,
-    /// Where Kafka clients connect, or off [node.kafka_listen].
+    /// Listen address for Kafka clients, or off [node.kafka_listen]
     #[arg(long, env = "KONTIKI_KAFKA_LISTEN", value_name = "HOST:PORT")]
     pub kafka_listen: Option<String>,
-    /// Where clients of SQS and SNS connect, or off [node.sqs_listen].
+    /// Listen address for SQS and SNS clients, or off [node.sqs_listen]
     #[arg(long, env = "KONTIKI_SQS_LISTEN", value_name = "HOST:PORT")]
     pub sqs_listen: Option<String>,
-    /// Where AMQP clients connect, or off [node.amqp_listen].
+    /// Listen address for AMQP clients, or off [node.amqp_listen]
     #[arg(long, env = "KONTIKI_AMQP_LISTEN", value_name = "HOST:PORT")]
     pub amqp_listen: Option<String>,
-    /// Where RabbitMQ's management API is, or off [node.management_listen].
+    /// Listen address for the RabbitMQ management API, or off [node.management_listen]
     #[arg(long, env = "KONTIKI_MANAGEMENT_LISTEN", value_name = "HOST:PORT")]
     pub management_listen: Option<String>,
-    /// Where the other nodes connect [node.peer_listen].
+    /// Listen address for other nodes [node.peer_listen]
     #[arg(long, env = "KONTIKI_PEER_LISTEN", value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
-    /// Where /metrics, /livez and /readyz are [node.http_listen].
+    /// Listen address for the HTTP endpoints /metrics, /livez and /readyz [node.http_listen]
     #[arg(long, env = "KONTIKI_HTTP_LISTEN", value_name = "HOST:PORT")]
     pub http_listen: Option<String>,
-    /// What clients are told to connect to [node.client_advertise].
+    /// Address advertised to gRPC clients [node.client_advertise]
     #[arg(long, env = "KONTIKI_CLIENT_ADVERTISE", value_name = "HOST:PORT")]
     pub client_advertise: Option<String>,
-    /// What Kafka clients are told to connect to [node.kafka_advertise].
+    /// Address advertised to Kafka clients [node.kafka_advertise]
     #[arg(long, env = "KONTIKI_KAFKA_ADVERTISE", value_name = "HOST:PORT")]
     pub kafka_advertise: Option<String>,
-    /// Where the other nodes find this one [node.peer_advertise].
+    /// Address advertised to other nodes [node.peer_advertise]
     #[arg(long, env = "KONTIKI_PEER_ADVERTISE", value_name = "HOST:PORT")]
     pub peer_advertise: Option<String>,
-    /// The nodes that found the cluster, the same list on each of them [node.initial_members].
+    /// Ids and peer addresses of the nodes that bootstrap the cluster; must be the same on each of
+    /// them [node.initial_members]
     #[arg(long, env = "KONTIKI_INITIAL_MEMBERS", value_name = "1=HOST:PORT,...")]
     pub initial_members: Option<String>,
-    /// Peer addresses of members of a cluster to join [node.join].
+    /// Join an existing cluster through these peer addresses [node.join]
     #[arg(long, env = "KONTIKI_JOIN", value_name = "HOST:PORT,...")]
     pub join: Option<String>,
-    /// Where the node stands [node.rack].
+    /// Rack or availability zone of the node [node.rack]
     #[arg(long, env = "KONTIKI_RACK", value_name = "NAME")]
     pub rack: Option<String>,
-    /// Any other setting, such as raft.heartbeat_ms=100 or server.stop_timeout_ms=1min; may be
-    /// repeated.
+    /// Override any setting, such as raft.heartbeat_ms=100 or server.stop_timeout_ms=1min
+    /// (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
 }
 
 impl SettingArgs {
-    /// The layers of settings, the file first.
+    /// Returns the configuration layers in increasing precedence: file, environment, flags.
     ///
     /// # Errors
-    /// What is no setting, and a file that can't be read.
+    /// A setting is unknown or malformed, or the file cannot be read.
     pub fn layers(&self) -> Result<Vec<Layer>, ConfigError> {
         let mut layers = Vec::new();
         if let Some(path) = &self.config {
@@ -166,7 +167,8 @@ impl SettingArgs {
         let variables = variables.filter_map(|(name, value)| Some((text(name)?, text(value)?)));
         layers.extend(Layer::environment(variables)?);
         let numbered = self.node_name.as_deref().map(number_of).transpose()?;
-        // A variable that is set from a label is empty where the label is missing.
+        // An environment variable that is set from a Kubernetes label is empty if the label is
+        // missing.
         let rack = self.rack.clone().filter(|rack| !rack.is_empty());
         let data_dir = self.data_dir.as_ref().map(|path| path.display().to_string());
         let flags = [
@@ -203,28 +205,28 @@ impl SettingArgs {
         Ok(layers)
     }
 
-    /// The configuration in force.
+    /// Loads the effective configuration.
     ///
     /// # Errors
-    /// What is no setting, a file that can't be read, a value that can't work.
+    /// A setting is unknown or has an invalid value, or the file cannot be read.
     pub fn load(&self) -> Result<Config, ConfigError> {
         config::load(&self.layers()?)
     }
 }
 
-/// The number of the node with this name: one more than the number at its end.
+/// Returns the node id for a name such as `kontiki-0`: the numeric suffix plus one.
 fn number_of(name: &str) -> Result<String, ConfigError> {
     let number = name.rsplit_once('-').and_then(|(_, number)| number.parse::<u32>().ok());
     number.and_then(|number| number.checked_add(1)).map(|id| id.to_string()).ok_or_else(|| {
-        let why = format!("{name:?} must end in a number from 0, such as kontiki-0");
+        let why = format!("{name:?} must end in a dash and a number, such as kontiki-0");
         ConfigError::Text { origin: "--node-name".to_owned(), why }
     })
 }
 
-/// Does what the command line says.
+/// Runs the parsed command.
 ///
 /// # Errors
-/// With the exit status that goes with it.
+/// The command failed. The error includes the exit status.
 pub fn run(cli: Cli) -> Result<(), Failure> {
     let globals = Globals::from(cli.globals);
     match cli.command {
@@ -252,14 +254,14 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
     }
 }
 
-/// Runs a command of a client to its end.
+/// Runs an async command to completion on a new Tokio runtime.
 fn client<E>(command: impl Future<Output = Result<(), E>>) -> Result<(), Failure>
 where
     Failure: From<E>,
 {
     kontiki_server::install_for_commands();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    Ok(runtime.context("the threads can't be started")?.block_on(command)?)
+    Ok(runtime.context("failed to start the async runtime")?.block_on(command)?)
 }
 
 fn configuration(command: ConfigCommand, output: Output) -> Result<(), Failure> {
@@ -270,7 +272,7 @@ fn configuration(command: ConfigCommand, output: Output) -> Result<(), Failure> 
                 Output::Human => config::to_toml(&config),
                 Output::Json => {
                     let json = serde_json::to_string_pretty(&config);
-                    json.expect("settings are JSON") + "\n"
+                    json.expect("the configuration is serializable") + "\n"
                 }
             };
             Ok(commands::print(&text)?)
@@ -332,7 +334,7 @@ mod tests {
         let Command::Config(ConfigCommand::Check { settings, .. }) = cli.command else {
             panic!("{cli:?}");
         };
-        let config = settings.load().expect("they can work");
+        let config = settings.load().expect("the settings are valid");
         assert_eq!(config.node.id, 3);
         assert_eq!(config.node.initial_members.to_string(), "1=a:1,3=c:3");
         assert_eq!(config.raft.heartbeat_ms, 77);
@@ -342,10 +344,10 @@ mod tests {
     #[test]
     fn a_wrong_flag_is_named() {
         let settings = SettingArgs { node_id: Some("three".to_owned()), ..SettingArgs::default() };
-        let text = settings.load().expect_err("no number").to_string();
+        let text = settings.load().expect_err("the id is not a number").to_string();
         assert!(text.starts_with("--node-id: node.id = \"three\": "), "{text}");
         let settings = SettingArgs { set: vec!["raft".to_owned()], ..SettingArgs::default() };
-        let text = settings.load().expect_err("no value").to_string();
+        let text = settings.load().expect_err("the value is missing").to_string();
         assert_eq!(text, "--set raft: must be KEY=VALUE, such as raft.heartbeat_ms=100");
     }
 
@@ -359,10 +361,10 @@ mod tests {
             };
             settings.load().map(|config| (config.node.id, config.node.rack))
         };
-        assert_eq!(named("kontiki-0").expect("a number"), (1, None));
-        assert_eq!(named("a-1-kontiki-12").expect("a number"), (13, None));
+        assert_eq!(named("kontiki-0").expect("the name ends in a number"), (1, None));
+        assert_eq!(named("a-1-kontiki-12").expect("the name ends in a number"), (13, None));
         for name in ["kontiki", "kontiki-", "kontiki-x", "4", "kontiki-4294967295"] {
-            let text = named(name).expect_err("no number").to_string();
+            let text = named(name).expect_err("the suffix is invalid").to_string();
             assert!(text.starts_with("--node-name: "), "{text}");
         }
     }
@@ -371,7 +373,8 @@ mod tests {
     fn times_and_sizes_may_have_units() {
         let set = ["raft.heartbeat_ms=0.1s", "segments.segment_bytes=32MiB"];
         let set = set.map(str::to_owned).to_vec();
-        let config = SettingArgs { set, ..SettingArgs::default() }.load().expect("they can work");
+        let config =
+            SettingArgs { set, ..SettingArgs::default() }.load().expect("the settings are valid");
         assert_eq!(config.raft.heartbeat_ms, 100);
         assert_eq!(config.segments.segment_bytes, 32 << 20);
     }

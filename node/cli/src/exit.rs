@@ -2,25 +2,25 @@
 
 pub use kontiki_server::{Exit, Failure};
 
-/// The table for `--help`.
+/// Returns the table of server exit statuses for `--help`.
 #[must_use]
 pub fn table() -> String {
-    let mut text = String::from("Exit status:\n   0  ended as it was asked to");
+    let mut text = String::from("Exit status:\n   0  stopped on request");
     for exit in Exit::ALL {
         text.push_str(&format!("\n  {:>2}  {}", exit.code(), exit.meaning()));
     }
     text
 }
 
-/// What the statuses of a client's commands mean.
-pub const COMMANDS: &str = "Exit status of a client's commands:
-   0  done
-   1  a fault
-   2  what was asked for can't work
-   3  something is not there
-   4  refused because of the state that things are in
-   5  no node was able to do it in time
-`kontiki help server` lists those of a server.";
+/// The table of client command exit statuses for `--help`.
+pub const COMMANDS: &str = "Exit status of client commands:
+   0  success
+   1  general error, such as an internal or I/O error
+   2  invalid arguments or input
+   3  resource not found
+   4  conflict with the current state (such as a name in use), or permission denied
+   5  cluster unavailable, or timed out
+See `kontiki help server` for the exit statuses of a server.";
 
 impl From<crate::commands::CommandError> for Failure {
     fn from(error: crate::commands::CommandError) -> Self {

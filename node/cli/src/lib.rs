@@ -1,5 +1,5 @@
-//! The Kontiki binary: `kontiki server` is a node, `kontiki dev` a cluster on one machine, the rest
-//! are commands of a client. This crate composes; what it composes is in the other crates.
+//! The `kontiki` command line: `kontiki server` runs a node, `kontiki dev` a local cluster, and
+//! most other commands are clients. This crate only wires the other crates together.
 
 mod cli;
 mod commands;
@@ -15,7 +15,7 @@ use kontiki_config as config;
 use kontiki_server::profile;
 use kontiki_text as text;
 
-/// Does what the command line says.
+/// Parses the command line, runs the command and returns its exit status.
 #[must_use]
 pub fn main() -> ExitCode {
     let cli = cli::Cli::parse();
@@ -23,7 +23,7 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             let failure = kontiki_text::escape_multiline(failure.to_string());
-            // Where nobody reads it, the exit status still says it.
+            // If standard error is closed, the exit status still reports the failure.
             let _ = writeln!(std::io::stderr(), "kontiki: {failure}");
             ExitCode::from(failure.status)
         }

@@ -1,5 +1,5 @@
-//! `kontiki`: the library beside it is all of it, so that it can be compiled before RocksDB, which
-//! only a program is linked with, is there.
+//! The `kontiki` binary. All code is in the library, which can compile in parallel with RocksDB;
+//! only the binary has to wait for RocksDB to link.
 
 use std::process::ExitCode;
 

@@ -7,16 +7,17 @@ use crate::cli::SettingArgs;
 use crate::config::{self, Config, ConfigError, Invalid, Layer};
 use crate::exit::Failure;
 
-/// What a node is told.
+/// Arguments of `kontiki server`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Settings.
+    /// Configuration file and overrides.
     #[command(flatten)]
     pub settings: SettingArgs,
-    /// Start also where everybody who reaches this node may do everything, or reads passwords along
+    /// Start even if the node is reachable without authentication, or passwords are sent
+    /// unencrypted
     #[arg(long, env = "KONTIKI_INSECURE")]
     pub insecure: bool,
-    /// End when this process ends: it has started the node.
+    /// Exit when the parent process with this id exits
     #[arg(long, hide = true, value_name = "PID")]
     pub parent_pid: Option<i32>,
 }

@@ -1,4 +1,4 @@
-//! Backups: a whole cluster into a folder or a store, and into a new cluster.
+//! `kontiki backup`: backs up a cluster to a directory or S3, and restores it into a new cluster.
 
 use clap::{Args, Subcommand};
 use kontiki_archive::{Error, Listed, Manifest, Newest, State, Target};
@@ -9,43 +9,39 @@ use serde_json::{Value, json};
 use super::output::{self, line};
 use super::{CommandError, Globals};
 
-/// What to do with backups.
-///
-/// TARGET is a folder, or s3://BUCKET/PREFIX. For S3 and what is compatible with it, credentials,
-/// region and endpoint come from the usual variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
-/// AWS_REGION, AWS_ENDPOINT_URL.
+/// Subcommands of `kontiki backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Copies the whole cluster as it is at one moment, while it is in use
+    /// Create a point-in-time backup of the whole cluster while it is running
     Create {
-        /// A folder, or s3://BUCKET/PREFIX
+        /// Backup location: a directory or s3://BUCKET/PREFIX
         target: String,
     },
-    /// Lists backups, the oldest first
+    /// List backups, oldest first
     List {
-        /// A folder, or s3://BUCKET/PREFIX
+        /// Backup location: a directory or s3://BUCKET/PREFIX
         target: String,
     },
-    /// Reads a backup whole, and names every file that is damaged
+    /// Read every file of a backup and report corrupt files
     Verify(OneBackup),
-    /// Restores a backup into a new cluster, in which nothing has been created yet
+    /// Restore a backup into a new, empty cluster
     ///
-    /// Clients see nothing of it until all is there. If it is interrupted, run it again. Users
-    /// come back without passwords and access keys.
+    /// The restored data is not visible to clients until the restore is complete. If the restore is
+    /// interrupted, run it again. Users are restored without passwords and access keys.
     Restore(OneBackup),
 }
 
-/// Which backup.
+/// Arguments that select one backup.
 #[derive(Debug, Args)]
 pub struct OneBackup {
-    /// A folder, or s3://BUCKET/PREFIX
+    /// Backup location: a directory or s3://BUCKET/PREFIX
     target: String,
-    /// Its name, as `list` shows it; without it, the newest one
+    /// Backup name, as shown by `backup list` [default: the newest backup]
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
 }
 
-/// Does it.
+/// Runs a `kontiki backup` subcommand.
 pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(), CommandError> {
     let json = globals.is_json();
     match command {
@@ -53,7 +49,8 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
             let target = Target::open(&target, true)?;
             let created = kontiki_archive::create(&globals.client()?.admin(), &target).await?;
             let paused_ms = created.manifest.paused_ms;
-            say(json, &created.name, &created.manifest, &format!("writes waited {paused_ms} ms"))
+            let note = format!("; writes paused for {paused_ms} ms");
+            say(json, "Created", &created.name, &created.manifest, &note)
         }
         BackupCommand::List { target } => {
             let backups = kontiki_archive::list(&Target::open(&target, false)?).await?;
@@ -67,7 +64,7 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
             let target = Target::open(&target, false)?;
             let name = choose(&target, backup).await?;
             let (name, manifest) = kontiki_archive::verify(&target, Some(&name)).await?;
-            say(json, &name, &manifest, "every file is as it was written")
+            say(json, "Verified", &name, &manifest, "; all files are intact")
         }
         BackupCommand::Restore(OneBackup { target, backup }) => {
             let target = Target::open(&target, false)?;
@@ -75,12 +72,12 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
             let name = choose(&target, backup).await?;
             warn_of_reused_ids(&admin).await;
             let (name, manifest) = kontiki_archive::restore(&admin, &target, Some(&name)).await?;
-            say(json, &name, &manifest, "it is restored, and the cluster can be used")
+            say(json, "Restored", &name, &manifest, "; the cluster is ready")
         }
     }
 }
 
-/// The backup that was named, or else the newest one.
+/// Returns the requested backup name, or that of the newest backup that has a manifest.
 async fn choose(target: &Target, named: Option<String>) -> Result<String, Error> {
     if let Some(name) = named {
         return Ok(name);
@@ -95,7 +92,8 @@ async fn choose(target: &Target, named: Option<String>) -> Result<String, Error>
     Ok(name)
 }
 
-/// Best effort: the user may lack the right to describe the cluster.
+/// Warns if the cluster's feature level is too low to keep ids unique after a restore. Best effort:
+/// the user may lack permission to describe the cluster.
 async fn warn_of_reused_ids(admin: &Admin) {
     let needed = FeatureLevel::RESTORE_ERAS.0;
     if let Ok(cluster) = admin.describe_cluster(v1::DescribeClusterRequest {}).await
@@ -108,12 +106,18 @@ async fn warn_of_reused_ids(admin: &Admin) {
     }
 }
 
-fn say(json: bool, name: &str, manifest: &Manifest, what: &str) -> Result<(), CommandError> {
+fn say(
+    json: bool,
+    verb: &str,
+    name: &str,
+    manifest: &Manifest,
+    note: &str,
+) -> Result<(), CommandError> {
     if json {
         return output::json(&document(name, manifest));
     }
     let (rows, bytes) = (manifest.rows(), manifest.bytes());
-    line(&format!("backup {name}: {rows} rows, {bytes} bytes; {what}"))
+    line(&format!("{verb} backup {name} ({rows} rows, {bytes} bytes){note}"))
 }
 
 fn document(name: &str, manifest: &Manifest) -> Value {

@@ -1,5 +1,4 @@
-//! The cluster: describe it, say whether it is well, add and remove nodes, move shards and
-//! leaderships.
+//! `kontiki cluster`: cluster status and health, membership, shard placement and leadership.
 
 mod describe;
 mod health;
@@ -14,64 +13,66 @@ use serde_json::{Value, json};
 use super::output::{self, line, list};
 use super::{CommandError, Globals};
 
-/// What to do with the cluster.
+/// Subcommands of `kontiki cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Shows nodes and shards: who is there, who leads, what is moving, what is wrong
+    /// Show nodes, shards (Raft groups), leaders, shard moves and problems
     Describe,
-    /// Says what is wrong and what to do about it
+    /// Check cluster health and suggest a fix for each problem
     ///
-    /// Ends with status 0 only where every shard has a leader and all its replicas, and these have
-    /// caught up: then a node can be stopped. Else with 4, or with 5 after `--wait`.
+    /// Exits with status 0 only if every shard has a leader and all its replicas are caught up,
+    /// which means that it is safe to stop one node. Otherwise exits with 4, or with 5 if `--wait`
+    /// times out.
     Health(health::HealthArgs),
-    /// Makes a node a member; one that starts with the cluster's addresses does it by itself
+    /// Add a node to the cluster; a node started with --join adds itself
     AddNode(AddNodeArgs),
-    /// Takes nodes out; their shards are moved to other nodes first
+    /// Remove nodes from the cluster, after moving their shards to other nodes
     ///
-    /// Without `--wait`, it returns when that has begun; `kontiki cluster describe` shows how far
-    /// it is. Stop the nodes afterwards.
+    /// Without `--wait`, returns as soon as the removal has started; follow its progress with
+    /// `kontiki cluster describe`. Stop the nodes once they are removed.
     RemoveNode(members::RemoveArgs),
-    /// Moves a shard to a set of nodes; new replicas catch up before old ones leave
+    /// Move a shard's replicas to other nodes; new replicas catch up before old ones are removed
     MoveShard {
-        /// The shard's number
+        /// Shard id
         shard: u32,
-        /// The numbers of the nodes that it shall be on
+        /// Ids of the nodes that should host the shard
         #[arg(long, value_name = "NODE,...", value_delimiter = ',', required = true)]
         to: Vec<u32>,
     },
-    /// Hands the leadership of a shard over to another of its nodes
+    /// Transfer the leadership of a shard to another replica
     TransferLeadership {
-        /// The shard's number
+        /// Shard id
         shard: u32,
-        /// The number of the node that shall lead
+        /// Id of the node that should become the leader
         #[arg(long, value_name = "NODE")]
         to: u32,
     },
-    /// Spreads shards and leaderships evenly over the nodes
+    /// Distribute shards and leaders evenly across the nodes
     Rebalance(rebalance::RebalanceArgs),
-    /// Raises the feature level, after an upgrade of all nodes
+    /// Raise the cluster's feature level after upgrading all nodes
     ///
-    /// Nodes then do what older releases don't know: these can't join any more. It never falls.
+    /// Enables features that older releases do not support, so nodes that run those releases can no
+    /// longer join. The feature level cannot be lowered.
     RaiseFeatureLevel {
-        /// The level; without it, the newest that the node that answers speaks
+        /// New feature level [default: the highest that the responding node supports]
         level: Option<u32>,
     },
 }
 
-/// A node to be added.
+/// Arguments of `cluster add-node`.
 #[derive(Debug, Args)]
 pub struct AddNodeArgs {
-    /// Its number, from 1
+    /// Node id, starting at 1
     node: u32,
-    /// Where clients reach it
+    /// Address at which clients connect to the node
     #[arg(long, value_name = "HOST:PORT")]
     client_address: String,
-    /// Where the other nodes reach it
+    /// Address at which other nodes connect to the node
     #[arg(long, value_name = "HOST:PORT")]
     peer_address: String,
 }
 
-/// Does it.
+/// Runs a `kontiki cluster` subcommand.
 pub(super) async fn run(command: ClusterCommand, globals: &Globals) -> Result<(), CommandError> {
     let admin = globals.client()?.admin();
     let json = globals.is_json();
@@ -81,25 +82,25 @@ pub(super) async fn run(command: ClusterCommand, globals: &Globals) -> Result<()
         ClusterCommand::AddNode(AddNodeArgs { node, client_address, peer_address }) => {
             let request = v1::AddNodeRequest { node_id: node, client_address, peer_address };
             admin.add_node(request).await?;
-            say(json, &format!("node {node} is a member"), || json!({ "node_id": node }))
+            say(json, &format!("Added node {node}"), || json!({ "node_id": node }))
         }
         ClusterCommand::RemoveNode(args) => members::remove(&admin, args, globals).await,
         ClusterCommand::MoveShard { shard, to } => {
             admin.move_shard(v1::MoveShardRequest { shard, nodes: to.clone() }).await?;
-            let text = format!("shard {shard} moves to the nodes {}", list(&to));
+            let text = format!("Moving shard {shard} to nodes {}", list(&to));
             say(json, &text, || json!({ "shard": shard, "nodes": to }))
         }
         ClusterCommand::TransferLeadership { shard, to } => {
             let request = v1::TransferLeadershipRequest { shard, to_node: to };
             admin.transfer_leadership(request).await?;
-            let text = format!("shard {shard}: its leader was asked to hand over to node {to}");
+            let text = format!("Requested leadership transfer of shard {shard} to node {to}");
             say(json, &text, || json!({ "shard": shard, "to_node": to }))
         }
         ClusterCommand::Rebalance(args) => rebalance::run(&admin, args, json).await,
         ClusterCommand::RaiseFeatureLevel { level } => {
             let request = v1::RaiseFeatureLevelRequest { level: level.unwrap_or(0) };
             let level = admin.raise_feature_level(request).await?.feature_level;
-            let text = format!("the feature level is {level}");
+            let text = format!("Feature level is now {level}");
             say(json, &text, || json!({ "feature_level": level }))
         }
     }

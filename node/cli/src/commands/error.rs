@@ -1,4 +1,4 @@
-//! Why a command failed, as a message and an exit status.
+//! The error type of client commands: a message and an exit status.
 
 use std::fmt;
 use std::io;
@@ -7,11 +7,11 @@ use kontiki_client::v1::ErrorKind;
 
 use crate::text::Problem;
 
-/// A failure of a command.
+/// The error of a failed client command.
 #[derive(Debug)]
 pub struct CommandError {
-    /// The exit status: 1 a fault, 2 what was asked for can't work, 3 something is not there, 4
-    /// refused because of the state that things are in, 5 no node was able to do it.
+    /// Exit status: 1 internal or I/O error, 2 invalid input, 3 not found, 4 conflict or permission
+    /// denied, 5 cluster unavailable or timeout.
     pub exit: u8,
     message: String,
     closed_pipe: bool,
@@ -22,44 +22,44 @@ impl CommandError {
         Self { exit, message: message.into(), closed_pipe: false }
     }
 
-    /// What was asked for can't work.
+    /// Creates an error for invalid arguments or input (exit status 2).
     pub(super) fn usage(message: impl Into<String>) -> Self {
         Self::new(2, message)
     }
 
-    /// Something is not there.
+    /// Creates an error for a resource that does not exist (exit status 3).
     pub(super) fn missing(message: impl Into<String>) -> Self {
         Self::new(3, message)
     }
 
-    /// A fault.
+    /// Creates a general error, such as an internal or I/O error (exit status 1).
     pub(super) fn fault(message: impl Into<String>) -> Self {
         Self::new(1, message)
     }
 
-    /// Things aren't as they should be.
+    /// Creates an error for a cluster state that prevents success (exit status 4).
     pub(super) fn refused(message: impl Into<String>) -> Self {
         Self::new(4, message)
     }
 
-    /// It was not done in time.
+    /// Creates a timeout error (exit status 5).
     pub(super) fn late(message: impl Into<String>) -> Self {
         Self::new(5, message)
     }
 
-    /// The same failure, with what was being done in front.
+    /// Prepends context to the message.
     pub(super) fn context(mut self, what: impl fmt::Display) -> Self {
         self.message = format!("{what}: {}", self.message);
         self
     }
 
-    /// The same failure, with what is left of the rest behind.
+    /// Appends a note to the message, such as how much input was already processed.
     pub(super) fn and(mut self, what: impl fmt::Display) -> Self {
         self.message = format!("{}; {what}", self.message);
         self
     }
 
-    /// Whether nobody reads the output any more.
+    /// Whether the error is a broken pipe: the reader of the output has exited.
     pub(super) fn is_closed_pipe(&self) -> bool {
         self.closed_pipe
     }
@@ -87,7 +87,8 @@ impl From<kontiki_client::Error> for CommandError {
             ErrorKind::Unspecified | ErrorKind::Internal => 1,
         };
         let unknown = error.kind == ErrorKind::Unknown;
-        let unknown = if unknown { " (it can't be told whether it was done)" } else { "" };
+        let unknown =
+            if unknown { " (the operation may or may not have been applied)" } else { "" };
         Self::new(exit, format!("{}{unknown}", error.message))
     }
 }

@@ -1,4 +1,4 @@
-//! Exchanges: create, list, describe, delete; what is bound to them.
+//! The `exchange`, `bind` and `unbind` commands.
 
 use clap::{Args, Subcommand, ValueEnum};
 use kontiki_client::{Admin, v1};
@@ -6,103 +6,103 @@ use serde_json::{Value, json};
 use v1::content_filter::Filter;
 
 use super::globals::unmarked;
-use super::output::{self, line};
+use super::output::{self, counted, line};
 use super::subscription::{filter_json, filter_text};
 use super::topic::{say, setting};
 use super::{CommandError, Globals};
 
-/// What to do with exchanges.
+/// Subcommands of `kontiki exchange`.
 #[derive(Debug, Subcommand)]
 pub enum ExchangeCommand {
-    /// Creates an exchange; one that is there and is the same is no failure
+    /// Create an exchange; succeeds if an identical one already exists
     Create(CreateArgs),
-    /// Lists exchanges
+    /// List exchanges
     List {
-        /// Only names that begin like this
+        /// List only names that start with this prefix
         #[arg(long, default_value = "")]
         prefix: String,
     },
-    /// Shows what an exchange is
+    /// Show the details of an exchange
     Describe {
-        /// The exchange
+        /// Exchange name
         exchange: String,
     },
-    /// Deletes an exchange with its bindings
+    /// Delete an exchange and its bindings
     Delete {
-        /// The exchange
+        /// Exchange name
         exchange: String,
-        /// Refuse where bindings lead from it
+        /// Fail if the exchange is the source of any binding
         #[arg(long)]
         if_unused: bool,
     },
-    /// Lists bindings: all, or those of an exchange, of a queue, or both
+    /// List bindings, optionally filtered by source and destination
     Bindings {
-        /// Only those that lead from this exchange
+        /// List only bindings from this exchange
         exchange: Option<String>,
-        /// Only those that lead to this queue
+        /// List only bindings to this queue
         #[arg(long)]
         queue: Option<String>,
-        /// Only those that lead to this exchange
+        /// List only bindings to this exchange
         #[arg(long, value_name = "EXCHANGE", conflicts_with = "queue")]
         to_exchange: Option<String>,
     },
 }
 
-/// How an exchange chooses among its bindings.
+/// Exchange type, which determines the bindings that a message is routed to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Kind {
-    /// Those whose key is the routing key
+    /// Route to bindings whose key equals the routing key
     Direct,
-    /// Those whose pattern matches the routing key
+    /// Route to bindings whose pattern matches the routing key
     Topic,
-    /// All of them
+    /// Route to all bindings
     Fanout,
-    /// Those whose arguments match the headers
+    /// Route to bindings whose arguments match the message headers
     Headers,
-    /// One of them, always the same for the same routing key
+    /// Route to one binding, chosen by consistent hashing of the routing key
     ConsistentHash,
-    /// One of them, at random
+    /// Route to one binding, chosen at random
     Random,
-    /// One of them: the hash of the routing key, modulo their number
+    /// Route to one binding, chosen by the hash of the routing key modulo the number of bindings
     ModulusHash,
 }
 
-/// A new exchange.
+/// Arguments of `exchange create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Its name: 1 to 1,024 bytes; names that begin with "kontiki." or "amq." are reserved
+    /// Exchange name, 1 to 1,024 bytes; the prefixes "kontiki." and "amq." are reserved
     exchange: String,
-    /// How it chooses among its bindings
+    /// Exchange type
     #[arg(long, value_enum, default_value = "direct")]
     kind: Kind,
-    /// The exchange that gets what no binding takes
+    /// Alternate exchange for messages that match no binding
     #[arg(long, value_name = "EXCHANGE")]
     alternate: Option<String>,
-    /// Messages come through other exchanges only
+    /// Accept messages only from other exchanges, not directly from publishers
     #[arg(long)]
     internal: bool,
-    /// Of a consistent-hash exchange: the header that counts in place of the routing key
+    /// Hash this header instead of the routing key (consistent-hash exchanges only)
     #[arg(long, value_name = "HEADER")]
     hash_header: Option<String>,
-    /// Delete it when its last binding is removed
+    /// Delete the exchange when its last binding is removed
     #[arg(long)]
     auto_delete: bool,
-    /// Messages wait for the milliseconds in their header x-delay
+    /// Delay each message by the number of milliseconds in its x-delay header
     #[arg(long)]
     delayed: bool,
-    /// Free text to keep with it; may be repeated
+    /// Label (free-form text) to store with the exchange (repeatable)
     #[arg(long = "label", value_name = "NAME=VALUE")]
     labels: Vec<String>,
 }
 
-/// A binding.
+/// Arguments of `kontiki bind` and `kontiki unbind`.
 #[derive(Debug, Args)]
 pub struct BindArgs {
-    /// The exchange whose messages are to be led on
+    /// Source exchange
     exchange: String,
-    /// Where they are to go
+    /// Destination queue
     queue: Option<String>,
-    /// An exchange that they are to go to, in place of a queue
+    /// Destination exchange, instead of a queue
     #[arg(
         long,
         value_name = "EXCHANGE",
@@ -110,31 +110,32 @@ pub struct BindArgs {
         required_unless_present = "queue"
     )]
     to_exchange: Option<String>,
-    /// QUEUE names a topic: messages are appended to its first partition
+    /// Treat QUEUE as a topic name; messages are appended to the topic's first partition
     #[arg(long, conflicts_with = "to_exchange")]
     to_topic: bool,
-    /// Routing key; of a topic exchange the pattern ("*" is a word, "#" any number of them), of a
-    /// consistent-hash exchange the weight
+    /// Binding key: a routing key, a pattern for a topic exchange ("*" matches one word, "#" zero
+    /// or more), or a weight for a consistent-hash exchange
     #[arg(long, default_value = "", hide_default_value = true)]
     key: String,
-    /// The pattern is written as in NATS: ">" at the end is one or more words
+    /// Use NATS pattern syntax for --key: a trailing ">" matches one or more words
     #[arg(long)]
     nats: bool,
-    /// What a headers exchange asks for, and x-match=any; may be repeated
+    /// Header value to match in a headers exchange; add x-match=any to require only one match
+    /// (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     argument: Vec<(String, String)>,
-    /// Only messages that match, such as 'body.price > 10'
+    /// Route only messages that match this CEL expression, such as 'body.price > 10'
     #[arg(long, value_name = "CEL", value_parser = unmarked)]
     filter: Option<String>,
-    /// Only messages whose headers match this filter policy of Amazon SNS
+    /// Route only messages whose headers match this Amazon SNS filter policy
     #[arg(long, value_name = "JSON", value_parser = unmarked, conflicts_with = "filter")]
     policy: Option<String>,
-    /// The policy is for the body
+    /// Apply --policy to the message body instead of the headers
     #[arg(long, requires = "policy")]
     on_body: bool,
 }
 
-/// Does it.
+/// Runs a `kontiki exchange` subcommand.
 pub(super) async fn run(command: ExchangeCommand, globals: &Globals) -> Result<(), CommandError> {
     let admin = globals.client()?.admin();
     let json = globals.is_json();
@@ -145,7 +146,7 @@ pub(super) async fn run(command: ExchangeCommand, globals: &Globals) -> Result<(
         ExchangeCommand::Delete { exchange, if_unused } => {
             let request = v1::DeleteExchangeRequest { exchange: exchange.clone(), if_unused };
             let unbound = admin.delete_exchange(request).await?.unbound;
-            let text = format!("{exchange} is deleted, and {unbound} bindings with it");
+            let text = format!("Deleted exchange {exchange} and {}", counted(unbound, "binding"));
             say(json, &text, || json!({ "exchange": exchange, "unbound": unbound }))
         }
         ExchangeCommand::Bindings { exchange, queue, to_exchange } => {
@@ -188,8 +189,11 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     };
     let request = v1::CreateExchangeRequest { exchange: Some(declared) };
     let created = admin.create_exchange(request).await?.created;
-    let is = if created { "is created" } else { "was there already" };
-    let text = format!("exchange {name} {is}");
+    let text = if created {
+        format!("Created exchange {name}")
+    } else {
+        format!("Exchange {name} already exists")
+    };
     say(json, &text, || json!({ "exchange": name, "created": created }))
 }
 
@@ -227,18 +231,19 @@ async fn describe(admin: &Admin, exchange: String, json: bool) -> Result<(), Com
         document["bindings_from"] = Value::from(bindings_from);
         return output::json(&document);
     }
-    line(&format!("{}: {}, {bindings_from} bindings", exchange.exchange, kind(&exchange)))?;
+    let bindings = counted(bindings_from, "binding");
+    line(&format!("{}: {}, {bindings}", exchange.exchange, kind(&exchange)))?;
     if let Some(alternate) = &exchange.alternate {
-        line(&format!("  what no binding takes goes to {alternate}"))?;
+        line(&format!("  alternate: unroutable messages go to {alternate}"))?;
     }
     if exchange.internal {
-        line("  internal: messages come through other exchanges only")?;
+        line("  internal: accepts messages only from other exchanges")?;
     }
     if exchange.auto_delete {
-        line("  auto-delete: it goes with its last binding")?;
+        line("  auto-delete: deleted when its last binding is removed")?;
     }
     if exchange.delayed {
-        line("  delayed: messages wait as their header x-delay says")?;
+        line("  delayed: messages are delayed by their x-delay header")?;
     }
     exchange.labels.iter().try_for_each(|label| line(&format!("  label {label}")))
 }
@@ -331,7 +336,7 @@ fn binding_json(binding: &v1::Binding) -> Value {
     })
 }
 
-/// Binds, or takes a binding back.
+/// Creates a binding, or removes it if `unbind` is set.
 pub(super) async fn bind(
     args: BindArgs,
     unbind: bool,
@@ -343,13 +348,13 @@ pub(super) async fn bind(
     let (changed, text) = if unbind {
         let request = v1::UnbindRequest { binding: Some(binding) };
         let removed = admin.unbind(request).await?.removed;
-        (removed, if removed { "is unbound from" } else { "was not bound to" })
+        (removed, if removed { "Deleted binding" } else { "Found no binding" })
     } else {
         let request = v1::BindRequest { binding: Some(binding) };
         let created = admin.bind(request).await?.created;
-        (created, if created { "is bound to" } else { "was bound already to" })
+        (created, if created { "Created binding" } else { "Kept existing binding" })
     };
-    let text = format!("{to} {text} exchange {exchange}");
+    let text = format!("{text} from exchange {exchange} to {to}");
     let document = || json!({ "exchange": exchange, "to": to, "changed": changed });
     say(globals.is_json(), &text, document)
 }

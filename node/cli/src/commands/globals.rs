@@ -1,4 +1,4 @@
-//! What all commands of a client are told: where the cluster is, how to answer, how long to try.
+//! Flags shared by all client commands: bootstrap addresses, output format, timeout and security.
 
 use std::convert::Infallible;
 
@@ -10,21 +10,21 @@ use tokio::sync::watch;
 use super::security::SecurityArgs;
 use super::{CommandError, output};
 
-/// How to answer.
+/// Output format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people.
+    /// Human-readable text and tables
     #[default]
     Human,
-    /// For programs.
+    /// Machine-readable JSON
     Json,
 }
 
-/// Flags of all commands of a client.
+/// Flags shared by all client commands.
 #[derive(Debug, Clone, Args)]
 pub struct GlobalArgs {
-    /// Nodes to ask first; the others are learnt from them [default: 127.0.0.1:9640, and the other
-    /// nodes of your `kontiki dev` on that port]
+    /// Addresses of nodes to connect to first; the other nodes are discovered from them [default:
+    /// 127.0.0.1:9640, plus the other nodes of your `kontiki dev` cluster on that port]
     #[arg(
         long,
         global = true,
@@ -33,10 +33,11 @@ pub struct GlobalArgs {
         value_name = "HOST:PORT,..."
     )]
     pub bootstrap: Vec<String>,
-    /// How to answer
+    /// Output format
     #[arg(long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     pub output: Output,
-    /// For how long to try while no node is able to answer: seconds up to 3600, or such as 5min
+    /// Maximum time to retry while the cluster is unavailable: 1 to 3600 seconds, or a duration
+    /// such as 5min
     #[arg(
         long,
         global = true,
@@ -45,23 +46,23 @@ pub struct GlobalArgs {
         value_name = "SECONDS"
     )]
     pub timeout: u64,
-    /// How the cluster is talked to.
+    /// TLS and authentication flags.
     #[command(flatten)]
     pub security: SecurityArgs,
 }
 
-/// A number of milliseconds, or a time with a unit.
+/// Parses a number of milliseconds or a duration with a unit.
 ///
 /// # Errors
-/// It is neither, or doesn't fit: what is expected.
+/// The text is malformed or out of range. The message shows the accepted forms.
 pub fn ms<T: TryFrom<i64>>(text: &str) -> Result<T, String> {
     quantity(Unit::Time, text)
 }
 
-/// A number of bytes, or a size with a unit.
+/// Parses a number of bytes or a size with a unit.
 ///
 /// # Errors
-/// It is neither, or doesn't fit: what is expected.
+/// The text is malformed or out of range. The message shows the accepted forms.
 pub fn bytes<T: TryFrom<i64>>(text: &str) -> Result<T, String> {
     quantity(Unit::Size, text)
 }
@@ -71,40 +72,42 @@ fn quantity<T: TryFrom<i64>>(unit: Unit, text: &str) -> Result<T, String> {
     parsed.ok_or_else(|| format!("expected {}", unit.examples()))
 }
 
-/// A text that may come out of a file, as in `--filter "$(cat filter.cel)"`: the byte-order mark of
-/// Windows is no part of it.
+/// Strips a leading byte-order mark, which an argument has if it was read from a file saved on
+/// Windows, as in `--filter "$(cat filter.cel)"`.
 pub(super) fn unmarked(text: &str) -> Result<String, Infallible> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// A number of seconds, or a time with a unit.
+/// Parses a number of seconds or a duration with a unit.
 fn seconds(text: &str) -> Result<u64, String> {
     let plain = text.parse().ok();
     let seconds = plain.or_else(|| ms::<u64>(text).ok().map(|ms| ms.div_ceil(1_000)));
     let in_range = seconds.filter(|seconds| (1..=3_600).contains(seconds));
-    in_range.ok_or_else(|| "expected 1 to 3600 seconds, or a time such as 90s or 5min".to_owned())
+    in_range
+        .ok_or_else(|| "expected 1 to 3600 seconds, or a duration such as 90s or 5min".to_owned())
 }
 
-/// Says on the standard error what a command waits for, instead of waiting in silence.
+/// Prints the errors that the client is retrying to standard error, so that the command does not
+/// appear to hang.
 async fn tell_trouble(mut trouble: watch::Receiver<Option<Error>>, timeout_s: u64) {
     while trouble.changed().await.is_ok() {
         let failure = trouble.borrow_and_update().clone();
         if let Some(failure) = failure {
-            output::notice(&format!("{failure}; trying on, for {timeout_s} s in all (--timeout)"));
+            output::notice(&format!("{failure}; retrying for up to {timeout_s} s (--timeout)"));
         }
     }
 }
 
-/// What all commands of a client are told.
+/// Resolved options shared by all client commands.
 #[derive(Debug, Clone)]
 pub struct Globals {
-    /// Nodes to ask first, `host:port`; empty for the default.
+    /// Bootstrap addresses as `host:port`; empty for the default.
     pub bootstrap: Vec<String>,
-    /// How to answer.
+    /// Output format.
     pub output: Output,
-    /// For how many milliseconds to try.
+    /// Maximum time to retry a request, in milliseconds.
     pub timeout_ms: u64,
-    /// How the cluster is talked to.
+    /// TLS and authentication flags.
     pub security: SecurityArgs,
 }
 
@@ -141,10 +144,10 @@ mod tests {
     #[test]
     fn times_and_sizes_are_numbers_or_have_units() {
         assert_eq!((ms::<u32>("250"), ms::<u64>("7d")), (Ok(250), Ok(604_800_000)));
-        assert!(ms::<u32>("60d").is_err(), "it must fit");
+        assert!(ms::<u32>("60d").is_err(), "60 days overflow u32");
         assert!(ms::<u64>("-1").is_err());
         assert_eq!(bytes::<u32>("64KiB"), Ok(65_536));
-        let said = bytes::<u32>("64M").expect_err("it is two things");
+        let said = bytes::<u32>("64M").expect_err("the unit is ambiguous");
         assert!(said.contains("64KiB, 10MB"), "{said}");
         for (text, expected) in [("5", Some(5)), ("90s", Some(90)), ("1h", Some(3_600))] {
             assert_eq!(seconds(text).ok(), expected, "{text}");

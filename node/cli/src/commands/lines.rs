@@ -1,4 +1,4 @@
-//! The lines of the standard input.
+//! Reads standard input line by line.
 
 use std::fs::File;
 use std::io::{Seek as _, SeekFrom};
@@ -9,20 +9,21 @@ use tokio::sync::mpsc;
 use super::CommandError;
 use crate::text::{Line, LineReader, Written};
 
-/// Lines that are read ahead.
+/// Maximum number of lines to read ahead.
 const LINES_MAX: usize = 1_024;
 
-/// What `--encoding` may be, for the help of commands that read lines.
-pub(super) const ENCODING: &str = "\
-The encoding of the standard input: utf-8, windows-1252, shift_jis and others; bytes: nothing is \
-looked at but line feeds [default: utf-8, or what its byte-order mark says]";
+/// Help text of `--encoding`, shared by the commands that read lines.
+pub(super) const ENCODING: &str = "Encoding of standard input, such as utf-8, windows-1252 or \
+                                   shift_jis; `bytes` splits at line feeds without decoding \
+                                   [default: detected from the byte-order mark, otherwise utf-8]";
 
-/// The standard input, before anything of it is read.
+/// Standard input and its encoding, before reading starts.
 #[derive(Debug)]
 pub(super) struct Lines {
     input: File,
     written: Written,
-    /// Nobody has said what a line is that is no text.
+    /// Whether `--encoding` was omitted, in which case invalid text from a pipe may be passed
+    /// through.
     unsaid: bool,
 }
 
@@ -33,8 +34,8 @@ impl Lines {
         Ok(Self { input: File::from(input), written, unsaid })
     }
 
-    /// Where the input is a file, looks at all of its lines before anything is done with the first
-    /// one. What comes through a pipe can't be read twice, and may never end.
+    /// If the input is a regular file, validates all its lines and rewinds it. A pipe is not
+    /// checked, because it cannot be read twice and may never end.
     pub(super) fn check(
         &mut self,
         mut check: impl FnMut(Line) -> Result<(), CommandError>,
@@ -50,17 +51,15 @@ impl Lines {
         Ok(())
     }
 
-    /// Reads them in a thread of its own, which may hang in its read when the process ends.
+    /// Reads the lines on a dedicated thread, which may still be blocked in a read at process exit.
     pub(super) fn read(self) -> mpsc::Receiver<Result<Line, CommandError>> {
         let (lines, receiver) = mpsc::channel(LINES_MAX);
         std::thread::spawn(move || {
             let mut reader = LineReader::new(self.input, self.written);
             if self.unsaid {
-                // Of a file, all of them are text by now.
+                // This affects only pipes: `check` has already validated a file.
                 reader = reader.passing(|problem| {
-                    tracing::warn!(
-                        "{problem}; until then, it and others like it are taken as they are"
-                    );
+                    tracing::warn!("{problem}; sending this line and similar ones unchanged");
                 });
             }
             for line in reader {

@@ -1,4 +1,4 @@
-//! Parts of a message, as they are said on the command line and shown: its body and its headers.
+//! Converts message bodies and headers from command-line arguments and to JSON.
 
 use std::io::Read as _;
 
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::{CommandError, output};
 use crate::text;
 
-/// What was said, or else the standard input, byte for byte: it may be a photo.
+/// Returns the body argument, or else all of standard input unchanged, since it may be binary.
 pub(super) fn body(said: Option<String>) -> Result<Vec<u8>, CommandError> {
     if let Some(said) = said {
         return Ok(said.into_bytes());
@@ -17,8 +17,8 @@ pub(super) fn body(said: Option<String>) -> Result<Vec<u8>, CommandError> {
     std::io::stdin().lock().read_to_end(&mut body)?;
     if let Some(encoding) = text::marked(&body) {
         tracing::warn!(
-            "the body begins with the byte-order mark of {encoding}, and is sent with it: a \
-             receiver or filter that wants plain UTF-8 or JSON may not understand it"
+            "the body starts with a {encoding} byte-order mark, which is sent unchanged; consumers \
+             and filters that expect plain UTF-8 or JSON may fail to parse it"
         );
     }
     Ok(body)

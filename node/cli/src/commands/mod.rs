@@ -1,8 +1,8 @@
-//! The commands of a client: topics, records, queues, exchanges, subscriptions, requests, the
-//! cluster. They know the client only, and nothing of the server but how times and sizes are
-//! written. `sim` is none of them: it hands over to the program of the simulation.
+//! Client commands for topics, queues, exchanges, subscriptions, groups, access and the cluster.
+//! They use the client library and share only the parsing of durations and sizes with the server.
+//! `sim` is the exception: it runs the separate simulation program.
 //!
-//! Whoever composes the command line flattens [`GlobalArgs`] and [`ClientCommand`] into it, and
+//! The top-level parser flattens [`GlobalArgs`] and [`ClientCommand`] into its own arguments and
 //! calls [`run`].
 
 mod access;
@@ -36,61 +36,65 @@ pub use globals::{GlobalArgs, Globals, Output, bytes};
 pub use output::print;
 pub use sim::{SimArgs, run as simulate};
 
-/// What a client can do.
+/// Subcommands that connect to a cluster.
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
-    /// Creates, shows, changes and deletes topics
+    /// Manage topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Creates, shows, changes and deletes queues; sends, receives and settles messages
+    /// Manage queues, and send, receive and acknowledge messages
     #[command(subcommand)]
     Queue(queue::QueueCommand),
-    /// Creates, shows and deletes exchanges
+    /// Manage exchanges, which route messages to queues
     #[command(subcommand)]
     Exchange(exchange::ExchangeCommand),
-    /// Binds a queue or an exchange to an exchange
+    /// Bind a queue or an exchange to an exchange
     Bind(exchange::BindArgs),
-    /// Takes a binding back
+    /// Remove a binding
     Unbind(exchange::BindArgs),
-    /// Publishes to an exchange: a message, or lines of the standard input
+    /// Publish a message, or each line of standard input, to an exchange
     Publish(publish::PublishArgs),
-    /// Sends a request to a queue, and waits for its reply
+    /// Send a request to a queue and wait for the reply
     Request(requests::RequestArgs),
-    /// Replies to a request
+    /// Reply to a request
     Reply(requests::ReplyArgs),
-    /// Writes records: lines of the standard input, or a file
+    /// Produce records to a topic from standard input or a file
     Produce(produce::ProduceArgs),
-    /// Reads records
+    /// Consume records from a topic
     Consume(consume::ConsumeArgs),
-    /// Reads records of all topics that match a pattern, as far as a filter wants them
+    /// Consume records from all topics that match a pattern, with an optional filter
     Subscribe(subscribe::SubscribeArgs),
-    /// Creates, lists and deletes durable subscriptions; lists all that are open
+    /// Manage durable subscriptions and list active subscriptions
     #[command(subcommand)]
     Subscription(subscription::SubscriptionCommand),
-    /// Lists, shows, resets and deletes consumer groups
+    /// Manage consumer groups
     #[command(subcommand)]
     Group(group::GroupCommand),
-    /// Shows and changes the cluster: nodes, shards, who leads
+    /// Inspect and manage the cluster's nodes and shards
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Creates, lists, changes and deletes users
+    /// Manage users and their credentials
     #[command(subcommand)]
     User(access::UserCommand),
-    /// Creates, lists and deletes roles, which users have
+    /// Manage roles
     #[command(subcommand)]
     Role(access::RoleCommand),
-    /// Says who may, or may not, do what
+    /// Manage access rules
     #[command(subcommand)]
     Rule(access::RuleCommand),
-    /// Copies the whole cluster into a folder or an S3-compatible store; restores it into a new one
+    /// Back up the cluster to a directory or S3, or restore a backup
+    ///
+    /// TARGET is a directory or s3://BUCKET/PREFIX. For S3 and compatible stores, the credentials,
+    /// region and endpoint are read from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
+    /// AWS_ENDPOINT_URL.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
 }
 
-/// Does it.
+/// Runs a client command.
 ///
 /// # Errors
-/// What was refused or could not be done, with the exit status that goes with it.
+/// The command was rejected or failed. The error includes the exit status.
 pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), CommandError> {
     let mut globals = globals.clone();
     if globals.bootstrap.is_empty() {
@@ -118,7 +122,7 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         ClientCommand::Backup(command) => Box::pin(backup::run(command, globals)).await,
     };
     match done {
-        // Whoever read the output has had enough, as with `| head`.
+        // The reader closed the pipe, as `| head` does. This is not an error.
         Err(error) if error.is_closed_pipe() => Ok(()),
         done => done,
     }

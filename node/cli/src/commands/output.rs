@@ -1,4 +1,4 @@
-//! Answers on the standard output: tables for people, JSON for programs.
+//! Command output: text and tables for humans, JSON for programs.
 //!
 //! Names, headers and error messages are untrusted, so their control characters are escaped here.
 
@@ -42,11 +42,10 @@ pub(super) fn notice(text: &str) {
     let _ = writeln!(io::stderr(), "kontiki: {}", escape(text));
 }
 
-/// A text as it is, also for those who are no command of a client. Where nobody reads it any more,
-/// as with `| head`, that is no failure.
+/// Prints text unescaped. A broken pipe, as with `| head`, is not an error.
 ///
 /// # Errors
-/// It can't be written.
+/// Writing to standard output failed.
 pub fn print(text: &str) -> Result<(), CommandError> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -55,8 +54,8 @@ pub fn print(text: &str) -> Result<(), CommandError> {
     }
 }
 
-/// Resolves when nobody reads the standard output any more. Whoever waits for records would notice
-/// it only with the next one, and keep `| head` from ending.
+/// Resolves when the reader of standard output closes the pipe. Without this, an idle consumer
+/// would notice only on its next write, and a pipeline with `| head` would hang.
 pub(super) async fn unread() {
     closed(io::stdout().as_fd()).await;
 }
@@ -65,12 +64,12 @@ async fn closed(out: BorrowedFd<'_>) {
     let watched = out.try_clone_to_owned();
     match watched.and_then(Sender::from_owned_fd_unchecked) {
         Ok(out) => drop(out.ready(Interest::ERROR).await),
-        // It is a file, which is never closed.
+        // The output cannot be polled, so it is a file and has no reader that could close it.
         Err(_) => std::future::pending().await,
     }
 }
 
-/// A JSON document.
+/// Prints a JSON document with indentation.
 pub(super) fn json(value: &Value) -> Result<(), CommandError> {
     let text = serde_json::to_string_pretty(value);
     let text = text.map_err(|error| CommandError::fault(error.to_string()))?;
@@ -95,7 +94,7 @@ impl serde_json::ser::Formatter for EscapingFormatter {
     }
 }
 
-/// Columns with a head, as wide as what is in them.
+/// Prints a table with a header row and aligned columns.
 pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> Result<(), CommandError> {
     unescaped_line(aligned(head, rows).as_bytes())
 }
@@ -116,7 +115,15 @@ fn aligned(head: &[&str], rows: &[Vec<String>]) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Numbers, joined by commas; a dash for none.
+/// Formats a count with its noun, such as "1 queue" or "2 queues".
+pub(super) fn counted(count: impl Into<u64>, noun: &str) -> String {
+    match count.into() {
+        1 => format!("1 {noun}"),
+        count => format!("{count} {noun}s"),
+    }
+}
+
+/// Joins numbers with commas, or returns a dash if there are none.
 pub(super) fn list(numbers: &[u32]) -> String {
     if numbers.is_empty() {
         return "-".to_owned();
@@ -124,8 +131,8 @@ pub(super) fn list(numbers: &[u32]) -> String {
     numbers.iter().map(u32::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Puts bytes into an object: as text under their name, or else as base64 under `NAME_base64`.
-/// None is null.
+/// Inserts bytes into a JSON object: as a string under `name` if they are UTF-8, otherwise as
+/// base64 under `NAME_base64`. `None` becomes null.
 pub(super) fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     match bytes.map(std::str::from_utf8) {
         None => object.insert(name.to_owned(), Value::Null),
@@ -137,7 +144,7 @@ pub(super) fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: Opti
     };
 }
 
-/// Takes bytes out of an object, as [`put_bytes`] puts them there.
+/// Removes a field from a JSON object and returns its bytes; the inverse of [`put_bytes`].
 pub(super) fn take_bytes(
     object: &mut RawObject<'_>,
     name: &str,
@@ -145,7 +152,7 @@ pub(super) fn take_bytes(
     if let Some(encoded) = object.remove(&format!("{name}_base64")) {
         let encoded = serde_json::from_str::<String>(encoded).ok();
         let bytes = encoded.and_then(|encoded| BASE64.decode(encoded).ok());
-        let wrong = || CommandError::usage(format!("{name}_base64 is not base64"));
+        let wrong = || CommandError::usage(format!("{name}_base64 is not valid base64"));
         return bytes.ok_or_else(wrong).map(Some);
     }
     match object.remove(name) {
@@ -153,7 +160,7 @@ pub(super) fn take_bytes(
         Some(string) if string.starts_with('"') => serde_json::from_str::<String>(string)
             .map(|text| Some(text.into_bytes()))
             .map_err(|_| CommandError::usage(format!("{name} has an invalid Unicode escape"))),
-        // Parsing would change digits, the order of keys and white space.
+        // Keep the raw text: parsing would change digits, key order and whitespace.
         Some(json) => Ok(Some(json.as_bytes().to_vec())),
     }
 }
@@ -168,6 +175,12 @@ mod tests {
         let rows = [vec!["1".to_owned(), "long value".to_owned()], vec!["22".into(), "x".into()]];
         assert_eq!(aligned(&["id", "what"], &rows), "id  what\n1   long value\n22  x");
         assert_eq!((list(&[]), list(&[1, 2])), ("-".to_owned(), "1,2".to_owned()));
+    }
+
+    #[test]
+    fn only_a_count_of_one_is_singular() {
+        let texts = [0_u32, 1, 2].map(|count| counted(count, "queue"));
+        assert_eq!(texts, ["0 queues", "1 queue", "2 queues"]);
     }
 
     #[test]
@@ -187,12 +200,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_reader_that_goes_is_noticed() {
-        let (reader, writer) = io::pipe().expect("there are descriptors");
+        let (reader, writer) = io::pipe().expect("a pipe can be created");
         let mut closed = std::pin::pin!(closed(writer.as_fd()));
         let early = std::future::poll_fn(|context| {
             std::task::Poll::Ready(closed.as_mut().poll(context).is_ready())
         });
-        assert!(!early.await, "somebody reads");
+        assert!(!early.await, "the reader is still open");
         drop(reader);
         closed.await;
     }
@@ -203,12 +216,12 @@ mod tests {
             let mut object = Map::new();
             put_bytes(&mut object, "value", bytes);
             let text = Value::Object(object).to_string();
-            let mut object = raw_json::object(&text).expect("it is JSON");
-            let back = take_bytes(&mut object, "value").expect("it was put there");
+            let mut object = raw_json::object(&text).expect("the JSON is valid");
+            let back = take_bytes(&mut object, "value").expect("the field was just inserted");
             assert_eq!(back.as_deref(), bytes);
             assert!(object.is_empty());
         }
-        let mut object = raw_json::object(r#"{"key_base64":"%"}"#).expect("it is JSON");
+        let mut object = raw_json::object(r#"{"key_base64":"%"}"#).expect("the JSON is valid");
         assert!(take_bytes(&mut object, "key").is_err());
     }
 }

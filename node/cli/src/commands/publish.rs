@@ -1,4 +1,4 @@
-//! Publishes messages to an exchange: one, or each line of the standard input.
+//! `kontiki publish`: publishes one message, or each line of standard input, to an exchange.
 
 use std::time::Duration;
 
@@ -9,67 +9,67 @@ use tokio::sync::mpsc;
 
 use super::globals::ms;
 use super::lines::{ENCODING, Lines};
-use super::output::{self, line};
+use super::output::{self, counted, line};
 use super::position::timestamp_ms;
 use super::topic::setting;
 use super::{CommandError, Globals};
 use crate::text::{Line, Written};
 
-/// Messages in one call.
+/// Maximum number of messages per request.
 const AT_ONCE: usize = 500;
-/// Bytes of them, about.
+/// Approximate maximum size of the message bodies in one request.
 const AT_ONCE_BYTES: usize = 1 << 20;
-/// How long a line waits for the next one.
+/// Time to wait for another line before sending a partial batch.
 const PATIENCE: Duration = Duration::from_millis(20);
 
-/// Messages to be published.
+/// Arguments of `kontiki publish`.
 #[derive(Debug, Args)]
 pub struct PublishArgs {
-    /// The exchange; "" is the default one, which leads to the queue that the key names
+    /// Exchange name; "" is the default exchange, which routes to the queue named by --key
     exchange: String,
-    /// The body; without it, each line of the standard input is a message
+    /// Message body; if omitted, each line of standard input is published as a message
     #[arg(allow_hyphen_values = true)]
     body: Option<String>,
-    /// The routing key
+    /// Routing key
     #[arg(long, default_value = "", hide_default_value = true)]
     key: String,
-    /// A further routing key, which receivers see; may be repeated
+    /// Additional routing key, visible to consumers (repeatable)
     #[arg(long, value_name = "KEY")]
     cc: Vec<String>,
-    /// A further routing key that nobody sees; may be repeated
+    /// Additional routing key, hidden from consumers (repeatable)
     #[arg(long, value_name = "KEY")]
     bcc: Vec<String>,
-    /// A header; may be repeated
+    /// Message header (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
-    /// A failure where no queue gets a message
+    /// Fail if a message is not routed to any queue
     #[arg(long)]
     mandatory: bool,
-    /// Not to be delivered for so long, such as 30s
+    /// Delay delivery by this duration, such as 30s
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
     delay_ms: Option<u64>,
-    /// Not to be delivered before this time: milliseconds since 1970, or 2026-01-31T12:00:00Z; wins
-    /// over the delay
+    /// Delay delivery until this time: milliseconds since 1970, or a time such as
+    /// 2026-01-31T12:00:00Z; overrides --delay-ms
     #[arg(long, value_name = "MS", value_parser = timestamp_ms)]
     deliver_at_ms: Option<i64>,
-    /// Not to be delivered after so long, such as 7d
+    /// Expire the message after this duration, such as 7d
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
     time_to_live_ms: Option<u64>,
-    /// Higher is delivered first
+    /// Message priority; higher priorities are delivered first
     #[arg(long, default_value_t = 0)]
     priority: u32,
-    /// Their FIFO group
+    /// Message group, for ordering in FIFO queues
     #[arg(long, default_value = "", hide_default_value = true)]
     group: String,
-    /// Its deduplication id: published again, it is stored once. Lines of the standard input have
-    /// ID/1, ID/2 and so on
+    /// Deduplication id; messages with the same id are stored only once. Lines of standard input
+    /// get the ids ID/1, ID/2 and so on
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     deduplication_id: String,
     #[arg(long, value_name = "NAME", conflicts_with = "body", help = ENCODING)]
     encoding: Option<Written>,
 }
 
-/// Does it.
+/// Runs `kontiki publish`.
 pub(super) async fn run(mut args: PublishArgs, globals: &Globals) -> Result<(), CommandError> {
     let admin = globals.client()?.admin();
     let json = globals.is_json();
@@ -98,8 +98,8 @@ pub(super) async fn run(mut args: PublishArgs, globals: &Globals) -> Result<(), 
             });
             let results = publish(&admin, &args, messages.collect()).await?;
             if json {
-                // One document for each line, so that they can be told apart however many calls it
-                // was.
+                // Print one JSON object per input line, so that the output does not depend on
+                // batching.
                 let mut out = std::io::stdout();
                 results
                     .iter()
@@ -110,12 +110,16 @@ pub(super) async fn run(mut args: PublishArgs, globals: &Globals) -> Result<(), 
         match next {
             Ok(true) => {}
             Ok(false) => return Ok(()),
-            Err(error) => return Err(error.and(format!("the {number} before it are published"))),
+            Err(error) => {
+                return Err(
+                    error.and(format!("published {} before the error", counted(number, "message")))
+                );
+            }
         }
     }
 }
 
-/// The next lines, as many as are there, and whether there may be more.
+/// Returns the next batch of lines, and whether more may follow or the error that ended the input.
 async fn gather(
     lines: &mut mpsc::Receiver<Result<Line, CommandError>>,
 ) -> (Vec<Vec<u8>>, Result<bool, CommandError>) {
@@ -146,19 +150,19 @@ fn shown(result: &v1::publish_response::Result) -> Value {
     json!({ "queues": result.queues, "message_ids": result.message_ids, "error": error })
 }
 
-/// Tells what became of messages; a failure is that of the first one that failed.
+/// Prints the result of each message, unless `json` is set, and returns the first error.
 fn end(results: Vec<v1::publish_response::Result>, json: bool) -> Result<(), CommandError> {
     for result in results.iter().filter(|result| !json && result.error.is_none()) {
         match result.queues {
-            0 => line("dropped: no queue gets it")?,
-            queues => line(&format!("published to {queues} queues"))?,
+            0 => line("Dropped message: not routed to any queue")?,
+            queues => line(&format!("Published message to {}", counted(queues, "queue")))?,
         }
     }
     let failed = results.into_iter().find_map(|result| result.error);
     failed.map_or(Ok(()), |error| Err(kontiki_client::Error::from(error).into()))
 }
 
-/// Publishes bodies, each with its deduplication id.
+/// Publishes a batch of (deduplication id, body) pairs.
 async fn publish(
     admin: &Admin,
     args: &PublishArgs,
@@ -209,11 +213,11 @@ mod tests {
         for item in
             [Ok(line(1, "a")), Ok(line(2, "b")), Err(CommandError::usage("line 3 is wrong"))]
         {
-            lines.send(item).await.expect("there is room");
+            lines.send(item).await.expect("the receiver is open");
         }
         let (gathered, next) = gather(&mut receiver).await;
         assert_eq!(gathered, [b"a", b"b"]);
-        assert_eq!(next.expect_err("it ends there").to_string(), "line 3 is wrong");
+        assert_eq!(next.expect_err("the third line is invalid").to_string(), "line 3 is wrong");
         drop(lines);
         assert!(matches!(gather(&mut receiver).await, (rest, Ok(false)) if rest.is_empty()));
     }

@@ -1,311 +1,260 @@
-//! Queues: create, list, describe, alter, delete, purge; messages: send, receive, settle, peek.
+//! `kontiki queue`: manages queues, and sends, receives, settles and peeks at messages.
 
 mod list;
 mod redrive;
+mod settings;
 
 use clap::{Args, Subcommand};
 use kontiki_client::{Admin, v1};
 use kontiki_text::escape;
 use serde_json::{Map, Value, json};
 
+use self::settings::SETTINGS;
 use super::globals::ms;
 use super::message::{body, headers, headers_json};
-use super::output::{self, line};
+use super::output::{self, counted, line};
 use super::position::timestamp_ms;
-use super::topic::{say, setting, sorted};
+use super::topic::{create_verb, say, setting, sorted};
 use super::{CommandError, Globals};
 
-const SETTINGS: &str = "\
-Settings (times in milliseconds or such as 30s and 7d, sizes in bytes or such as 64MiB):
-  lease_ms            how long a message is leased (default 30000)
-  delay_ms            how long a message waits before its first delivery (default 0)
-  time_to_live_ms     messages older than this are not delivered; -1: never (default);
-                      0: only consumers that wait get them
-  retention_ms        messages older than this are dropped, never dead-lettered; -1: never (default)
-  length_max          unsettled messages that there may be; -1: any number (default)
-  length_counted      all (default) | waiting: leased messages don't count for length_max
-  bytes_max           bytes of stored messages that there may be; -1: any number (default)
-  limit_scope         stored (default) | ready: both limits count as in RabbitMQ: only bodies, and
-                      no messages that consumers have or are waiting for
-  overflow            reject (default) | drop-head | dead-letter-head | reject-dead-letter
-  send_rate_max       messages that each node takes in a second; 0: any number (default)
-  send_rate_scope     queue (default) | group: that limit holds for each group
-  purge_interval_ms   the least time between two purges (default 0)
-  purge_scope         waiting (default) | all: leased messages and deduplication ids too
-  label.KEY           any text that is kept with the queue
-  priority_max        the highest priority of a message, up to 255 (default 0)
-  priority_min        priorities below it count as 0 (default 0)
-  priority_order      strict (default) | weighted: priority p has p + 1 shares of the deliveries
-  fair_groups         true: messages of the group with the fewest in flight come first (default
-                      false); not with fifo
-  fifo                true: one message of a group after the other (default false)
-  deduplication       explicit (default) | content
-  deduplication_header
-                      the header whose value is the id of a message that has none
-  deduplication_scope queue (default) | group: ids count within their group
-  deduplication_window_ms
-                      how long ids are remembered (default 300000)
-  attempts_max        attempts before a message is moved to dead_letter; 0: any number (default)
-  attempts_counted    deliveries (default) | failures
-  backoff_base_ms, backoff_factor, backoff_first_exponent, backoff_max_ms, backoff_jitter
-                      how long a message waits after a failure (default: 100 ms, twice as long each
-                      time, up to a minute); base 0: not at all
-  backoff.class.NAME  the same for failures of a class: base=1000,factor=2,max=60000 (and
-                      first_exponent=, jitter=) | reject | no-retry; up to 16 classes
-  dead_letter         the queue that takes what can't be delivered
-  dead_letter_exchange, dead_letter_routing_key
-                      or the exchange that leads it on, and with which key (default: its own)
-  rejected_may_return true: what a consumer gave up may come back to this queue (default false)
-  single_active_consumer
-                      true: one consumer at a time gets messages, the others wait (default false)
-  consumer_timeout_ms a consumer that is silent and holds nothing has gone (default 30000)
-  exclusive           true: the first consumer's own, and deleted when that has gone (default false)
-  auto_delete         true: deleted when its last consumer has gone (default false)
-  expires_ms          deleted when nobody used it for so long; -1: never (default)
-  breaker_failure_rate, breaker_window_ms, breaker_min_attempts, breaker_open_ms,
-  breaker_half_open_probes
-                      when delivery pauses because too much of it fails (default: never)
-  in_flight_max       messages that may be leased at a time (default 100000)
-  message_bytes_max, durability
-                      as those of topics";
-
-/// What to do with queues and their messages.
+/// Subcommands of `kontiki queue`.
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
-    /// Creates a queue
+    /// Create a queue
     #[command(after_long_help = SETTINGS)]
     Create(CreateArgs),
-    /// Lists queues, with how many messages are where; ?: the queue's leader doesn't answer
+    /// List queues and their message counts (?: the queue's leader did not respond)
     List {
-        /// Only names that begin like this
+        /// List only names that start with this prefix
         #[arg(long, default_value = "")]
         prefix: String,
     },
-    /// Shows settings of a queue, and how many messages are where
+    /// Show a queue's settings and statistics
     Describe {
-        /// The queue
+        /// Queue name
         queue: String,
     },
-    /// Changes settings of a queue
+    /// Change a queue's settings
     #[command(after_long_help = SETTINGS)]
     Alter(AlterArgs),
-    /// Deletes a queue with all its messages
+    /// Delete a queue and all its messages
     Delete {
-        /// The queue
+        /// Queue name
         queue: String,
     },
-    /// Removes all messages that wait in a queue; those that consumers have stay
+    /// Delete all messages from a queue; by default, leased messages are kept
     Purge {
-        /// The queue
+        /// Queue name
         queue: String,
     },
-    /// Moves messages that wait in a queue to another one, or back to where they came from
+    /// Move messages to another queue, or from a dead-letter queue back to their source queues
     ///
-    /// A queue has one redrive at a time. Interrupting the command ends it, unless it was begun
-    /// with --detach.
+    /// Only one redrive can run on a queue at a time. Interrupting the command cancels the redrive,
+    /// unless it was started with --detach.
     Redrive(redrive::RedriveArgs),
-    /// Shows the last redrives of a queue, the newest first
+    /// List a queue's recent redrives, newest first
     Redrives {
-        /// The queue
+        /// Queue name
         queue: String,
     },
-    /// Ends a redrive; what was moved by then stays moved
+    /// Cancel a redrive; messages that were already moved are not moved back
     RedriveCancel {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// The number of the redrive
+        /// Redrive id, as shown by `queue redrives`
         #[arg(value_name = "ID")]
         redrive: u64,
     },
-    /// Sends a message
+    /// Send a message
     Send(SendArgs),
-    /// Receives messages; each is leased, and comes again unless it is settled in time
+    /// Receive messages; each is redelivered unless acknowledged or rejected before its lease
+    /// expires
     Receive(ReceiveArgs),
-    /// Acknowledges messages: they are done
+    /// Acknowledge messages, removing them from the queue
     Ack(AckArgs),
-    /// Gives messages back: they are delivered again
+    /// Release leased messages for redelivery
     Release(ReleaseArgs),
-    /// Rejects messages: they go to the dead-letter queue, or are dropped where there is none
+    /// Reject messages: move them to the dead-letter queue, or drop them if there is none
     Reject(RejectArgs),
-    /// Keeps messages leased for longer
+    /// Extend the leases of received messages
     Extend(ExtendArgs),
-    /// Looks at messages without leasing them, oldest first
+    /// Show messages without leasing them, oldest first
     Peek {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// How many at most
+        /// Maximum number of messages
         #[arg(long, default_value_t = 10, value_name = "NUMBER")]
         max: u32,
-        /// Where to begin: "next" of the page before
+        /// Position to start at, as printed at the end of the previous page ("next" in JSON)
         #[arg(long, default_value_t = 0, value_name = "NUMBER")]
         from: u64,
     },
 }
 
-/// A new queue.
+/// Arguments of `queue create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Its name: any text of up to 1,024 bytes; without it, the node makes one
+    /// Queue name, any text of up to 1,024 bytes; generated if omitted
     #[arg(default_value = "", hide_default_value = true)]
     queue: String,
-    /// A setting; may be repeated
+    /// Queue setting; --help lists all settings (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// Succeed where it exists with the same settings
+    /// Succeed if the queue already exists with the same settings
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it could be created
+    /// Validate the request without creating the queue
     #[arg(long)]
     validate_only: bool,
 }
 
-/// Changes of settings.
+/// Arguments of `queue alter`.
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
 pub struct AlterArgs {
-    /// The queue
+    /// Queue name
     queue: String,
-    /// A setting to change; may be repeated
+    /// Setting to change; --help lists all settings (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// A setting to put back to its default; may be repeated
+    /// Setting to reset to its default (repeatable)
     #[arg(long, value_name = "NAME")]
     reset: Vec<String>,
-    /// Only check whether they could be changed
+    /// Validate the changes without applying them
     #[arg(long)]
     validate_only: bool,
 }
 
-/// A message to be sent.
+/// Arguments of `queue send`.
 #[derive(Debug, Args)]
 pub struct SendArgs {
-    /// The queue
+    /// Queue name
     queue: String,
-    /// Its body; without it, the standard input
+    /// Message body; read from standard input if omitted
     #[arg(allow_hyphen_values = true)]
     body: Option<String>,
-    /// Its key
+    /// Message key
     #[arg(long)]
     key: Option<String>,
-    /// A header; may be repeated
+    /// Message header (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
-    /// Not to be delivered for so long, such as 30s
+    /// Delay delivery by this duration, such as 30s
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
     delay_ms: Option<u64>,
-    /// Not to be delivered before this time: milliseconds since 1970, or 2026-01-31T12:00:00Z
+    /// Delay delivery until this time: milliseconds since 1970, or such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "MS", value_parser = timestamp_ms, conflicts_with = "delay_ms")]
     deliver_at_ms: Option<i64>,
-    /// Not to be delivered after so long, such as 7d
+    /// Expire the message after this duration, such as 7d
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
     time_to_live_ms: Option<u64>,
-    /// Higher is delivered first
+    /// Message priority; higher priorities are delivered first
     #[arg(long, default_value_t = 0)]
     priority: u32,
-    /// Its group, in a FIFO queue or one with fair groups
+    /// Message group, for queues with fifo or fair_groups enabled
     #[arg(long, default_value = "", hide_default_value = true)]
     group: String,
-    /// Its deduplication id
+    /// Deduplication id; messages with the same id are stored only once
     #[arg(long, default_value = "", hide_default_value = true)]
     deduplication_id: String,
 }
 
-/// A request for messages.
+/// Arguments of `queue receive`.
 #[derive(Debug, Args)]
 pub struct ReceiveArgs {
-    /// The queue
+    /// Queue name
     queue: String,
-    /// How many at most
+    /// Maximum number of messages
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
     max: u32,
-    /// How long to wait for the first one, at most 60000 or 60s
+    /// Time to wait for the first message, at most 60000 or 60s
     #[arg(long, default_value_t = 0, value_name = "MS", value_parser = ms::<u32>)]
     wait_ms: u32,
-    /// How long to lease them, such as 5min; 0: as long as the queue says
+    /// Lease duration, such as 5min (0: the queue's lease_ms)
     #[arg(long, default_value_t = 0, value_name = "MS", value_parser = ms::<u64>)]
     lease_ms: u64,
-    /// Who receives, where the queue wants to know
+    /// Consumer id, for exclusive and single-active-consumer queues
     #[arg(long, default_value = "", hide_default_value = true, value_name = "ID")]
     consumer: String,
-    /// Consumers of a higher priority are served first
+    /// Consumer priority; consumers with a higher priority receive messages first
     #[arg(long, default_value_t = 0, allow_negative_numbers = true, value_name = "NUMBER")]
     priority: i32,
-    /// The same id again within five minutes brings the same messages
+    /// Id that makes retries safe: the same id within 5 minutes returns the same messages
     #[arg(long, value_name = "ID")]
     attempt_id: Option<String>,
-    /// Acknowledge them at once
+    /// Acknowledge the messages immediately after printing them
     #[arg(long)]
     ack: bool,
 }
 
-/// Messages to be settled.
+/// Arguments that identify leased messages.
 #[derive(Debug, Args)]
 pub struct SettleArgs {
-    /// The queue
+    /// Queue name
     queue: String,
-    /// What `receive` has shown
+    /// Receipts of the messages, as printed by `queue receive`
     #[arg(required = true)]
     receipts: Vec<String>,
 }
 
-/// Messages that are done.
+/// Arguments of `queue ack`.
 #[derive(Debug, Args)]
 pub struct AckArgs {
     #[command(flatten)]
     which: SettleArgs,
-    /// Also where a lease has ended, and the message waits again or is leased to another consumer;
-    /// not in a FIFO queue
+    /// Acknowledge even if the lease has expired and the message is available again or leased to
+    /// another consumer; not supported for FIFO queues
     #[arg(long)]
     even_if_ended: bool,
 }
 
-/// Messages to be given back.
+/// Arguments of `queue release`.
 #[derive(Debug, Args)]
 pub struct ReleaseArgs {
     #[command(flatten)]
     which: SettleArgs,
-    /// To be delivered after so long, such as 30s
+    /// Delay redelivery by this duration, such as 30s
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
     delay_ms: Option<u64>,
-    /// The delivery counts as a failure
+    /// Count the delivery as a failed attempt
     #[arg(long)]
     failed: bool,
-    /// The delivery doesn't count at all: nobody has begun to work on them
+    /// Do not count the delivery as an attempt, because processing never started
     #[arg(long, conflicts_with_all = ["failed", "delay_ms"])]
     unattempted: bool,
-    /// The class of the error, for which the queue may have a backoff of its own
+    /// Error class, which selects the queue's backoff.class.NAME setting
     #[arg(long, default_value = "", hide_default_value = true, requires = "failed")]
     error_class: String,
-    /// Why; a dead-lettered message has it in a header
+    /// Error text, added as a header if the message is dead-lettered
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     #[arg(requires = "failed")]
     error: String,
 }
 
-/// Messages to be rejected.
+/// Arguments of `queue reject`.
 #[derive(Debug, Args)]
 pub struct RejectArgs {
     #[command(flatten)]
     which: SettleArgs,
-    /// Why; a dead-lettered message has it in a header
+    /// Error text, added as a header if the message is dead-lettered
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     error: String,
-    /// The class of the error
+    /// Error class (a name for the type of failure) to record with the rejection
     #[arg(long, default_value = "", hide_default_value = true)]
     error_class: String,
 }
 
-/// Messages to be kept for longer.
+/// Arguments of `queue extend`.
 #[derive(Debug, Args)]
 pub struct ExtendArgs {
     #[command(flatten)]
     which: SettleArgs,
-    /// For so long from now on, such as 5min
+    /// New lease duration, measured from now, such as 5min
     #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
     lease_ms: u64,
 }
 
-/// Does it.
+/// Runs a `kontiki queue` subcommand.
 pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), CommandError> {
     let admin = globals.client()?.admin();
     let json = globals.is_json();
@@ -316,12 +265,12 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
         QueueCommand::Alter(args) => alter(&admin, args, json).await,
         QueueCommand::Delete { queue } => {
             admin.delete_queue(v1::DeleteQueueRequest { queue: queue.clone() }).await?;
-            say(json, &format!("{queue} is deleted"), || json!({ "queue": queue }))
+            say(json, &format!("Deleted queue {queue}"), || json!({ "queue": queue }))
         }
         QueueCommand::Purge { queue } => {
             let request = v1::PurgeQueueRequest { queue: queue.clone() };
             let removed = admin.purge_queue(request).await?.removed;
-            let text = format!("{removed} messages of {queue} are removed");
+            let text = format!("Purged {} from queue {queue}", counted(removed, "message"));
             say(json, &text, || json!({ "queue": queue, "removed": removed }))
         }
         QueueCommand::Redrive(args) => redrive::run(&admin, args, json).await,
@@ -371,8 +320,7 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     let settings = set.into_iter().collect();
     let request = v1::CreateQueueRequest { queue, settings, validate_only, if_not_exists };
     let v1::CreateQueueResponse { queue_id, queue } = admin.create_queue(request).await?;
-    let is_there = if validate_only { "could be created" } else { "is there" };
-    let text = format!("queue {queue} {is_there}");
+    let text = format!("{} queue {queue}", create_verb(validate_only, if_not_exists));
     say(json, &text, || json!({ "queue": queue, "queue_id": queue_id }))
 }
 
@@ -438,7 +386,7 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     let AlterArgs { queue, set, reset, validate_only } = args;
     if set.is_empty() && reset.is_empty() {
         return Err(CommandError::usage(
-            "nothing to change: give --set NAME=VALUE or --reset NAME",
+            "nothing to change: specify --set NAME=VALUE or --reset NAME",
         ));
     }
     let set = set.into_iter().collect();
@@ -465,9 +413,15 @@ async fn send(admin: &Admin, args: SendArgs, json: bool) -> Result<(), CommandEr
     let request =
         v1::SendRequest { queue: args.queue, messages: vec![message], ..Default::default() };
     let sent = admin.send(request).await?.results.into_iter().next();
-    let sent = sent.ok_or_else(|| CommandError::fault("the node answered without a result"))?;
+    let sent = sent.ok_or_else(|| {
+        CommandError::fault("invalid response from the node: the result is missing")
+    })?;
     let (id, duplicate) = (sent.message_id, sent.duplicate);
-    let text = if duplicate { format!("{id} was sent before") } else { format!("{id} is sent") };
+    let text = if duplicate {
+        format!("Skipped duplicate of message {id}")
+    } else {
+        format!("Sent message {id}")
+    };
     say(json, &text, || json!({ "message_id": id, "duplicate": duplicate }))
 }
 

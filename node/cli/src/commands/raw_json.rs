@@ -1,23 +1,24 @@
-//! Splits JSON into values that keep the text with which they were written.
+//! Splits JSON into values that keep their original text.
 //!
-//! Not serde_json's `RawValue`: with that feature, every `Value` in the program parses the string
-//! under one reserved key again, without a limit on nesting, and a message could exhaust the stack.
+//! serde_json's `RawValue` is avoided: its feature flag makes every `Value` in the program re-parse
+//! the string under one reserved key, without a nesting limit, so a message could overflow the
+//! stack.
 
 use std::collections::BTreeMap;
 
 use serde::de::IgnoredAny;
 
-/// A JSON object whose values are still text.
+/// A JSON object with unparsed values.
 pub(super) type RawObject<'a> = BTreeMap<String, &'a str>;
 
-/// The members of valid JSON; `None` unless it is an object.
+/// Splits valid JSON into its members. Returns `None` if it is not an object.
 pub(super) fn object(json: &str) -> Option<RawObject<'_>> {
     let values = values(json.trim().strip_prefix('{')?.strip_suffix('}')?)?;
     let member = |pair: &[_]| Some((serde_json::from_str(pair[0]).ok()?, pair[1]));
     values.chunks_exact(2).map(member).collect()
 }
 
-/// The elements of valid JSON; `None` unless it is an array.
+/// Splits valid JSON into its elements. Returns `None` if it is not an array.
 pub(super) fn array(json: &str) -> Option<Vec<&str>> {
     values(json.trim().strip_prefix('[')?.strip_suffix(']')?)
 }

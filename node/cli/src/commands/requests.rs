@@ -1,4 +1,4 @@
-//! Requests and replies.
+//! `kontiki request` and `kontiki reply`: request/reply messaging over queues.
 
 use clap::Args;
 use kontiki_client::v1;
@@ -9,51 +9,51 @@ use super::message::{body, headers, headers_json};
 use super::topic::{say, setting};
 use super::{CommandError, Globals, output};
 
-/// Something to be done and answered.
+/// Arguments of `kontiki request`.
 #[derive(Debug, Args)]
 pub struct RequestArgs {
-    /// The queue of those who do it
+    /// Queue to send the request to
     queue: String,
-    /// The request's body; without it, the standard input
+    /// Request body; read from standard input if omitted
     #[arg(allow_hyphen_values = true)]
     body: Option<String>,
-    /// Its key
+    /// Message key
     #[arg(long)]
     key: Option<String>,
-    /// A header; may be repeated
+    /// Message header (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
-    /// How long to wait for the reply, at most 300000 or 5min
+    /// Time to wait for the reply, at most 300000 or 5min
     #[arg(long, default_value_t = 30_000, value_name = "MS", value_parser = ms::<u32>)]
     timeout_ms: u32,
-    /// Higher is delivered first
+    /// Message priority; higher priorities are delivered first
     #[arg(long, default_value_t = 0)]
     priority: u32,
-    /// Its FIFO group
+    /// Message group, for ordering in FIFO queues
     #[arg(long, default_value = "", hide_default_value = true)]
     group: String,
 }
 
-/// A reply.
+/// Arguments of `kontiki reply`.
 #[derive(Debug, Args)]
 pub struct ReplyArgs {
-    /// What the request's header kontiki.reply-to says, or queue:NAME
+    /// Reply address: the value of the request's kontiki.reply-to header, or queue:NAME
     reply_to: String,
-    /// The reply's body; without it, the standard input
+    /// Reply body; read from standard input if omitted
     #[arg(allow_hyphen_values = true)]
     body: Option<String>,
-    /// A header; may be repeated
+    /// Message header (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
-    /// It could not be done: why
+    /// Report that the request failed, with this error text
     #[arg(long, value_name = "TEXT")]
     error: Option<String>,
-    /// What the request's header kontiki.correlation-id says; only needed for a queue
+    /// Value of the request's kontiki.correlation-id header; needed only when replying to a queue
     #[arg(long, default_value = "", hide_default_value = true, value_name = "ID")]
     correlation_id: String,
 }
 
-/// Asks, and shows the reply.
+/// Sends a request and prints the reply.
 pub(super) async fn request(args: RequestArgs, globals: &Globals) -> Result<(), CommandError> {
     let request = v1::RequestRequest {
         queue: args.queue,
@@ -77,11 +77,11 @@ pub(super) async fn request(args: RequestArgs, globals: &Globals) -> Result<(), 
     }
     match answer.error {
         None => Ok(()),
-        Some(why) => Err(CommandError::fault(format!("the reply says that it failed: {why}"))),
+        Some(why) => Err(CommandError::fault(format!("the responder returned an error: {why}"))),
     }
 }
 
-/// Replies.
+/// Sends a reply.
 pub(super) async fn reply(args: ReplyArgs, globals: &Globals) -> Result<(), CommandError> {
     let reply = v1::ReplyRequest {
         reply_to: args.reply_to.clone(),
@@ -91,6 +91,6 @@ pub(super) async fn reply(args: ReplyArgs, globals: &Globals) -> Result<(), Comm
         correlation_id: args.correlation_id,
     };
     globals.client()?.reply(reply).await?;
-    let text = format!("{} has the reply", args.reply_to);
+    let text = format!("Sent reply to {}", args.reply_to);
     say(globals.is_json(), &text, || json!({ "reply_to": args.reply_to }))
 }

@@ -1,4 +1,4 @@
-//! Flags that say how a cluster is talked to: encryption, and who calls.
+//! TLS and authentication flags of client commands.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -8,15 +8,14 @@ use kontiki_client::Security;
 
 use super::CommandError;
 
-/// See the module.
+/// TLS and authentication flags.
 #[derive(Clone, Default, Args)]
 #[command(next_help_heading = "Security")]
 pub struct SecurityArgs {
-    /// Encrypt connections; implied by the flags below that begin with --tls
+    /// Connect with TLS; implied by any --tls-* flag
     #[arg(long, global = true, hide_short_help = true, env = "KONTIKI_TLS")]
     pub(crate) tls: bool,
-    /// The authority that has signed the certificates of the nodes, in PEM; default: those of this
-    /// machine
+    /// CA certificate for verifying the nodes, in PEM format [default: the system's trust store]
     #[arg(
         long,
         global = true,
@@ -25,7 +24,7 @@ pub struct SecurityArgs {
         value_name = "FILE"
     )]
     tls_ca: Option<PathBuf>,
-    /// A certificate that says who calls, in PEM
+    /// Client certificate for authentication, in PEM format
     #[arg(
         long,
         global = true,
@@ -35,7 +34,7 @@ pub struct SecurityArgs {
         requires = "tls_key"
     )]
     tls_cert: Option<PathBuf>,
-    /// Its private key, in PEM
+    /// Private key of the client certificate, in PEM format
     #[arg(
         long,
         global = true,
@@ -45,7 +44,7 @@ pub struct SecurityArgs {
         requires = "tls_cert"
     )]
     tls_key: Option<PathBuf>,
-    /// The name in the certificates of the nodes, where it isn't the one that they are reached by
+    /// Server name to verify in node certificates, if it differs from the host name in the address
     #[arg(
         long,
         global = true,
@@ -54,11 +53,11 @@ pub struct SecurityArgs {
         value_name = "NAME"
     )]
     tls_name: Option<String>,
-    /// Who calls: a user, or the id of an access key
+    /// User name or access key id to authenticate with
     #[arg(long, global = true, hide_short_help = true, env = "KONTIKI_USER", value_name = "NAME")]
     user: Option<String>,
-    /// A file with the user's password, or the secret of the access key [KONTIKI_PASSWORD is the
-    /// password itself]
+    /// File with the password or access key secret; alternatively, set KONTIKI_PASSWORD to the
+    /// password itself
     #[arg(
         long,
         global = true,
@@ -67,7 +66,7 @@ pub struct SecurityArgs {
         value_name = "FILE"
     )]
     password_file: Option<PathBuf>,
-    /// A file with a bearer token, which is read again when it changes
+    /// File with a bearer token; reloaded when it changes
     #[arg(
         long,
         global = true,
@@ -86,10 +85,10 @@ impl std::fmt::Debug for SecurityArgs {
 }
 
 impl SecurityArgs {
-    /// Reads the files.
+    /// Loads the certificates and credentials that the flags refer to.
     ///
     /// # Errors
-    /// One can't be read, or there is no password.
+    /// A file cannot be read, or `--user` is set without a password.
     pub(super) fn load(&self) -> Result<Security, CommandError> {
         let encrypted = self.tls || self.tls_ca.is_some() || self.tls_cert.is_some();
         let mut security = if encrypted || self.tls_name.is_some() {
@@ -121,14 +120,15 @@ impl SecurityArgs {
         }
         std::env::var("KONTIKI_PASSWORD").map_err(|_| {
             let message = format!(
-                "user {user} needs a password: give --password-file FILE, or set KONTIKI_PASSWORD"
+                "password required for user {user}: use --password-file FILE or set \
+                 KONTIKI_PASSWORD"
             );
             CommandError::usage(message)
         })
     }
 }
 
-/// The first line of a file; `-` is the standard input.
+/// Reads a password from the first line of a file, or of standard input if `path` is `-`.
 pub(super) fn password_in(path: &Path) -> Result<String, CommandError> {
     let bytes = if path == Path::new("-") {
         let mut bytes = Vec::new();
@@ -137,13 +137,13 @@ pub(super) fn password_in(path: &Path) -> Result<String, CommandError> {
         std::fs::read(path)
     };
     let wrong = |why: &dyn std::fmt::Display| {
-        let message = format!("the password in {}: {why}", path.display());
+        let message = format!("failed to read the password from {}: {why}", path.display());
         CommandError::usage(message)
     };
     let bytes = bytes.map_err(|error| wrong(&error))?;
     let text = kontiki_text::decode(&bytes).map_err(|error| wrong(&error))?;
     let line = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
-    if line.is_empty() { Err(wrong(&"it is empty")) } else { Ok(line.to_owned()) }
+    if line.is_empty() { Err(wrong(&"the first line is empty")) } else { Ok(line.to_owned()) }
 }
 
 #[cfg(test)]
@@ -152,14 +152,16 @@ mod tests {
 
     #[test]
     fn a_password_is_the_first_line_of_its_file() {
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let path = folder.path().join("password");
         std::fs::write(&path, "\u{feff}correct horse\r\n").unwrap();
-        assert_eq!(password_in(&path).expect("it has one"), "correct horse");
+        assert_eq!(password_in(&path).expect("the file has a password"), "correct horse");
         let utf16 = "\u{feff}correct horse\r\n".encode_utf16().flat_map(u16::to_le_bytes);
         std::fs::write(&path, utf16.collect::<Vec<u8>>()).unwrap();
         assert_eq!(password_in(&path).expect("UTF-16 is decoded"), "correct horse");
         std::fs::write(&path, "\n").unwrap();
-        assert!(password_in(&path).expect_err("it is empty").to_string().contains("password"));
+        assert!(
+            password_in(&path).expect_err("the password is empty").to_string().contains("password")
+        );
     }
 }

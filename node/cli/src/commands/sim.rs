@@ -1,5 +1,5 @@
-//! `kontiki sim`: the simulation, which is a program of its own. It replaces the clock and the
-//! random numbers of its process, so it must never be linked into this one.
+//! `kontiki sim`: runs the separate simulation program. The simulation replaces its process's clock
+//! and random number source, so it must never be linked into this binary.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -10,34 +10,35 @@ use clap::Args;
 
 use crate::exit::{Exit, Failure};
 
-/// The program.
+/// File name of the simulation program.
 const PROGRAM: &str = "kontiki-sim";
 
-/// What the simulation is told.
+/// Arguments of `kontiki sim`.
 #[derive(Debug, Args)]
 pub struct SimArgs {
-    /// Everything that follows, as it is: `kontiki sim --help` shows what there is.
+    /// Arguments passed unchanged to kontiki-sim; see `kontiki sim --help`
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENTS")]
     arguments: Vec<OsString>,
 }
 
-/// Becomes that program; its exit status is this one's.
+/// Replaces this process with the simulation program, which determines the exit status.
 ///
 /// # Errors
-/// It isn't there, or can't be started.
+/// The program is not found or fails to start.
 pub fn run(args: &SimArgs) -> Result<(), Failure> {
     let program = find().ok_or_else(|| {
-        let why =
-            anyhow!("there is no {PROGRAM} beside this program or in PATH; `make sim` builds it");
+        let why = anyhow!(
+            "{PROGRAM} not found next to this executable or in PATH; build it with `make sim`"
+        );
         Failure::new(Exit::Failed, why)
     })?;
     let mut command = Command::new(&program);
     become_it(command.args(&args.arguments))
-        .with_context(|| format!("{} can't be started", program.display()))?;
+        .with_context(|| format!("failed to start {}", program.display()))?;
     Ok(())
 }
 
-/// Beside this program, else in PATH.
+/// Looks for the program next to this executable, then in `PATH`.
 fn find() -> Option<PathBuf> {
     let name = format!("{PROGRAM}{}", std::env::consts::EXE_SUFFIX);
     let this = std::env::current_exe().ok();
@@ -53,7 +54,7 @@ fn find_in(mut folders: impl Iterator<Item = PathBuf>, name: &str) -> Option<Pat
 #[cfg(unix)]
 fn become_it(command: &mut Command) -> std::io::Result<()> {
     use std::os::unix::process::CommandExt as _;
-    // It returns only where it fails.
+    // `exec` returns only on failure.
     Err(command.exec())
 }
 
@@ -82,7 +83,7 @@ mod tests {
             &[],
         ] {
             let all = ["kontiki", "sim"].into_iter().chain(words.iter().copied());
-            let cli = Cli::try_parse_from(all).expect("anything is taken");
+            let cli = Cli::try_parse_from(all).expect("all arguments are accepted");
             let Chosen::Sim(args) = cli.command else { panic!("{cli:?}") };
             assert_eq!(args.arguments, words);
         }
@@ -90,11 +91,11 @@ mod tests {
 
     #[test]
     fn the_program_is_looked_for_in_order() {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let folders = ["one", "two", "three"].map(|name| folder.path().join(name));
         for folder in &folders[1..] {
-            std::fs::create_dir(folder).expect("there is room");
-            std::fs::write(folder.join(PROGRAM), "").expect("there is room");
+            std::fs::create_dir(folder).expect("the directory is writable");
+            std::fs::write(folder.join(PROGRAM), "").expect("the directory is writable");
         }
         let found = find_in(folders.iter().cloned(), PROGRAM);
         assert_eq!(found, Some(folders[1].join(PROGRAM)));

@@ -1,4 +1,4 @@
-//! Reads records of all topics whose names match a pattern, as far as a filter wants them.
+//! `kontiki subscribe`: reads records from all topics that match a pattern, optionally filtered.
 
 use std::io::{self, BufWriter, Write as _};
 use std::str::FromStr;
@@ -13,7 +13,7 @@ use super::globals::unmarked;
 use super::position::{Start, TIME_FORMS};
 use super::{CommandError, Globals, output};
 
-/// Where to begin.
+/// Start position of a subscription (`--from`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Begin(pub(super) At);
 
@@ -35,13 +35,13 @@ impl FromStr for Begin {
     }
 }
 
-/// How a pattern is written.
+/// Topic pattern syntax.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Syntax {
-    /// `*` is one word, `>` one or more at the end.
+    /// `*` matches one word; a trailing `>` matches one or more words
     #[default]
     Nats,
-    /// `*` is one word, `#` any number of words.
+    /// `*` matches one word; `#` matches zero or more words
     Amqp,
 }
 
@@ -54,29 +54,31 @@ impl Syntax {
     }
 }
 
-/// What a policy looks at.
+/// The part of a record that an SNS filter policy applies to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum PolicyOn {
-    /// The headers.
+    /// Record headers
     #[default]
     Headers,
-    /// The body, a JSON object.
+    /// Record body, which must be a JSON object
     Body,
 }
 
-/// Which records.
+/// Flags for the pattern syntax and the content filter.
 #[derive(Debug, Args)]
 pub struct FilterArgs {
-    /// How the pattern is written
+    /// Topic pattern syntax
     #[arg(long, value_enum, default_value_t, value_name = "SYNTAX")]
     pub(super) syntax: Syntax,
-    /// Only records that match, such as 'headers.color == "red" && body.price > 10'
+    /// Deliver only records that match this CEL expression, such as 'headers.color == "red" &&
+    /// body.price > 10'
     #[arg(long, value_name = "CEL", value_parser = unmarked)]
     filter: Option<String>,
-    /// Only records that match, such as '{"color": [{"prefix": "re"}]}'
+    /// Deliver only records that match this Amazon SNS filter policy, such as '{"color":
+    /// [{"prefix": "re"}]}'
     #[arg(long, value_name = "SNS-POLICY", value_parser = unmarked, conflicts_with = "filter")]
     policy: Option<String>,
-    /// What the policy looks at
+    /// Part of the record that --policy applies to
     #[arg(long, value_enum, default_value_t, value_name = "PART", requires = "policy")]
     policy_on: PolicyOn,
 }
@@ -92,48 +94,47 @@ impl FilterArgs {
     }
 }
 
-/// Records to be read.
+/// Arguments of `kontiki subscribe`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Values are written as they are, each with a newline. With --output json each record is a JSON object
-in one line. On a terminal, control characters are escaped. Ctrl-C ends it.
+Prints each value followed by a newline. With --output json, each record is one line of JSON. On a
+terminal, control characters are escaped. Press Ctrl-C to stop.
 
-With --name the subscription is durable: it is created where it isn't there, and goes on with the
-first record that it hasn't written. `kontiki subscription` lists and deletes durable ones.
+With --name, the subscription is durable: it is created if it does not exist, and resumes after
+the last record printed. Use `kontiki subscription` to list and delete durable subscriptions.
 
 Examples:
   kontiki subscribe 'orders.*'
   kontiki subscribe 'orders.>' --filter 'body.total > 100' --from earliest --output json
   kontiki subscribe '>' --policy '{\"kind\": [{\"prefix\": \"order.\"}]}' --name audit")]
 pub struct SubscribeArgs {
-    /// A pattern over names of topics; with --name of a durable subscription that is there, none
+    /// Topic pattern, such as 'orders.*'; optional if --name is an existing durable subscription
     #[arg(required_unless_present = "name")]
     pattern: Option<String>,
     #[command(flatten)]
     which: FilterArgs,
-    /// Where to begin: earliest, latest (the default), a date or time (2026-01-31,
-    /// 2026-01-31T12:00:00+01:00; UTC by default), a duration ago (15m, 2h, 7d), or @ and
-    /// milliseconds since 1970
+    /// Start position: earliest, latest, a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC
+    /// by default), a duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970 [default: latest]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Begin>,
-    /// The name of a durable subscription
+    /// Name of a durable subscription to create or resume
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Take a durable subscription over from the consumer that has it
+    /// Take over the durable subscription from its current consumer
     #[arg(long, requires = "name")]
     takeover: bool,
-    /// Begin a durable subscription anew, where --from says
+    /// Discard the durable subscription's positions and restart at --from
     #[arg(long, requires = "name")]
     reset: bool,
-    /// End after this many records
+    /// Exit after this many records
     #[arg(long, value_name = "NUMBER")]
     max_records: Option<u64>,
-    /// Write the topic too, and this between topic and value
+    /// Print each record's topic and this separator before its value
     #[arg(long, value_name = "TEXT")]
     topic_separator: Option<String>,
 }
 
-/// Does it.
+/// Runs `kontiki subscribe`.
 pub(super) async fn run(args: SubscribeArgs, globals: &Globals) -> Result<(), CommandError> {
     let client = globals.client()?;
     let from = args.from.map(|from| from.0);
@@ -152,7 +153,7 @@ pub(super) async fn run(args: SubscribeArgs, globals: &Globals) -> Result<(), Co
         pattern: args.pattern.clone().unwrap_or_default(),
         syntax: args.which.syntax.wire(),
         filter: args.which.filter(),
-        // A durable one that is there already goes on where it was.
+        // A durable subscription resumes at its stored positions, unless it is reset.
         from: from.filter(|_| args.reset || args.name.is_none()),
         name: args.name.clone().unwrap_or_default(),
         takeover: args.takeover,
@@ -199,7 +200,7 @@ async fn follow(
     Ok(())
 }
 
-/// At most so many records: the others are neither written nor acknowledged.
+/// Truncates a batch to `max` records, so that the rest are neither printed nor acknowledged.
 fn first(mut published: Published, max: u64) -> Published {
     let max = usize::try_from(max).unwrap_or(usize::MAX);
     if published.records.len() > max {

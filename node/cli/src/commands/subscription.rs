@@ -1,4 +1,4 @@
-//! Durable subscriptions: create, list, delete; and what is open on all nodes.
+//! `kontiki subscription`: manages durable subscriptions and lists active subscriptions.
 
 use clap::{Args, Subcommand};
 use kontiki_client::{Admin, v1};
@@ -9,50 +9,49 @@ use v1::start_at::At;
 
 use super::output;
 use super::subscribe::{Begin, FilterArgs};
-use super::topic::say;
+use super::topic::{create_verb, say};
 use super::{CommandError, Globals};
 
-/// What to do with subscriptions.
+/// Subcommands of `kontiki subscription`.
 #[derive(Debug, Subcommand)]
 pub enum SubscriptionCommand {
-    /// Creates a durable subscription
+    /// Create a durable subscription
     Create(CreateArgs),
-    /// Lists durable subscriptions, and all that are open on any node
+    /// List durable subscriptions, and active ephemeral subscriptions on all nodes
     List {
-        /// Only durable ones with names that begin like this
+        /// List only the durable subscriptions whose names start with this prefix
         #[arg(long, default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Also show how many records each durable one is behind
+        /// Also show each durable subscription's lag, in records
         #[arg(long)]
         lag: bool,
     },
-    /// Deletes a durable subscription
+    /// Delete a durable subscription
     Delete {
-        /// The subscription
+        /// Subscription name
         subscription: String,
     },
 }
 
-/// A new durable subscription.
+/// Arguments of `subscription create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Its name: 1 to 249 characters of a-z A-Z 0-9 . _ -
+    /// Subscription name: 1 to 249 characters from a-z A-Z 0-9 . _ -
     subscription: String,
-    /// A pattern over names of topics
+    /// Topic pattern, such as 'orders.*'
     pattern: String,
     #[command(flatten)]
     which: FilterArgs,
-    /// Where to begin: earliest, latest (the default), a date or time (2026-01-31,
-    /// 2026-01-31T12:00:00+01:00; UTC by default), a duration ago (15m, 2h, 7d), or @ and
-    /// milliseconds since 1970
+    /// Start position: earliest, latest, a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC
+    /// by default), a duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970 [default: latest]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Begin>,
-    /// Succeed where it exists with the same pattern and filter
+    /// Succeed if the subscription already exists with the same pattern and filter
     #[arg(long)]
     if_not_exists: bool,
 }
 
-/// Does it.
+/// Runs a `kontiki subscription` subcommand.
 pub(super) async fn run(
     command: SubscriptionCommand,
     globals: &Globals,
@@ -65,7 +64,7 @@ pub(super) async fn run(
         SubscriptionCommand::Delete { subscription } => {
             let request = v1::DeleteSubscriptionRequest { subscription: subscription.clone() };
             admin.delete_subscription(request).await?;
-            let text = format!("subscription {subscription} is deleted");
+            let text = format!("Deleted subscription {subscription}");
             say(json, &text, || json!({ "subscription": subscription }))
         }
     }
@@ -82,7 +81,7 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
         if_not_exists,
     };
     admin.create_subscription(request).await?;
-    let text = format!("subscription {subscription} is there");
+    let text = format!("{} subscription {subscription}", create_verb(false, if_not_exists));
     say(json, &text, || json!({ "subscription": subscription }))
 }
 
@@ -124,7 +123,7 @@ async fn list(admin: &Admin, prefix: String, lag: bool, json: bool) -> Result<()
     output::table(&head, &rows)?;
     if !silent.is_empty() {
         let nodes = output::list(&silent);
-        output::line(&format!("nodes {nodes} did not say what is open there"))?;
+        output::line(&format!("warning: the list is incomplete: nodes {nodes} did not respond"))?;
     }
     Ok(())
 }

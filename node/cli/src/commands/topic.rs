@@ -1,4 +1,4 @@
-//! Topics: create, list, describe, alter, delete, add partitions, delete records.
+//! `kontiki topic`: manages topics, their partitions and their records.
 
 use std::collections::HashMap;
 
@@ -6,104 +6,104 @@ use clap::{Args, Subcommand};
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
-use super::output::{self, line};
+use super::output::{self, counted, line};
 use super::{CommandError, Globals};
 
 const SETTINGS: &str = "\
-Settings (times in milliseconds or such as 12h and 7d, sizes in bytes or such as 64MiB):
+Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or with a unit: 64MiB):
   retention_ms        delete batches older than this; -1: never (default 604800000, 7 days)
-  retention_bytes     delete the oldest batches of a partition over this size; -1: never (default)
-  message_bytes_max   the largest record batch, in bytes (default 1048588, at most 67108864)
+  retention_bytes     delete the oldest batches if a partition exceeds this; -1: unlimited (default)
+  message_bytes_max   maximum size of a record batch (default 1048588, at most 67108864)
   durability          quorum-fsync (default) | quorum-memory | leader
   timestamp_type      create-time (default) | log-append-time
   cleanup_policy      delete
-  producer_expiry_ms  forget an idempotent producer after this long (default 604800000)";
+  producer_expiry_ms  expire an idempotent producer after this idle time (default 604800000)";
 
-/// What to do with topics.
+/// Subcommands of `kontiki topic`.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
-    /// Creates a topic
+    /// Create a topic
     #[command(after_long_help = SETTINGS)]
     Create(CreateArgs),
-    /// Lists topics
+    /// List topics
     List {
-        /// Only names that begin like this
+        /// List only names that start with this prefix
         #[arg(long, default_value = "")]
         prefix: String,
     },
-    /// Shows settings, partitions, leaders, offsets and sizes of a topic
+    /// Show a topic's settings, partitions, leaders, offsets and sizes
     Describe {
-        /// The topic
+        /// Topic name
         topic: String,
     },
-    /// Changes settings of a topic
+    /// Change a topic's settings
     #[command(after_long_help = SETTINGS)]
     Alter(AlterArgs),
-    /// Deletes a topic with all its records
+    /// Delete a topic and all its records
     Delete {
-        /// The topic
+        /// Topic name
         topic: String,
     },
-    /// Raises a topic's number of partitions; records with keys may change their partition by it
+    /// Increase a topic's partition count; this changes which partition a key maps to
     AddPartitions {
-        /// The topic
+        /// Topic name
         topic: String,
-        /// The new number of partitions, more than now
+        /// New total number of partitions; must be greater than the current number
         #[arg(long, value_name = "NUMBER")]
         partitions: u32,
     },
-    /// Deletes the oldest records of a partition
+    /// Delete the oldest records of a partition
     DeleteRecords(DeleteRecordsArgs),
 }
 
-/// A new topic.
+/// Arguments of `topic create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Its name: 1 to 249 characters of a-z A-Z 0-9 . _ -
+    /// Topic name: 1 to 249 characters from a-z A-Z 0-9 . _ -
     topic: String,
-    /// Its number of partitions, 1 to 10000
+    /// Number of partitions, 1 to 10000
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
     partitions: u32,
-    /// A setting; may be repeated
+    /// Topic setting; --help lists all settings (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// Succeed where it exists with the same number of partitions
+    /// Succeed if the topic already exists with the same number of partitions
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it could be created
+    /// Validate the request without creating the topic
     #[arg(long)]
     validate_only: bool,
 }
 
-/// Changes of settings.
+/// Arguments of `topic alter`.
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
 pub struct AlterArgs {
-    /// The topic
+    /// Topic name
     topic: String,
-    /// A setting to change; may be repeated
+    /// Setting to change; --help lists all settings (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// A setting to put back to its default; may be repeated
+    /// Setting to reset to its default (repeatable)
     #[arg(long, value_name = "NAME")]
     reset: Vec<String>,
-    /// Only check whether they could be changed
+    /// Validate the changes without applying them
     #[arg(long)]
     validate_only: bool,
 }
 
-/// Which records to delete.
+/// Arguments of `topic delete-records`.
 #[derive(Debug, Args)]
 pub struct DeleteRecordsArgs {
-    /// The topic
+    /// Topic name
     topic: String,
-    /// The partition
+    /// Partition to delete records from
     #[arg(long, value_name = "NUMBER")]
     partition: u32,
-    /// Delete the records below this offset
+    /// Delete all records before this offset
     #[arg(long, value_name = "OFFSET", required_unless_present = "all", conflicts_with = "all")]
     before: Option<u64>,
-    /// Delete all records that are there now
+    /// Delete all records currently in the partition
     #[arg(long)]
     all: bool,
 }
@@ -113,7 +113,7 @@ pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
-/// Does it.
+/// Runs a `kontiki topic` subcommand.
 pub(super) async fn run(command: TopicCommand, globals: &Globals) -> Result<(), CommandError> {
     let admin = globals.client()?.admin();
     let json = globals.is_json();
@@ -124,12 +124,12 @@ pub(super) async fn run(command: TopicCommand, globals: &Globals) -> Result<(), 
         TopicCommand::Alter(args) => alter(&admin, args, json).await,
         TopicCommand::Delete { topic } => {
             admin.delete_topic(v1::DeleteTopicRequest { topic: topic.clone() }).await?;
-            say(json, &format!("{topic} is deleted"), || json!({ "topic": topic }))
+            say(json, &format!("Deleted topic {topic}"), || json!({ "topic": topic }))
         }
         TopicCommand::AddPartitions { topic, partitions } => {
             let request = v1::AddPartitionsRequest { topic: topic.clone(), partitions };
             let partitions = admin.add_partitions(request).await?.partitions;
-            let text = format!("{topic} has {} now", counted(partitions));
+            let text = format!("Topic {topic} now has {}", counted(partitions, "partition"));
             say(json, &text, || json!({ "topic": topic, "partitions": partitions }))
         }
         TopicCommand::DeleteRecords(args) => delete_records(&admin, args, json).await,
@@ -144,9 +144,14 @@ pub(super) fn say(
     if json { output::json(&document()) } else { line(text) }
 }
 
-/// A number of partitions, in words.
-fn counted(partitions: u32) -> String {
-    if partitions == 1 { "1 partition".to_owned() } else { format!("{partitions} partitions") }
+/// Returns the words before the resource name in the output of a `create` command. With
+/// `--if-not-exists`, the response does not show whether the resource is new.
+pub(super) fn create_verb(validate_only: bool, if_not_exists: bool) -> &'static str {
+    match (validate_only, if_not_exists) {
+        (true, _) => "Would create",
+        (false, true) => "Created or found",
+        (false, false) => "Created",
+    }
 }
 
 async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), CommandError> {
@@ -159,8 +164,8 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
         if_not_exists,
     };
     let v1::CreateTopicResponse { topic_id, partitions } = admin.create_topic(request).await?;
-    let is_there = if validate_only { "could be created" } else { "is there" };
-    let text = format!("{topic} {is_there}, with {}", counted(partitions));
+    let verb = create_verb(validate_only, if_not_exists);
+    let text = format!("{verb} topic {topic} with {}", counted(partitions, "partition"));
     say(json, &text, || json!({ "topic": topic, "topic_id": topic_id, "partitions": partitions }))
 }
 
@@ -262,7 +267,7 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     let AlterArgs { topic, set, reset, validate_only } = args;
     if set.is_empty() && reset.is_empty() {
         return Err(CommandError::usage(
-            "nothing to change: give --set NAME=VALUE or --reset NAME",
+            "nothing to change: specify --set NAME=VALUE or --reset NAME",
         ));
     }
     let set = set.into_iter().collect();
@@ -288,12 +293,15 @@ async fn delete_records(
     };
     let answer = admin.delete_records(v1::DeleteRecordsRequest { targets: vec![target] }).await?;
     let result = answer.results.into_iter().next();
-    let result = result.ok_or_else(|| CommandError::fault("the node answered without a result"))?;
+    let result = result.ok_or_else(|| {
+        CommandError::fault("invalid response from the node: the result is missing")
+    })?;
     if let Some(error) = result.error {
         return Err(kontiki_client::Error::from(error).into());
     }
     let start = result.log_start_offset;
-    let text = format!("{topic}/{partition} begins at offset {start} now");
+    let text =
+        format!("Deleted records of {topic}/{partition}; the log start offset is now {start}");
     say(
         json,
         &text,

@@ -1,5 +1,5 @@
-//! `kontiki dev`: a cluster of several nodes on this machine. Each is a process of its own, so that
-//! it can be killed; nothing is started again by itself, so that one can see what happens.
+//! `kontiki dev`: a local multi-node cluster. Each node is a separate process and is not restarted
+//! automatically, so that users can kill one and watch the failover.
 
 mod node;
 mod ports;
@@ -26,42 +26,43 @@ use crate::config::{Config, OFF};
 use crate::exit::{Exit, Failure};
 use crate::profile;
 
-/// A cluster of several nodes on this machine, for development.
+/// Arguments of `kontiki dev`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// How many nodes.
+    /// Number of nodes
     #[arg(long, default_value_t = 3)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(discovery::NODES_MAX)))]
     pub nodes: u16,
-    /// The folder for the data and the logs of all nodes. It is kept, and used again.
+    /// Directory for the data and logs of all nodes; kept on exit and reused on the next start
     #[arg(long, default_value = "data", value_name = "FOLDER")]
     pub data_dir: PathBuf,
-    /// Where the nodes listen.
+    /// Port flags.
     #[command(flatten)]
     pub ports: PortArgs,
-    /// A configuration file for all nodes.
+    /// Configuration file for all nodes
     #[arg(long, env = "KONTIKI_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// A setting for all nodes, such as raft.heartbeat_ms=100; may be repeated.
+    /// Setting for all nodes, such as raft.heartbeat_ms=100 (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Encrypt everything, with certificates of an authority that is made for it in FOLDER/tls.
+    /// Use TLS for all connections, with a CA and certificates generated in tls/ under --data-dir
     #[arg(long)]
     pub tls: bool,
 }
 
 impl Args {
-    /// What all nodes are told. Settings that can't work are left to the nodes to report.
+    /// Loads the configuration shared by all nodes. Falls back to the defaults if it is invalid;
+    /// the nodes report the error when they start.
     fn settings(&self) -> Config {
         let (config, set) = (self.config.clone(), self.set.clone());
         SettingArgs { config, set, ..SettingArgs::default() }.load().unwrap_or_default()
     }
 }
 
-/// Runs the cluster until it is asked to stop.
+/// Runs the cluster until SIGINT or SIGTERM.
 ///
 /// # Errors
-/// A node doesn't start, or all of them have ended.
+/// A node fails to start, or all nodes have exited.
 pub fn run(args: Args) -> Result<(), Failure> {
     let config = args.settings();
     let is_encrypted = args.tls || config.tls.is_required();
@@ -72,9 +73,10 @@ pub fn run(args: Args) -> Result<(), Failure> {
     for node in &mut nodes {
         node.arguments.extend(security.iter().flat_map(|security| security.settings.clone()));
     }
-    // One thread, which is this one: children are told when the *thread* that made them ends.
+    // Spawn the nodes from this thread only: the parent-death signal is sent when the spawning
+    // *thread* exits.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("no runtime")?.block_on(async {
+    runtime.context("failed to start the async runtime")?.block_on(async {
         if let Err(error) = discovery::announce(args.ports.base_port, args.nodes) {
             complain(&format!("failed to announce the cluster: {error}; set KONTIKI_BOOTSTRAP"));
         }
@@ -87,7 +89,8 @@ fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
     let members: Vec<String> =
         numbered().map(|(id, port)| format!("{id}={}", local(port + 1))).collect();
     let members = members.join(",");
-    let binary = std::env::current_exe().context("the path of this program is not known")?;
+    let binary =
+        std::env::current_exe().context("failed to determine the path of this executable")?;
     let node = |(id, port): (u16, u16)| {
         let mut arguments = vec![
             "server".to_owned(),
@@ -97,7 +100,7 @@ fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
             format!("--peer-listen={}", local(port + 1)),
             format!("--http-listen={}", local(port + 2)),
             format!("--initial-members={members}"),
-            // All nodes are initial members, so there are no others to listen for.
+            // All nodes are initial members, so there is no existing cluster to wait for.
             "--set=cluster.founding_wait_ms=0".to_owned(),
         ];
         for (gateway, ports) in &ports.gateways {
@@ -117,7 +120,7 @@ fn local(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
-/// Where the gateways are, and what they don't check.
+/// Formats the gateway addresses, with a warning if authentication is disabled.
 fn gateways(ports: &Ports, config: &Config) -> String {
     let mut lines = Vec::new();
     for (gateway, ports) in &ports.gateways {
@@ -127,20 +130,24 @@ fn gateways(ports: &Ports, config: &Config) -> String {
     }
     lines.extend(ports.notes.iter().map(|note| format!("note: {note}")));
     if !config.access.enabled {
-        lines.push("\nLogins are not checked: any name and password will do.".to_owned());
+        lines.push(
+            "\nAuthentication is disabled: any user name and password are accepted.".to_owned(),
+        );
         if config.sqs.auth != kontiki_sqs::Auth::Sigv4 {
-            lines.push("SQS signatures are not checked (auth = \"off\"): any key will do.".into());
+            lines.push(
+                "SQS signatures are not verified (auth = \"off\"): any key is accepted.".into(),
+            );
         }
     }
     format!("\n{}\n", lines.join("\n"))
 }
 
-/// The cluster goes on where nobody reads what it says, as with `| head`.
+/// Prints to standard output. Errors are ignored, so that the cluster keeps running with `| head`.
 fn say(text: impl AsRef<str>) {
     let _ = commands::print(&kontiki_text::escape_multiline(text.as_ref()));
 }
 
-/// The same on the standard error.
+/// Prints a line to standard error, ignoring errors.
 fn complain(text: &str) {
     let _ = writeln!(io::stderr(), "{}", kontiki_text::escape_multiline(text));
 }
@@ -150,7 +157,7 @@ async fn cluster(
     security: Option<Security>,
     gateways: &str,
 ) -> Result<(), Failure> {
-    let listen = |kind| signal(kind).context("signals can't be heard");
+    let listen = |kind| signal(kind).context("failed to install a signal handler");
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut running = Vec::with_capacity(nodes.len());
@@ -168,7 +175,7 @@ async fn cluster(
     if profile::IS_DEVELOPMENT {
         say(format!("{}\n", profile::DEVELOPMENT_NOTICE));
     }
-    say("waiting until they serve; Ctrl-C stops them all\n");
+    say("Waiting for the nodes to start; press Ctrl-C to stop the cluster\n");
 
     let mut pids: Vec<(u16, u32)> = running.iter().map(|node| (node.id, node.pid)).collect();
     let mut ends: FuturesUnordered<_> = running.into_iter().map(Running::ended).collect();
@@ -186,17 +193,17 @@ async fn cluster(
             }
             Some((id, status)) = ends.next() => {
                 pids.retain(|(other, _)| *other != id);
-                let node = nodes.iter().find(|node| node.id == id).expect("it was started");
+                let node = nodes.iter().find(|node| node.id == id).expect("the id is from `nodes`");
                 complain(&obituary(node, &status, pids.len()));
                 if pids.is_empty() {
-                    return Err(Failure::from(anyhow!("all nodes have ended")));
+                    return Err(Failure::from(anyhow!("all nodes have exited")));
                 }
             }
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
         }
     }
-    say("stopping\n");
+    say("Stopping the cluster\n");
     node::stop_all(&pids, &mut ends).await;
     Ok(())
 }
@@ -206,7 +213,7 @@ fn table(nodes: &[Running], scheme: &str) -> String {
     let row = |text: &mut String, cells: [&str; 6]| {
         let [id, pid, clients, peers, pages, log] = cells;
         let line = format!("{id:<5} {pid:<8} {clients:<16} {peers:<16} {pages:<24} {log}");
-        writeln!(text, "{}", line.trim_end()).expect("a string takes everything");
+        writeln!(text, "{}", line.trim_end()).expect("writing to a String cannot fail");
     };
     row(&mut text, ["node", "process", "clients", "nodes", "pages", "log"]);
     for node in nodes {
@@ -233,21 +240,21 @@ fn bootstrap(nodes: &[Node]) -> String {
 fn obituary(node: &Node, status: &ExitStatus, left: usize) -> String {
     let (id, log) = (node.id, node.log.display());
     let others = match left {
-        0 => String::from("It was the last one."),
-        1 => String::from("The other one goes on."),
-        many => format!("The other {many} go on."),
+        0 => String::from("No nodes are left."),
+        1 => String::from("1 node is still running."),
+        many => format!("{many} nodes are still running."),
     };
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     let exit = Exit::ALL.into_iter().find(|exit| Some(exit.code()) == code);
     let meaning = exit.map(|exit| format!(" ({})", exit.meaning())).unwrap_or_default();
     format!(
-        "node {id} has ended: {status}{meaning}; its log is {log}. {others}\n\
-         To start it again, in another terminal:\n  {}",
+        "node {id} has ended: {status}{meaning}; see {log}. {others}\nTo restart it, run this in \
+         another terminal:\n  {}",
         node.command_line()
     )
 }
 
-/// Between two looks at a node that isn't ready.
+/// Interval between readiness checks of a node.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
@@ -259,7 +266,9 @@ mod tests {
 
     fn planned(setting: &str) -> (Args, Ports) {
         let words = ["kontiki", "dev", "--data-dir=my data", "--set=raft.heartbeat_ms=99", setting];
-        let Command::Dev(args) = Cli::parse_from(words).command else { panic!("another command") };
+        let Command::Dev(args) = Cli::parse_from(words).command else {
+            panic!("expected the dev command")
+        };
         let ports = args.ports.plan(args.nodes, &args.settings(), false, |_| Ok(())).unwrap();
         (args, ports)
     }
@@ -294,7 +303,8 @@ mod tests {
         let unchecked = |setting| {
             let (args, ports) = planned(setting);
             let text = gateways(&ports, &args.settings());
-            ["Logins are not", "SQS signatures are not"].map(|words| text.contains(words))
+            ["Authentication is disabled", "SQS signatures are not verified"]
+                .map(|words| text.contains(words))
         };
         assert_eq!(unchecked("--set=access.enabled=false"), [true, true]);
         assert_eq!(unchecked("--set=access.enabled=true"), [false, false]);
@@ -306,9 +316,12 @@ mod tests {
         let nodes = nodes();
         let text = obituary(&nodes[2], &ExitStatus::from_raw(9), 2);
         assert!(text.starts_with("node 3 has ended: signal: 9"), "{text}");
-        assert!(text.contains("my data/node-3.log") && text.contains("other 2 go on"), "{text}");
+        assert!(
+            text.contains("my data/node-3.log") && text.contains("2 nodes are still running"),
+            "{text}"
+        );
         assert!(text.ends_with(&nodes[2].command_line()), "{text}");
-        // As wait(2) has it: the exit status is in the second byte.
+        // wait(2) encodes the exit code in the second byte.
         let text = obituary(&nodes[0], &ExitStatus::from_raw(10 << 8), 0);
         assert!(text.contains("10 (another process has the data directory)"), "{text}");
     }

@@ -1,4 +1,4 @@
-//! One node of the cluster: how it is started, and how all are stopped.
+//! Starts and stops the node processes of `kontiki dev`.
 
 use std::fs::{self, OpenOptions};
 use std::path::PathBuf;
@@ -10,40 +10,40 @@ use futures_util::stream::{Stream, StreamExt as _};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-/// Longer than a node takes at most to stop in order (`server.stop_timeout_ms` and what follows).
+/// Longer than a node's graceful shutdown can take (`server.stop_timeout_ms` plus cleanup).
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// A node that may be started.
+/// Launch configuration of one node.
 #[derive(Debug, Clone)]
 pub struct Node {
-    /// Its number.
+    /// Node id.
     pub id: u16,
-    /// For clients; the next two are for nodes and for pages.
+    /// Client port. The next two ports are the peer port and the HTTP port.
     pub port: u16,
-    /// This program.
+    /// Path of the `kontiki` executable.
     pub binary: PathBuf,
-    /// What it is told.
+    /// Command-line arguments.
     pub arguments: Vec<String>,
-    /// Where its output goes.
+    /// Log file for standard output and standard error.
     pub log: PathBuf,
 }
 
-/// A node that was started.
+/// A running node process.
 #[derive(Debug)]
 pub struct Running {
-    /// Its number.
+    /// Node id.
     pub id: u16,
-    /// Its process.
+    /// Process id.
     pub pid: u32,
-    /// For clients.
+    /// Client port.
     pub port: u16,
-    /// Where its output goes.
+    /// Log file for standard output and standard error.
     pub log: PathBuf,
     child: Child,
 }
 
 impl Node {
-    /// Starts it; it ends when this process does.
+    /// Spawns the node, which exits when this process does.
     pub fn start(&self) -> anyhow::Result<Running> {
         let folder = self.log.parent().unwrap_or(&self.log);
         fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
@@ -53,23 +53,24 @@ impl Node {
             .args(&self.arguments)
             .arg(format!("--parent-pid={}", std::process::id()))
             .stdin(Stdio::null())
-            .stdout(log.try_clone().context("a descriptor can't be copied")?)
+            .stdout(log.try_clone().context("failed to duplicate the log file descriptor")?)
             .stderr(log)
-            // Ctrl-C of the terminal is for this process, which stops the nodes in order.
+            // A separate process group keeps Ctrl-C from reaching the node directly; this process
+            // stops the nodes gracefully.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
-            .with_context(|| format!("node {} can't be started", self.id))?;
-        let pid = child.id().context("the node has ended at once")?;
+            .with_context(|| format!("failed to start node {}", self.id))?;
+        let pid = child.id().context("the node exited immediately")?;
         Ok(Running { id: self.id, pid, port: self.port, log: self.log.clone(), child })
     }
 
-    /// Where its pages are.
+    /// Returns the node id and the HTTP port.
     pub fn pages(&self) -> (u16, u16) {
         (self.id, self.port + 2)
     }
 
-    /// What a shell starts it with.
+    /// Returns a shell command that starts the node.
     pub fn command_line(&self) -> String {
         let binary = self.binary.display().to_string();
         let words = std::iter::once(&binary).chain(&self.arguments);
@@ -86,26 +87,27 @@ fn quoted(word: &str) -> String {
 }
 
 impl Running {
-    /// Resolves when it has ended.
+    /// Waits for the process to exit and returns the node id and exit status.
     pub async fn ended(mut self) -> (u16, ExitStatus) {
         let status = self.child.wait().await;
-        (self.id, status.expect("a child of this process can be waited for"))
+        (self.id, status.expect("waiting for our own child process cannot fail"))
     }
 }
 
-/// Stops nodes in order; those that don't end in time are killed when their futures are dropped.
+/// Sends SIGTERM to all nodes and waits. Nodes that do not exit in time are killed when their
+/// futures are dropped.
 pub async fn stop_all(
     pids: &[(u16, u32)],
     ends: &mut (impl Stream<Item = (u16, ExitStatus)> + Unpin),
 ) {
     for (_, pid) in pids {
         let pid = i32::try_from(*pid).ok().and_then(Pid::from_raw);
-        // It may have ended by itself in this moment; until it is waited for, its number is its.
+        // The node may have just exited, but its pid cannot be reused until it is reaped.
         let _ = pid.map(|pid| kill_process(pid, Signal::TERM));
     }
     let all = async { while ends.next().await.is_some() {} };
     if tokio::time::timeout(STOP_TIMEOUT, all).await.is_err() {
-        super::complain("some nodes don't stop: they are killed");
+        super::complain("killing the nodes that did not stop in time");
     }
 }
 

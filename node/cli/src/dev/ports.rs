@@ -1,7 +1,7 @@
-//! The ports of a cluster on this machine.
+//! Port allocation for `kontiki dev`.
 //!
-//! Each node has a block of ten: clients, nodes, pages, then one for each gateway. The cluster with
-//! the default base port has its gateways where their clients look for them, if those are free.
+//! Each node has a block of ten ports: client, peer, HTTP, then one for each gateway. With the
+//! default base port, gateways use their protocol's standard ports instead, if those are free.
 
 use std::io;
 
@@ -11,48 +11,52 @@ use crate::commands::discovery::{BASE_PORT, BLOCK};
 use crate::config::{Config, GATEWAYS, Gateway, ListenProtocol};
 use crate::exit::{Exit, Failure};
 
-/// Ports at the start of a block that no node does without.
+/// Number of mandatory ports at the start of a block: client, peer and HTTP.
 const REQUIRED: u16 = 3;
 
-/// The ports that are asked for.
+/// Port flags of `kontiki dev`.
 #[derive(Debug, clap::Args)]
 pub struct PortArgs {
-    /// The first node's port for clients; 1 more is for nodes, 2 more for pages. The next node's
-    /// are 10 more.
+    /// Client port of the first node; its peer port is PORT+1 and its HTTP port PORT+2. Each
+    /// further node adds 10
     #[arg(long, default_value_t = BASE_PORT, value_name = "PORT")]
     pub base_port: u16,
-    /// The first node's port for Kafka clients, 1 more for each further node. Default: 9092; where
-    /// that is taken, or with another --base-port, 3 more than each node's port for clients.
+    /// Kafka port of the first node; each further node adds 1 [default: 9092; if that is in use or
+    /// --base-port is changed, each node's client port + 3]
     #[arg(long, value_name = "PORT")]
     pub kafka_port: Option<u16>,
-    /// The same for clients of SQS and SNS. Default: 9324, or else 4 more.
+    /// SQS and SNS port of the first node; each further node adds 1 [default: 9324; if that is in
+    /// use or --base-port is changed, each node's client port + 4]
     #[arg(long, value_name = "PORT")]
     pub sqs_port: Option<u16>,
-    /// The same for AMQP clients. Default: 5672 (5671 with --tls), or else 5 more.
+    /// AMQP port of the first node; each further node adds 1 [default: 5672, or 5671 with --tls; if
+    /// that is in use or --base-port is changed, each node's client port + 5]
     #[arg(long, value_name = "PORT")]
     pub amqp_port: Option<u16>,
-    /// The same for RabbitMQ's management API. Default: 15672, or else 6 more.
+    /// RabbitMQ management API port of the first node; each further node adds 1 [default: 15672; if
+    /// that is in use or --base-port is changed, each node's client port + 6]
     #[arg(long, value_name = "PORT")]
     pub management_port: Option<u16>,
 }
 
-/// The ports of all nodes, each list in the order of the nodes.
+/// The allocated ports. Each list is in node order.
 #[derive(Debug)]
 pub struct Ports {
-    /// For clients; the next two are for nodes and for pages.
+    /// Client ports. The two ports after each are the node's peer port and HTTP port.
     pub clients: Vec<u16>,
-    /// For each gateway; no ports where it is off.
+    /// Ports of each gateway; empty if the gateway is disabled.
     pub gateways: Vec<(&'static Gateway, Vec<u16>)>,
-    /// Why gateways are not where one would look for them.
+    /// Explanations for gateways that could not use their default ports.
     pub notes: Vec<String>,
 }
 
 impl PortArgs {
-    /// Finds the ports, where `probe` says whether one can be listened on. Nodes would end at once
-    /// at a port that is taken, and the cluster that has it would answer for them.
+    /// Allocates the ports, using `probe` to check that each is free. Without this check a node
+    /// would exit on a port in use, and another cluster on that port would pass its readiness
+    /// check.
     ///
     /// # Errors
-    /// A port that was asked for, or that a node can't do without, is taken or doesn't exist.
+    /// An explicitly requested or mandatory port is in use or out of range.
     pub fn plan(
         &self,
         nodes: u16,
@@ -67,7 +71,7 @@ impl PortArgs {
         for place in 1..REQUIRED {
             claims.require(in_block(place), BLOCK, remedy)?;
         }
-        // First, so that no default takes a port that was asked for.
+        // Reserve explicitly requested ports first, so that no default takes them.
         let mut gateways = Vec::new();
         for gateway in &GATEWAYS {
             let flag = format!("--{}-port", gateway.name);
@@ -89,7 +93,9 @@ impl PortArgs {
                     }
                     Err((_, why)) => {
                         let name = gateway.name;
-                        notes.push(format!("{name} is not at {first} (see --{name}-port): {why}"));
+                        notes.push(format!(
+                            "{name} cannot use port {first} (see --{name}-port): {why}"
+                        ));
                     }
                 }
             }
@@ -108,7 +114,7 @@ impl PortArgs {
     }
 }
 
-/// Gives out each port once.
+/// Allocates ports, each at most once.
 struct Claims<P> {
     nodes: u16,
     probe: P,
@@ -116,18 +122,18 @@ struct Claims<P> {
 }
 
 impl<P: Fn(u16) -> io::Result<()>> Claims<P> {
-    /// A port for each node, or none at all.
+    /// Reserves one port per node, or none if any of them is unavailable.
     fn claim(&mut self, first: u32, step: u16) -> Result<Vec<u16>, (Exit, String)> {
         let mut ports = Vec::new();
         for port in (first..).step_by(step.into()).take(self.nodes.into()) {
             let Ok(port @ 1..) = u16::try_from(port) else {
-                return Err((Exit::Usage, format!("there is no port {port}")));
+                return Err((Exit::Usage, format!("port {port} is out of range")));
             };
             if self.claimed.contains(&port) {
-                return Err((Exit::Usage, format!("two listeners would have port {port}")));
+                return Err((Exit::Usage, format!("port {port} is assigned to two listeners")));
             }
             (self.probe)(port).map_err(|error| {
-                (Exit::Address, format!("127.0.0.1:{port} can't be listened on: {error}"))
+                (Exit::Address, format!("cannot listen on 127.0.0.1:{port}: {error}"))
             })?;
             ports.push(port);
         }
@@ -142,7 +148,7 @@ impl<P: Fn(u16) -> io::Result<()>> Claims<P> {
             } else {
                 "Start the cluster"
             };
-            Failure::new(exit, anyhow!("{why}. {advice} with another {flags}"))
+            Failure::new(exit, anyhow!("{why}. {advice} with a different {flags}"))
         })
     }
 }

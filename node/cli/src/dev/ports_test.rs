@@ -3,10 +3,10 @@ use clap::Parser as _;
 use super::*;
 use crate::cli::{Cli, Command};
 
-/// Of two nodes, on a machine where some ports are taken.
+/// Allocates ports for two nodes, treating the `taken` ports as in use.
 fn plan(flags: &[&str], taken: &[u16]) -> Result<Ports, Failure> {
     let Command::Dev(args) = Cli::parse_from([&["kontiki", "dev"], flags].concat()).command else {
-        panic!("another command");
+        panic!("expected the dev command");
     };
     args.ports.plan(2, &args.settings(), args.tls, |port| {
         if taken.contains(&port) { Err(io::ErrorKind::AddrInUse.into()) } else { Ok(()) }
@@ -30,7 +30,9 @@ fn the_first_cluster_has_the_usual_ports_and_further_ones_keep_out_of_the_way() 
 fn a_default_port_that_is_taken_keeps_no_cluster_from_starting() {
     assert_eq!(gateways(&[], &[5673])[2], [9645, 9655]);
     let notes = plan(&[], &[5673]).unwrap().notes;
-    assert!(notes[0].starts_with("amqp is not at 5672 (see --amqp-port): 127.0.0.1:5673 "));
+    assert!(notes[0].starts_with(
+        "amqp cannot use port 5672 (see --amqp-port): cannot listen on 127.0.0.1:5673: "
+    ));
     assert!(gateways(&[], &[5672, 9655])[2].is_empty());
     assert!(gateways(&["--base-port=65522"], &[])[1].is_empty());
     assert_eq!(gateways(&["--sqs-port=9092"], &[])[..2], [[9643, 9653], [9092, 9093]]);
@@ -39,10 +41,10 @@ fn a_default_port_that_is_taken_keeps_no_cluster_from_starting() {
 #[test]
 fn a_port_that_is_needed_and_cannot_be_had_is_named() {
     for (flag, exit, told) in [
-        ("--base-port=1988", Exit::Address, "127.0.0.1:2000 can't be listened on: "),
-        ("--amqp-port=1999", Exit::Address, "127.0.0.1:2000 can't be listened on: "),
-        ("--base-port=65530", Exit::Usage, "there is no port 65540"),
-        ("--sqs-port=9641", Exit::Usage, "two listeners would have port 9641"),
+        ("--base-port=1988", Exit::Address, "cannot listen on 127.0.0.1:2000: "),
+        ("--amqp-port=1999", Exit::Address, "cannot listen on 127.0.0.1:2000: "),
+        ("--base-port=65530", Exit::Usage, "port 65540 is out of range"),
+        ("--sqs-port=9641", Exit::Usage, "port 9641 is assigned to two listeners"),
     ] {
         let failure = plan(&[flag], &[2000]).unwrap_err();
         assert_eq!(failure.status, exit.code());

@@ -1,4 +1,4 @@
-//! Waits until nodes say that they serve.
+//! Polls `/readyz` until the nodes are ready.
 
 use std::io;
 use std::sync::Arc;
@@ -12,29 +12,29 @@ use tokio::time::Instant;
 
 use super::LOOK_AGAIN;
 
-/// How long one question may take.
+/// Timeout of one readiness request.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// After this long, and then as often, it is said what a node waits for.
+/// Interval between messages about a node that is not ready yet.
 const TELL: Duration = Duration::from_secs(10);
 
-/// Resolves when every node is ready; says now and then why one isn't.
+/// Resolves when every node is ready. Periodically prints why a node is not.
 pub async fn all(pages: Vec<(u16, u16)>, tls: Option<Arc<Tls>>) {
     for (id, port) in pages {
         let mut told = Instant::now();
         while let Err(why) = ask(port, tls.as_deref()).await {
             if told.elapsed() >= TELL {
                 told = Instant::now();
-                super::say(format!("node {id} isn't ready: {why}\n"));
+                super::say(format!("node {id} is not ready: {why}\n"));
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
     }
 }
 
-/// Asks a node by its pages.
+/// Checks the `/readyz` endpoint on a local port.
 ///
 /// # Errors
-/// Why it doesn't serve.
+/// The reason why the node is not ready.
 pub async fn ask(port: u16, tls: Option<&Tls>) -> Result<(), String> {
     let exchange = async {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
@@ -47,7 +47,7 @@ pub async fn ask(port: u16, tls: Option<&Tls>) -> Result<(), String> {
         }
     };
     let answer = tokio::time::timeout(PATIENCE, exchange).await;
-    let answer = answer.map_err(|_| "it doesn't answer".to_owned())?;
+    let answer = answer.map_err(|_| "the readiness check timed out".to_owned())?;
     judge(&answer.map_err(|error| error.to_string())?)
 }
 

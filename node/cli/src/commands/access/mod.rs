@@ -1,4 +1,4 @@
-//! Users, roles and rules.
+//! The `user`, `role` and `rule` commands.
 
 mod rules;
 mod users;
@@ -15,19 +15,19 @@ use super::output;
 use super::topic::say;
 use super::{CommandError, Globals};
 
-/// What to do with roles.
+/// Subcommands of `kontiki role`.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
-    /// Creates a role; rules say what it permits, and `user alter --role` who has it
+    /// Create a role; grant permissions with `rule allow` and assign it with `user alter --role`
     Create {
-        /// Its name
+        /// Role name
         role: String,
     },
-    /// Lists roles; administrator, writer and reader are always there
+    /// List roles, including the built-in roles administrator, writer and reader
     List,
-    /// Deletes a role that no user has and no rule names
+    /// Delete a role; fails if a user or rule refers to it
     Delete {
-        /// The role
+        /// Role name
         role: String,
     },
 }
@@ -38,7 +38,7 @@ pub(super) async fn role(command: RoleCommand, globals: &Globals) -> Result<(), 
     match command {
         RoleCommand::Create { role } => {
             admin.create_role(v1::CreateRoleRequest { name: role.clone() }).await?;
-            say(json, &format!("role {role} is there"), || json!({ "role": role }))
+            say(json, &format!("Created role {role}"), || json!({ "role": role }))
         }
         RoleCommand::List => {
             let names = admin.list_roles(v1::ListRolesRequest {}).await?.names;
@@ -49,7 +49,7 @@ pub(super) async fn role(command: RoleCommand, globals: &Globals) -> Result<(), 
         }
         RoleCommand::Delete { role } => {
             admin.delete_role(v1::DeleteRoleRequest { name: role.clone() }).await?;
-            say(json, &format!("role {role} is deleted"), || json!({ "role": role }))
+            say(json, &format!("Deleted role {role}"), || json!({ "role": role }))
         }
     }
 }

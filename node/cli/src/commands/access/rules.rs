@@ -1,4 +1,4 @@
-//! Rules: who may, or may not, do what with which things.
+//! `kontiki rule`: access rules that allow or deny operations on resources.
 
 use std::convert::Infallible;
 
@@ -9,43 +9,43 @@ use serde_json::{Value, json};
 use crate::commands::topic::say;
 use crate::commands::{CommandError, Globals, output};
 
-/// What to do with rules.
+/// Subcommands of `kontiki rule`.
 #[derive(Debug, Subcommand)]
 pub enum RuleCommand {
-    /// Permits something
+    /// Add a rule that allows access
     ///
-    /// For example: kontiki rule allow ann read,write topic 'orders.*'
+    /// Example: kontiki rule allow ann read,write topic 'orders.*'
     Allow(RuleArgs),
-    /// Forbids something, whatever other rules permit
+    /// Add a rule that denies access; deny rules take precedence over allow rules
     Deny(RuleArgs),
-    /// Lists rules, with the numbers by which they are deleted
+    /// List rules and their ids
     List,
-    /// Deletes a rule
+    /// Delete a rule
     Delete {
-        /// Its number
+        /// Rule id, as shown by `rule list`
         number: u64,
     },
 }
 
-/// A rule.
+/// Arguments of `rule allow` and `rule deny`.
 #[derive(Debug, Args)]
 pub struct RuleArgs {
-    /// A user, a role as in role:crew, or everybody
+    /// Principal that the rule applies to: a user name, role:NAME, or everybody
     #[arg(value_parser = who)]
     who: Who,
-    /// Rights, separated by commas: read (also receive), write (also send and publish), create,
-    /// alter, delete, describe, or all
+    /// Comma-separated permissions: read (includes receive), write (includes send and publish),
+    /// create, alter, delete, describe, or all
     #[arg(value_parser = rights)]
     rights: Rights,
-    /// The kind of thing; any includes cluster and access only with the name '*'
+    /// Resource type; `any` covers cluster and access only if NAME is '*'
     #[arg(value_enum)]
     kind: Kind,
-    /// Its name, or how names begin, as in 'orders.*'
+    /// Resource name, or a prefix followed by *, such as 'orders.*'
     #[arg(default_value = "*")]
     name: String,
 }
 
-/// Whom a rule is about; none: everybody.
+/// The user or role that a rule applies to. `None` means all users.
 type Who = Option<v1::rule::Who>;
 
 fn who(text: &str) -> Result<Who, Infallible> {
@@ -56,14 +56,14 @@ fn who(text: &str) -> Result<Who, Infallible> {
     })
 }
 
-/// Several of them in one word.
+/// A comma-separated list of permissions.
 #[derive(Debug, Clone)]
 struct Rights(Vec<Right>);
 
 fn rights(text: &str) -> Result<Rights, String> {
     let one = |word: &str| {
         let known = Right::from_str(word.trim(), true);
-        known.map_err(|_| format!("{word:?} is no right; see --help"))
+        known.map_err(|_| format!("unknown permission {word:?}: see --help for valid values"))
     };
     text.split(',').map(one).collect::<Result<_, _>>().map(Rights)
 }
@@ -83,7 +83,7 @@ macro_rules! wire {
                 }
             }
 
-            /// As it is written here.
+            /// Returns the command-line name of a protobuf enum value.
             fn shown(wire: v1::$wire) -> String {
                 let known = Self::ALL.iter().find(|(_, other)| *other == wire);
                 let name = known.and_then(|(one, _)| one.to_possible_value());
@@ -94,7 +94,7 @@ macro_rules! wire {
 }
 
 wire! {
-    /// What may be done.
+    /// A permission.
     Right as Right {
         Read Read, Write Write, Create Create, Alter Alter, Delete Delete, Describe Describe,
         All All,
@@ -102,7 +102,7 @@ wire! {
 }
 
 wire! {
-    /// With what.
+    /// A resource type.
     Kind as ThingKind {
         Topic Topic, Queue Queue, Exchange Exchange, Subscription Subscription, Group Group,
         Cluster Cluster, Access Access, Any Unspecified,
@@ -121,7 +121,7 @@ pub(in crate::commands) async fn run(
         RuleCommand::List => list(&admin, json).await,
         RuleCommand::Delete { number } => {
             admin.delete_rule(v1::DeleteRuleRequest { rule_id: number }).await?;
-            say(json, &format!("rule {number} is deleted"), || json!({ "rule": number }))
+            say(json, &format!("Deleted rule {number}"), || json!({ "rule": number }))
         }
     }
 }
@@ -130,8 +130,8 @@ async fn add(admin: &Admin, args: RuleArgs, deny: bool, json: bool) -> Result<()
     let rule = rule(args, deny);
     let text = shown(&rule).join(" ");
     let added = admin.add_rule(v1::AddRuleRequest { rule: Some(rule) }).await?;
-    let number = added.rule_id;
-    say(json, &format!("rule {number}: {text}"), || json!({ "rule": number }))
+    let (number, verb) = (added.rule_id, if added.existed { "Kept existing" } else { "Created" });
+    say(json, &format!("{verb} rule {number}: {text}"), || json!({ "rule": number }))
 }
 
 fn rule(args: RuleArgs, deny: bool) -> v1::Rule {
@@ -144,7 +144,7 @@ fn rule(args: RuleArgs, deny: bool) -> v1::Rule {
     v1::Rule { who, deny, rights, kind: kind.wire().into(), name, prefix }
 }
 
-/// As it is written here.
+/// Formats a rule as its command-line words: decision, principal, permissions, type and name.
 fn shown(rule: &v1::Rule) -> [String; 5] {
     let who = match &rule.who {
         None => "everybody".to_owned(),
@@ -195,7 +195,7 @@ mod tests {
 
     fn read(words: &[&str]) -> v1::Rule {
         let line = [&["rule"], words].concat();
-        rule(Line::try_parse_from(line).expect("it is one").rule, false)
+        rule(Line::try_parse_from(line).expect("the rule is valid").rule, false)
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Users, their passwords and their access keys.
+//! `kontiki user`: users, passwords and access keys.
 
 use std::path::PathBuf;
 
@@ -13,74 +13,75 @@ use crate::commands::security::password_in;
 use crate::commands::topic::say;
 use crate::commands::{CommandError, Globals, bytes, output};
 
-/// What to do with users.
+/// Subcommands of `kontiki user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
-    /// Creates a user; without a password file, a password is made up and shown once
+    /// Create a user; by default a password is generated and shown once
     Create(CreateArgs),
-    /// Gives a user another password, which is made up and shown once unless a file has it
+    /// Change a user's password; by default a new one is generated and shown once
     Password {
-        /// The user
+        /// User name
         name: String,
         #[command(flatten)]
         password: PasswordArgs,
     },
-    /// Changes roles and limits of a user, locks them out or lets them in again
+    /// Change a user's roles or quotas, or disable or enable the user
     Alter(AlterArgs),
-    /// Lists users
+    /// List users
     List,
-    /// Deletes a user; rules that name them stay
+    /// Delete a user; rules that refer to the user are kept
     Delete {
-        /// The user
+        /// User name
         name: String,
     },
-    /// Makes an access key for a program, and shows its secret once
+    /// Create an access key for an application; the secret is shown once
     CreateKey {
-        /// The user who the program is
+        /// User that the key authenticates as
         name: String,
     },
-    /// Deletes an access key
+    /// Delete an access key
     DeleteKey {
-        /// The user
+        /// User that owns the key
         name: String,
-        /// The id of the key
+        /// Access key id
         id: String,
     },
-    /// Shows who the cluster takes you for
+    /// Show the authenticated user and its roles
     Whoami,
 }
 
-/// Where a new password is.
+/// Source of a new password.
 #[derive(Debug, Args)]
 pub struct PasswordArgs {
-    /// A file whose first line is the new password; - is the standard input
+    /// Read the new password from the first line of this file (-: standard input)
     #[arg(long, value_name = "FILE")]
     new_password_file: Option<PathBuf>,
 }
 
-/// Limits of a user on each node.
+/// Per-node quotas of a user.
 #[derive(Debug, Args)]
 pub struct QuotaArgs {
-    /// Connections to each node at a time; 0 is any number
+    /// Maximum concurrent connections per node (0: unlimited)
     #[arg(long, value_name = "NUMBER")]
     connections: Option<u32>,
-    /// Requests to each node in a second; 0 is any number
+    /// Maximum requests per second per node (0: unlimited)
     #[arg(long, value_name = "NUMBER")]
     requests_per_s: Option<u32>,
-    /// Bytes of each node in a second, in and out, such as 10MiB; 0 is any number
+    /// Maximum bytes per second per node, in and out, such as 10MiB (0: unlimited)
     #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     bytes_per_s: Option<u64>,
 }
 
-/// A new user.
+/// Arguments of `user create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Their name: for a client certificate, its common name; for a token, what it says
+    /// User name; must match the common name of a client certificate or the user named in a token,
+    /// if the user authenticates with one
     name: String,
-    /// A role: administrator, writer, reader, or one of your own; may be repeated
+    /// Role to assign: administrator, writer, reader, or a custom role (repeatable)
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// They have a certificate, a token or an access key, and no password
+    /// Do not set a password; the user authenticates with a certificate, token or access key
     #[arg(long, conflicts_with = "new_password_file")]
     no_password: bool,
     #[command(flatten)]
@@ -89,21 +90,21 @@ pub struct CreateArgs {
     quota: QuotaArgs,
 }
 
-/// What is to change of a user.
+/// Arguments of `user alter`.
 #[derive(Debug, Args)]
 pub struct AlterArgs {
-    /// The user
+    /// User name
     name: String,
-    /// All roles that they are to have, instead of those that they have; may be repeated
+    /// Replace the user's roles with these (repeatable)
     #[arg(long = "role", value_name = "ROLE", conflicts_with = "no_roles")]
     roles: Vec<String>,
-    /// Take all roles from them
+    /// Remove all roles from the user
     #[arg(long)]
     no_roles: bool,
-    /// Let nobody in under this name
+    /// Disable the user, so that it can no longer authenticate
     #[arg(long, conflicts_with = "enable")]
     disable: bool,
-    /// Let them in again
+    /// Enable a disabled user
     #[arg(long)]
     enable: bool,
     #[command(flatten)]
@@ -111,7 +112,7 @@ pub struct AlterArgs {
 }
 
 impl QuotaArgs {
-    /// Sets the limits that were given, and keeps the others.
+    /// Sets the quotas given on the command line and leaves the others unchanged.
     async fn apply(&self, admin: &Admin, name: &str) -> Result<(), CommandError> {
         let Self { connections, requests_per_s, bytes_per_s } = *self;
         if connections.is_none() && requests_per_s.is_none() && bytes_per_s.is_none() {
@@ -121,7 +122,7 @@ impl QuotaArgs {
         (request.name, request.connections) = (name.to_owned(), connections);
         (request.requests_per_s, request.bytes_per_s) = (requests_per_s, bytes_per_s);
         match admin.alter_user_limits(request).await {
-            // No error number: the node is of a release that lacks the call.
+            // An error without a code means that the node runs an older release without this RPC.
             Err(error) if error.kind == v1::ErrorKind::Invalid && error.code == 0 => {}
             done => return Ok(done.map(drop)?),
         }
@@ -138,7 +139,7 @@ impl QuotaArgs {
 }
 
 impl PasswordArgs {
-    /// The password, and whether it has to be shown.
+    /// Returns the password and whether it was generated.
     fn password(&self) -> Result<(String, bool), CommandError> {
         if let Some(path) = &self.new_password_file {
             return Ok((password_in(path)?, false));
@@ -146,7 +147,7 @@ impl PasswordArgs {
         let mut random = [0; 18];
         let got = getrandom(&mut random[..], GetRandomFlags::empty());
         if got != Ok(random.len()) {
-            return Err(CommandError::fault("the system has no random bytes"));
+            return Err(CommandError::fault("failed to generate a password: getrandom failed"));
         }
         Ok((URL_SAFE_NO_PAD.encode(random), true))
     }
@@ -168,13 +169,13 @@ pub(in crate::commands) async fn run(
                 ..Default::default()
             };
             admin.alter_user(request).await?;
-            tell(json, &format!("user {name} has another password"), &name, made_up, &password)
+            tell(json, &format!("Changed the password of user {name}"), &name, made_up, &password)
         }
         UserCommand::Alter(args) => alter(&admin, args, json).await,
         UserCommand::List => list(&admin, json).await,
         UserCommand::Delete { name } => {
             admin.delete_user(v1::DeleteUserRequest { name: name.clone() }).await?;
-            say(json, &format!("user {name} is deleted"), || json!({ "user": name }))
+            say(json, &format!("Deleted user {name}"), || json!({ "user": name }))
         }
         UserCommand::CreateKey { name } => {
             let request = v1::CreateAccessKeyRequest { user: name.clone() };
@@ -183,27 +184,27 @@ pub(in crate::commands) async fn run(
             if !json {
                 output::line(&format!("access key: {id}"))?;
             }
-            let text = format!("secret: {secret} (it is not shown again)");
+            let text = format!("secret: {secret} (shown only once)");
             say(json, &text, || json!({ "user": name, "id": id, "secret": secret }))
         }
         UserCommand::DeleteKey { name, id } => {
             let request = v1::DeleteAccessKeyRequest { user: name.clone(), id: id.clone() };
             admin.delete_access_key(request).await?;
-            let text = format!("access key {id} is deleted");
+            let text = format!("Deleted access key {id}");
             say(json, &text, || json!({ "user": name, "id": id }))
         }
         UserCommand::Whoami => {
             let v1::WhoAmIResponse { name, roles } = admin.who_am_i(v1::WhoAmIRequest {}).await?;
             let text = match roles.as_slice() {
                 [] => name.clone(),
-                roles => format!("{name}, with the roles {}", roles.join(", ")),
+                roles => format!("{name} (roles: {})", roles.join(", ")),
             };
             say(json, &text, || json!({ "user": name, "roles": roles }))
         }
     }
 }
 
-/// What was done, with a password that was made up.
+/// Prints `text`, followed by the password if it was generated.
 fn tell(
     json: bool,
     text: &str,
@@ -217,7 +218,7 @@ fn tell(
     if !json {
         output::line(text)?;
     }
-    let text = format!("password: {password} (it is not shown again)");
+    let text = format!("password: {password} (shown only once)");
     say(json, &text, || json!({ "user": name, "password": password }))
 }
 
@@ -237,7 +238,7 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
         admin.delete_user(v1::DeleteUserRequest { name }).await?;
         return Err(error);
     }
-    tell(json, &format!("user {name} is there"), &name, made_up, &password)
+    tell(json, &format!("Created user {name}"), &name, made_up, &password)
 }
 
 async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), CommandError> {
@@ -250,10 +251,11 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
         disabled: (disable || enable).then_some(disable),
         quota: None,
     };
-    // Limits first: callers who lock themselves or give up a role can change nothing afterwards.
+    // Set quotas first: callers who disable themselves or drop their own role cannot make further
+    // changes.
     quota.apply(admin, &name).await?;
     admin.alter_user(request).await?;
-    say(json, &format!("user {name} is changed"), || json!({ "user": name }))
+    say(json, &format!("Updated user {name}"), || json!({ "user": name }))
 }
 
 async fn all_users(admin: &Admin) -> Result<Vec<v1::UserDescription>, CommandError> {

@@ -1,4 +1,4 @@
-//! `kontiki cluster describe`: nodes and shards as tables.
+//! `kontiki cluster describe`: prints nodes and shards as tables.
 
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
         return output::json(&as_json(&about));
     }
     line(&format!(
-        "cluster {}, feature level {} (says node {}, version {})",
+        "cluster {}, feature level {} (reported by node {}, version {})",
         about.cluster_id, about.feature_level, about.answered_by, about.version
     ))?;
     line("")?;
@@ -59,7 +59,7 @@ fn shard_row(shard: &v1::ShardDescription) -> Vec<String> {
     ]
 }
 
-/// What is wrong with a shard, in a few words.
+/// Summarizes a shard's problems for the HEALTH column, or returns "ok".
 fn shard_health(shard: &v1::ShardDescription) -> String {
     let Some(health) = &shard.health else { return "unknown".to_owned() };
     let mut words = Vec::new();
@@ -93,12 +93,12 @@ pub(super) fn state_name(state: v1::NodeState) -> &'static str {
     }
 }
 
-/// How far a node's clock is from the time of the cluster.
+/// Formats the offset of a node's clock from cluster time.
 fn clock(offset_ms: Option<i64>) -> String {
     offset_ms.map_or_else(|| "unknown".to_owned(), |ms| format!("{:+.3} s", ms as f64 / 1_000.0))
 }
 
-/// A time that has passed, roughly.
+/// Formats a duration, rounded down to a single unit.
 pub(super) fn lasting(ms: i64) -> String {
     let s = ms.max(0) / 1_000;
     match s {

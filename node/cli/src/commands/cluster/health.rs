@@ -1,4 +1,4 @@
-//! `kontiki cluster health`: what is wrong, and what to do about it.
+//! `kontiki cluster health`: reports problems and how to fix them.
 
 use clap::Args;
 use kontiki_client::{Admin, v1};
@@ -10,13 +10,13 @@ use crate::commands::CommandError;
 use crate::commands::globals::ms;
 use crate::commands::output::{self, line};
 
-/// What is asked.
+/// Arguments of `cluster health`.
 #[derive(Debug, Args)]
 pub struct HealthArgs {
-    /// Wait until the cluster is healthy: a time such as 5min
+    /// Wait up to this long for the cluster to become healthy, such as 5min
     #[arg(long, value_name = "TIME", value_parser = ms::<u64>)]
     wait: Option<u64>,
-    /// Healthy is only a cluster with this many nodes that are there, and aren't being removed
+    /// Also require at least this many nodes that are reachable and not being removed
     #[arg(long, value_name = "COUNT")]
     nodes: Option<usize>,
 }
@@ -34,23 +34,23 @@ pub(super) async fn run(admin: &Admin, args: HealthArgs, json: bool) -> Result<(
     show(&seen, nodes, json)?;
     match missing(&seen, nodes) {
         None => Ok(()),
-        Some(_) => Err(CommandError::refused("the cluster isn't healthy")),
+        Some(_) => Err(CommandError::refused("the cluster is not healthy")),
     }
 }
 
-/// How many nodes are there, where these are too few.
+/// Returns a message if fewer than `nodes` nodes are active and reachable.
 fn too_few(seen: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
     let is_there =
         |node: &&v1::NodeDescription| node.reachable && node.state() == v1::NodeState::Active;
     let there = seen.nodes.iter().filter(is_there).count();
-    (there < nodes).then(|| format!("{there} of {nodes} nodes are there"))
+    (there < nodes).then(|| format!("only {there} of {nodes} nodes are active and reachable"))
 }
 
-/// What keeps a cluster from being healthy, in one line.
+/// Returns a one-line reason why the cluster is unhealthy, or `None` if it is healthy.
 fn missing(seen: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
     let Some(health) = &seen.health else {
         let node = seen.answered_by;
-        return Some(format!("node {node} runs an earlier release, which doesn't say"));
+        return Some(format!("node {node} runs an older release that does not report health"));
     };
     if let Some(why) = too_few(seen, nodes) {
         return Some(why);
@@ -60,7 +60,7 @@ fn missing(seen: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
     }
     let texts: Vec<&str> = health.problems.iter().map(|problem| problem.text.as_str()).collect();
     if texts.is_empty() {
-        return Some("the cluster is being founded".to_owned());
+        return Some("the cluster is bootstrapping".to_owned());
     }
     Some(texts.join("; "))
 }
@@ -77,15 +77,15 @@ fn show(seen: &v1::DescribeClusterResponse, nodes: usize, json: bool) -> Result<
     if is_healthy {
         let (shards, node) = (seen.shards.len(), seen.answered_by);
         let what = "have a leader and all their replicas";
-        line(&format!("healthy: all {shards} shards {what} (says node {node})"))?;
+        line(&format!("healthy: all {shards} shards {what} (reported by node {node})"))?;
     } else {
         let why = too_few(seen, nodes).map_or_else(String::new, |why| format!(": {why}"));
-        line(&format!("NOT HEALTHY (says node {}){why}", seen.answered_by))?;
+        line(&format!("NOT HEALTHY (reported by node {}){why}", seen.answered_by))?;
     }
     show_problems(seen)
 }
 
-/// All problems with their advice; nothing where there are none.
+/// Prints each of the cluster's problems with its suggested fix.
 pub(super) fn show_problems(seen: &v1::DescribeClusterResponse) -> Result<(), CommandError> {
     let Some(health) = &seen.health else { return Ok(()) };
     for problem in &health.problems {
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(missing(&seen(true, [true; 3]), 3), None);
         assert_eq!(missing(&seen(true, [true, true, false]), 0), None);
         let why = missing(&seen(true, [true, true, false]), 3);
-        assert_eq!(why.as_deref(), Some("2 of 3 nodes are there"));
+        assert_eq!(why.as_deref(), Some("only 2 of 3 nodes are active and reachable"));
         let why = missing(&seen(false, [true; 3]), 3);
         assert_eq!(why.as_deref(), Some("node 2 can't be reached"));
         assert!(missing(&v1::DescribeClusterResponse::default(), 0).is_some());

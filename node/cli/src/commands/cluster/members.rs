@@ -1,4 +1,4 @@
-//! `kontiki cluster remove-node`: nodes leave when their data has moved away.
+//! `kontiki cluster remove-node`: moves shards off nodes and then removes the nodes.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use tokio::time::Instant;
 
 use super::waiting::{self, Found};
 use crate::commands::globals::ms;
-use crate::commands::output::{self, line};
+use crate::commands::output::{self, counted, line};
 use crate::commands::{CommandError, Globals};
 
-/// Nodes to be removed.
+/// Arguments of `cluster remove-node`.
 #[derive(Debug, Args)]
 pub struct RemoveArgs {
-    /// The nodes' numbers
+    /// Ids of the nodes to remove
     #[arg(value_name = "NODE", required_unless_present = "above")]
     nodes: Vec<u32>,
-    /// All members with a higher number than this
+    /// Remove all nodes with an id greater than this
     #[arg(long, value_name = "NODE", conflicts_with = "nodes")]
     above: Option<u32>,
-    /// Return when they have left: after an hour at most, or a time such as 10min
+    /// Wait until the nodes are removed, for at most TIME, such as 10min (1h if TIME is omitted)
     #[arg(
         long,
         value_name = "TIME",
@@ -31,7 +31,7 @@ pub struct RemoveArgs {
         conflicts_with = "cancel"
     )]
     wait: Option<u64>,
-    /// Take the removal back: the nodes stay, with what they still have
+    /// Cancel the removal; the nodes keep the shards that have not moved yet
     #[arg(long)]
     cancel: bool,
 }
@@ -48,7 +48,7 @@ pub(super) async fn remove(
         let members = seen.nodes.iter().filter(|node| node.state() != v1::NodeState::Removed);
         nodes = members.map(|node| node.node_id).filter(|node| *node > above).collect();
         if nodes.is_empty() && !json {
-            return line(&format!("no member has a number above {above}"));
+            return line(&format!("No nodes with an id greater than {above}"));
         }
     }
     let mut begun = Vec::new();
@@ -64,21 +64,21 @@ pub(super) async fn remove(
             continue;
         }
         line(&if args.cancel {
-            format!("node {node_id} stays")
+            format!("Canceled removal of node {node_id}")
         } else {
-            format!("node {node_id} is being removed: {shards} shards have to move first")
+            format!("Removing node {node_id}: {} to move first", counted(shards, "shard"))
         })?;
     }
     if let Some(wait_ms) = args.wait {
         wait(admin.clone(), globals, &nodes, wait_ms).await?;
         if !json {
-            line("they have left: stop them")?;
+            line("Removal complete; the removed nodes can be stopped")?;
         }
     }
     if !json {
         return Ok(());
     }
-    // One that was named is answered by itself, as it always was.
+    // For compatibility, a single explicitly named node prints an object instead of an array.
     match <[Value; 1]>::try_from(begun) {
         Ok([one]) if args.above.is_none() => output::json(&one),
         Ok(one) => output::json(&Value::from(one.to_vec())),
@@ -86,8 +86,8 @@ pub(super) async fn remove(
     }
 }
 
-/// Waits until the nodes have left. None of them is asked for long: once a node is out of the
-/// catalog's group, it says for ever what it heard last.
+/// Waits until the nodes are removed. If one of them responds, polling switches to the remaining
+/// nodes: a node that has left the catalog's Raft group keeps reporting stale state.
 async fn wait(
     mut admin: Admin,
     globals: &Globals,
@@ -121,8 +121,8 @@ fn left(seen: &v1::DescribeClusterResponse, nodes: &[u32]) -> Found {
     let there = there.filter(|node| node.state() != v1::NodeState::Removed);
     let there: Vec<String> = there
         .map(|node| match node.replicas {
-            0 => format!("node {} is about to leave", node.node_id),
-            shards => format!("node {} still has {shards} shards", node.node_id),
+            0 => format!("node {} is about to be removed", node.node_id),
+            shards => format!("node {} still has {}", node.node_id, counted(shards, "shard")),
         })
         .collect();
     if there.is_empty() { Found::Done } else { Found::Waits(there.join(", ")) }

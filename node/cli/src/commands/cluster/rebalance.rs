@@ -1,4 +1,4 @@
-//! `kontiki cluster rebalance`: shards and leaderships are spread evenly.
+//! `kontiki cluster rebalance`: distributes shards and leaders evenly.
 
 use clap::Args;
 use kontiki_client::{Admin, v1};
@@ -9,13 +9,13 @@ use crate::commands::CommandError;
 use crate::commands::globals::ms;
 use crate::commands::output::{self, line, list};
 
-/// How to do it.
+/// Arguments of `cluster rebalance`.
 #[derive(Debug, Args)]
 pub struct RebalanceArgs {
-    /// Only show what would be done
+    /// Show the planned moves without making them
     #[arg(long)]
     dry_run: bool,
-    /// Return when all shards have moved: a time such as 10min
+    /// Wait up to this long for all shard moves to complete, such as 10min
     #[arg(long, value_name = "TIME", value_parser = ms::<u64>, conflicts_with = "dry_run")]
     wait: Option<u64>,
 }
@@ -45,7 +45,7 @@ pub(super) async fn run(
     show(&answer, dry_run)?;
     if let Some(wait_ms) = args.wait {
         waiting::until(admin, wait_ms, json, |seen| moved(seen, &answer.moves)).await?;
-        line("all shards are where they belong")?;
+        line("All shard moves are complete")?;
     }
     Ok(())
 }
@@ -60,13 +60,13 @@ fn show(answer: &v1::RebalanceResponse, dry_run: bool) -> Result<(), CommandErro
     });
     let rows: Vec<_> = moves.chain(transfers).collect();
     if rows.is_empty() {
-        return line("everything is spread evenly already");
+        return line("The cluster is already balanced");
     }
-    line(if dry_run { "would move:" } else { "moving:" })?;
+    line(if dry_run { "Would move:" } else { "Moving:" })?;
     output::table(&["WHAT", "SHARD", "FROM", "TO"], &rows)
 }
 
-/// Whether the shards have the voters that they were to get, and none is on its way anywhere.
+/// Checks whether every shard has its planned voters and no move is in progress.
 fn moved(seen: &v1::DescribeClusterResponse, moves: &[v1::rebalance_response::Move]) -> Found {
     let sorted = |nodes: &[u32]| {
         let mut nodes = nodes.to_vec();
@@ -82,5 +82,5 @@ fn moved(seen: &v1::DescribeClusterResponse, moves: &[v1::rebalance_response::Mo
     if left.is_empty() {
         return Found::Done;
     }
-    Found::Waits(format!("{} shards are moving: {}", left.len(), list(&left)))
+    Found::Waits(format!("shards still moving ({}): {}", left.len(), list(&left)))
 }

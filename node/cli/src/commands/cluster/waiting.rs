@@ -1,4 +1,4 @@
-//! Waits until the cluster is as somebody wants it, and says what for.
+//! Polls the cluster description until a condition holds.
 
 use std::time::Duration;
 
@@ -8,21 +8,21 @@ use tokio::time::Instant;
 use crate::commands::CommandError;
 use crate::commands::output::line;
 
-/// How often the cluster is looked at.
+/// Interval between polls.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
-/// A look that takes longer is begun again, with another node.
+/// Timeout of one poll, after which the request is retried on another node.
 const LOOK_MAX: Duration = Duration::from_secs(10);
 
-/// What a look has found.
+/// Result of checking the condition against one cluster description.
 pub(super) enum Found {
-    /// It is so.
+    /// The condition holds.
     Done,
-    /// Not yet: what is waited for, in words.
+    /// The condition does not hold yet, for this reason.
     Waits(String),
 }
 
-/// Looks again and again until it is so, for so many milliseconds. Says whenever it waits for
-/// something else, unless the answer is for a program. Returns the last look.
+/// Polls until the condition holds, for at most `wait_ms`, and returns the last description. Prints
+/// the reason for waiting whenever it changes, unless `is_quiet` is set.
 pub(super) async fn until(
     admin: &Admin,
     wait_ms: u64,
@@ -40,14 +40,14 @@ pub(super) async fn until(
                 Found::Waits(what) => what,
             },
             Ok(Err(error)) => error.message,
-            Err(_) => "an answer of any node".to_owned(),
+            Err(_) => "no node has responded".to_owned(),
         };
         if !is_quiet && waits_for != said {
             line(&format!("waiting: {waits_for}"))?;
         }
         said = waits_for;
         if Instant::now() + LOOK > end {
-            return Err(CommandError::late(format!("still waiting: {said}")));
+            return Err(CommandError::late(format!("timed out waiting: {said}")));
         }
         tokio::time::sleep(LOOK).await;
     }

@@ -10,7 +10,7 @@ use super::{ConsumeArgs, offsets, partitions};
 use crate::commands::position::Start;
 use crate::commands::{CommandError, output};
 
-/// Does it.
+/// Joins the group, writes its records to `sink`, and leaves the group.
 pub(super) async fn run(
     client: &Client,
     args: &ConsumeArgs,
@@ -38,15 +38,15 @@ fn options(args: &ConsumeArgs, group: &str) -> Result<GroupOptions, CommandError
         Start::At(Position::Latest) => Begin::Latest,
         Start::At(Position::Offset(_) | Position::Timestamp(_)) | Start::Last(_) => {
             return Err(CommandError::usage(
-                "a group begins with earliest or latest where it has committed nothing; `kontiki \
-                 group reset` sets it to an offset or a time",
+                "with --group, --from must be earliest or latest; use `kontiki group reset` to \
+                 move a group to an offset or a time",
             ));
         }
     };
-    // No name of a topic has these.
+    // Topic names cannot contain these wildcards.
     let is_pattern = args.topic.contains(['*', '>']);
     if is_pattern && args.until_end {
-        return Err(CommandError::usage("--until-end needs the name of a topic, not a pattern"));
+        return Err(CommandError::usage("--until-end requires a topic name, not a pattern"));
     }
     let (topics, pattern) = match is_pattern {
         true => (Vec::new(), args.topic.clone()),
@@ -76,21 +76,21 @@ async fn follow(
             GroupEvent::Records(fetched) => {
                 let written = write(sink, &fetched, &mut left)?;
                 if written < fetched.next_offset {
-                    // The others are for whoever comes next.
+                    // Seek back, so that the unwritten records are not committed.
                     let to = Position::Offset(written);
                     consumer.seek(&fetched.topic, fetched.partition, to).await?;
                 }
             }
-            GroupEvent::Assigned(partitions) => tell("has got", &partitions),
-            GroupEvent::Revoked(partitions) => tell("gives up", &partitions),
-            GroupEvent::Lost(partitions) => tell("has lost", &partitions),
+            GroupEvent::Assigned(partitions) => tell("assigned", &partitions),
+            GroupEvent::Revoked(partitions) => tell("revoked", &partitions),
+            GroupEvent::Lost(partitions) => tell("lost", &partitions),
             _ => {}
         }
     }
     Ok(())
 }
 
-/// Writes what is left to be written; where the group is to go on.
+/// Writes at most `left` records and returns the offset at which the group should resume.
 fn write(sink: &mut Sink, fetched: &Fetched, left: &mut u64) -> Result<u64, CommandError> {
     let mut written = fetched.next_offset;
     for record in &fetched.records {
@@ -105,7 +105,7 @@ fn write(sink: &mut Sink, fetched: &Fetched, left: &mut u64) -> Result<u64, Comm
     Ok(written)
 }
 
-/// Whether all that it has is read to the end.
+/// Whether the member has partitions and has read each of them to its end offset.
 fn is_over(consumer: &GroupConsumer, ends: &HashMap<u32, u64>) -> bool {
     let mut partitions = consumer.assignment().peekable();
     let is_read = |(_, partition, next): (&str, u32, Option<u64>)| {
@@ -118,5 +118,5 @@ fn is_over(consumer: &GroupConsumer, ends: &HashMap<u32, u64>) -> bool {
 fn tell(what: &str, partitions: &[(std::sync::Arc<str>, u32)]) {
     let names: Vec<String> =
         partitions.iter().map(|(topic, partition)| format!("{topic}/{partition}")).collect();
-    tracing::info!("this member {what} {}", names.join(", "));
+    tracing::info!("partitions {what}: {}", names.join(", "));
 }

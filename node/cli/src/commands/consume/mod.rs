@@ -1,4 +1,4 @@
-//! Reads records, and writes them to the standard output or to a file.
+//! `kontiki consume`: reads records and writes them to standard output or a file.
 
 mod group;
 pub(super) mod sink;
@@ -14,18 +14,18 @@ use super::{CommandError, Globals, output};
 use sink::Sink;
 use v1::list_offsets_request::{Query, query::At};
 
-/// Partitions that are asked about at once: the contract's limit.
+/// Maximum number of partitions in one `ListOffsets` request, as limited by the API.
 pub(super) const QUERIES_MAX: usize = 1_024;
 
-/// Records to be read.
+/// Arguments of `kontiki consume`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Values are written as they are, each with a newline; into a file without one. With --output json
-each record is a JSON object in one line. On a terminal, control characters are escaped. Ctrl-C
-ends it.
+Prints each value followed by a newline; with --output-file, values are written without newlines.
+With --output json, each record is one line of JSON. On a terminal, control characters are
+escaped. Press Ctrl-C to stop.
 
-With --group, all who read with the same name share the partitions, and the next one goes on where
-the last one has ended. `kontiki group` shows groups, and sets where they go on.
+With --group, consumers in the same group share the partitions and resume at the group's committed
+offsets. Use `kontiki group` to inspect groups and reset their offsets.
 
 Examples:
   kontiki consume letters --from earliest --until-end
@@ -36,30 +36,31 @@ Examples:
   kontiki consume letters --group archive
   kontiki consume 'orders.*' --group billing --from earliest")]
 pub struct ConsumeArgs {
-    /// The topic; with --group, also a pattern over names of topics
+    /// Topic name; with --group, also a topic pattern such as 'orders.*'
     topic: String,
-    /// Read as a member of this consumer group. --from counts where it has committed nothing
+    /// Consume as a member of this consumer group; --from applies only to partitions without a
+    /// committed offset
     #[arg(long, value_name = "NAME", conflicts_with_all = ["partition", "output_file"])]
     group: Option<String>,
-    /// The partitions; all by default
+    /// Partitions to read [default: all]
     #[arg(long, value_name = "NUMBER,...", value_delimiter = ',')]
     partition: Vec<u32>,
-    /// Where to begin: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
+    /// Start position: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
     /// partition), a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC by default), a
-    /// duration ago (15m, 2h, 7d), or @ and milliseconds since 1970. By default latest, with
-    /// --until-end earliest
+    /// duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970 [default: latest; earliest with
+    /// --until-end]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Start>,
-    /// End after this many records
+    /// Exit after this many records
     #[arg(long, value_name = "NUMBER")]
     max_records: Option<u64>,
-    /// End with the last record that was there at the start, instead of waiting for more
+    /// Exit at the current end of the topic instead of waiting for new records
     #[arg(long)]
     until_end: bool,
-    /// Write the key too, and this between key and value
+    /// Print each record's key and this separator before its value
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
-    /// Write the values to this file, byte for byte; it is replaced
+    /// Write the raw values to this file, overwriting it
     #[arg(long, short = 'o', value_name = "FILE", conflicts_with = "key_separator")]
     output_file: Option<PathBuf>,
 }
@@ -83,7 +84,7 @@ fn format_hint(path: &Path) -> Option<String> {
     })
 }
 
-/// Does it.
+/// Runs `kontiki consume`.
 pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), CommandError> {
     if let Some(hint) = args.output_file.as_deref().and_then(format_hint) {
         output::notice(&hint);
@@ -131,7 +132,7 @@ pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), Comm
 }
 
 fn consumer(client: &Client, args: &ConsumeArgs) -> Result<Consumer, CommandError> {
-    // What was deleted since the start was looked up isn't asked for by anybody.
+    // With `--from earliest`, skip records that were deleted after the start offset was resolved.
     let is_earliest = args.from() == Start::At(Position::Earliest);
     let on_out_of_range = if is_earliest { OutOfRange::Earliest } else { OutOfRange::Error };
     Ok(client.consumer(ConsumerOptions { on_out_of_range, ..ConsumerOptions::default() })?)
@@ -153,12 +154,12 @@ fn write(
     sink.flush()
 }
 
-/// The partitions that are asked for, or all.
+/// Returns the partitions selected with `--partition`, or all partitions of the topic.
 async fn partitions(client: &Client, args: &ConsumeArgs) -> Result<Vec<u32>, CommandError> {
     let answer = client.metadata(&[&args.topic]).await?;
     let about = answer.topics.into_iter().next();
-    let about =
-        about.ok_or_else(|| CommandError::fault("the node didn't answer about the topic"))?;
+    let about = about
+        .ok_or_else(|| CommandError::fault("the metadata response does not include the topic"))?;
     if let Some(error) = about.error {
         return Err(kontiki_client::Error::from(error).into());
     }
@@ -166,7 +167,7 @@ async fn partitions(client: &Client, args: &ConsumeArgs) -> Result<Vec<u32>, Com
     if let Some(unknown) = args.partition.iter().find(|asked| !all.contains(asked)) {
         let (topic, count) = (&args.topic, all.len());
         return Err(CommandError::usage(format!(
-            "{topic} has no partition {unknown}: it has {count}, from 0"
+            "topic {topic} has no partition {unknown} (it has {count}, numbered from 0)"
         )));
     }
     if args.partition.is_empty() {
@@ -178,7 +179,7 @@ async fn partitions(client: &Client, args: &ConsumeArgs) -> Result<Vec<u32>, Com
     Ok(asked)
 }
 
-/// With which offset each partition begins.
+/// Resolves `--from` to a start offset for each partition.
 async fn starts(
     client: &Client,
     args: &ConsumeArgs,
@@ -195,8 +196,8 @@ async fn starts(
     };
     let mut found = HashMap::new();
     if matches!(at, At::TimestampMs(_)) {
-        // For a time that no record has reached. Ends that are read after the search would skip the
-        // records that arrived in between.
+        // Fall back to the end offset if no record is that recent. Read the end offsets before the
+        // time lookup; otherwise records that arrive in between would be skipped.
         found = offsets(client, &args.topic, partitions, At::Latest(true)).await?;
     }
     found.extend(offsets(client, &args.topic, partitions, at).await?);
@@ -216,7 +217,7 @@ async fn starts(
     Ok(starts)
 }
 
-/// The offsets of all partitions where there is one.
+/// Looks up the offset at `at` in each partition, omitting partitions that have no such offset.
 async fn offsets(
     client: &Client,
     topic: &str,

@@ -1,4 +1,4 @@
-//! Where records are written, and how.
+//! Formats consumed records and writes them to standard output or a file.
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal as _, Write};
@@ -13,27 +13,27 @@ use crate::commands::output::{json_line, put_bytes};
 
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// How records are written.
+/// Output format of records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::commands) enum Form {
-    /// Values only, nothing between them.
+    /// Raw values without separators.
     Bytes,
-    /// Values, each with a newline, with the key in front if there is a separator.
+    /// One value per line, preceded by the key and this separator if one is set.
     Lines(Option<String>),
     /// Like `Lines`, with control characters escaped except for line feeds and tabs in values.
     Terminal(Option<String>),
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 impl Form {
-    /// Returns the form for lines on standard output: escaped only if it is a terminal.
+    /// Returns the line format for standard output: escaped only if it is a terminal.
     pub(in crate::commands) fn for_stdout(separator: Option<String>) -> Self {
         if io::stdout().is_terminal() { Self::Terminal(separator) } else { Self::Lines(separator) }
     }
 }
 
-/// See the module.
+/// A buffered writer of records to standard output or a file.
 pub(super) struct Sink {
     form: Form,
     out: BufWriter<Box<dyn Write + Send>>,
@@ -46,7 +46,7 @@ impl Sink {
             None => None,
             Some(path) => {
                 let name = path.display().to_string();
-                let cant = |error| CommandError::usage(format!("{name} can't be written: {error}"));
+                let cant = |error| CommandError::usage(format!("failed to create {name}: {error}"));
                 Some((File::create(path).map_err(cant)?, name))
             }
         };
@@ -72,7 +72,7 @@ impl Sink {
         written.map_err(|error| self.named(error))
     }
 
-    /// What was written can be seen.
+    /// Flushes standard output. A file is flushed only by `finish`.
     pub(super) fn flush(&mut self) -> Result<(), CommandError> {
         if self.file.is_some() {
             return Ok(());
@@ -80,7 +80,7 @@ impl Sink {
         Ok(self.out.flush()?)
     }
 
-    /// Everything is written, also to the disk.
+    /// Flushes the buffer, and syncs the output to disk if it is a regular file.
     pub(super) fn finish(mut self) -> Result<(), CommandError> {
         let flushed = self.out.flush();
         flushed.map_err(|error| self.named(error))?;
@@ -101,7 +101,7 @@ impl Sink {
     }
 }
 
-/// Writes a record.
+/// Writes one record in the given format.
 pub(in crate::commands) fn write(
     out: &mut impl Write,
     form: &Form,
@@ -156,8 +156,8 @@ mod tests {
 
     fn written(form: &Form, record: &ConsumedRecord) -> String {
         let mut out = Vec::new();
-        write(&mut out, form, "t", 2, record).expect("memory takes everything");
-        String::from_utf8(out).expect("the test writes text")
+        write(&mut out, form, "t", 2, record).expect("writing to a Vec cannot fail");
+        String::from_utf8(out).expect("the output is UTF-8")
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Consumer groups: list, describe, reset, delete.
+//! `kontiki group`: lists, describes, resets and deletes consumer groups.
 
 mod reset;
 
@@ -12,33 +12,33 @@ use super::output::{self, line};
 use super::topic::say;
 use super::{CommandError, Globals};
 
-/// What to do with consumer groups.
+/// Subcommands of `kontiki group`.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Lists groups
+    /// List consumer groups
     List {
-        /// Only names that begin like this
+        /// List only names that start with this prefix
         #[arg(long, default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Also show how far each one is behind, in records and in seconds
+        /// Also show each group's lag, in records and seconds
         #[arg(long)]
         lag: bool,
     },
-    /// Shows the members of a group, and how far it is in each partition
+    /// Show a group's members, committed offsets and lag per partition
     Describe {
-        /// The group
+        /// Group name
         group: String,
     },
-    /// Sets where a group without members goes on
+    /// Reset a group's committed offsets; the group must have no members
     Reset(reset::ResetArgs),
-    /// Deletes a group without members, with its offsets
+    /// Delete a group and its committed offsets; the group must have no members
     Delete {
-        /// The group
+        /// Group name
         group: String,
     },
 }
 
-/// Does it.
+/// Runs a `kontiki group` subcommand.
 pub(super) async fn run(command: GroupCommand, globals: &Globals) -> Result<(), CommandError> {
     let client = globals.client()?;
     let (admin, json) = (client.admin(), globals.is_json());
@@ -51,12 +51,12 @@ pub(super) async fn run(command: GroupCommand, globals: &Globals) -> Result<(), 
         GroupCommand::Reset(args) => reset::run(&client, args, json).await,
         GroupCommand::Delete { group } => {
             admin.delete_group(v1::DeleteGroupRequest { group: group.clone() }).await?;
-            say(json, &format!("group {group} is deleted"), || json!({ "group": group }))
+            say(json, &format!("Deleted group {group}"), || json!({ "group": group }))
         }
     }
 }
 
-/// A group with all of its offsets.
+/// Describes a group, fetching all pages of its offsets.
 async fn describe(admin: &Admin, group: &str) -> Result<v1::DescribeGroupResponse, CommandError> {
     let ask = |after| v1::DescribeGroupRequest { group: group.to_owned(), after };
     let mut all = admin.describe_group(ask(None)).await?;
@@ -128,12 +128,15 @@ async fn list(admin: &Admin, prefix: &str, lag: bool, json: bool) -> Result<(), 
         .collect();
     output::table(&["GROUP", "KIND", "MEMBERS", "LAG", "SECONDS"], &rows)?;
     if !silent.is_empty() {
-        line(&format!("the groups of shards {} are missing", output::list(&silent)))?;
+        line(&format!(
+            "warning: the list is incomplete: shards {} did not respond",
+            output::list(&silent)
+        ))?;
     }
     Ok(())
 }
 
-/// What the groups are that share partitions out in this way.
+/// Returns the display name of a group's rebalance protocol.
 fn kind(kind: v1::GroupKind) -> &'static str {
     match kind {
         v1::GroupKind::Classic => "classic",
@@ -160,7 +163,7 @@ fn committed(lag: &v1::GroupLag) -> Option<u64> {
     (lag.committed_ms != 0).then_some(lag.offset)
 }
 
-/// For how many seconds the oldest record waits that isn't read.
+/// Returns the age of the oldest unconsumed record, in seconds.
 fn seconds(lag: &v1::GroupLag) -> Option<u64> {
     if lag.records? == 0 {
         return Some(0);

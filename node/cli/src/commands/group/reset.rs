@@ -1,4 +1,4 @@
-//! Sets where a group goes on.
+//! `kontiki group reset`: sets the committed offsets of a consumer group.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,13 +13,14 @@ use crate::commands::consume::QUERIES_MAX;
 use crate::commands::position::Start;
 use crate::commands::{CommandError, output};
 
-/// Offsets in one request: the contract's limit.
+/// Maximum number of offsets in one `ResetOffsets` request, as limited by the API.
 const OFFSETS_MAX: usize = 10_000;
 
-/// Where a group is to go on.
+/// Arguments of `group reset`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Every member has to end before. Offsets that are not there become the nearest one that is.
+Stop all members of the group first. An offset outside a partition's range is replaced by the
+nearest valid offset.
 
 Examples:
   kontiki group reset billing --from earliest --dry-run
@@ -29,38 +30,38 @@ Examples:
   kontiki group reset billing --from-file before.json")]
 #[command(group(ArgGroup::new("where").required(true)))]
 pub struct ResetArgs {
-    /// The group
+    /// Group name
     group: String,
-    /// Where to go on: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
+    /// New position: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
     /// partition), a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC by default), a
-    /// duration ago (15m, 2h, 7d), or @ and milliseconds since 1970
+    /// duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true, group = "where")]
     from: Option<Start>,
-    /// Go on by so many records later, or with a minus earlier
+    /// Shift the offsets forward by this many records, or backward if negative
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true, group = "where")]
     by: Option<i64>,
-    /// Go on where this file says: JSON, as `group describe` writes it
+    /// Read the new offsets from a JSON file, as written by `group describe --output json`
     #[arg(long, value_name = "FILE", group = "where")]
     from_file: Option<PathBuf>,
-    /// Only these topics; without it, all in which the group has committed anything
+    /// Topics to reset [default: all partitions with a committed offset]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with = "from_file")]
     topic: Vec<String>,
-    /// Only these partitions of the topics
+    /// Partitions of the selected topics to reset [default: all]
     #[arg(long, value_name = "NUMBER,...", value_delimiter = ',', requires = "topic")]
     partition: Vec<u32>,
-    /// Only show where it would go on
+    /// Show the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
 }
 
 type Place = (String, u32);
 
-/// Does it.
+/// Runs `kontiki group reset`.
 pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<(), CommandError> {
     let admin = client.admin();
     let former = match describe(&admin, &args.group).await {
         Ok(described) => described.offsets,
-        // One that isn't there begins with this.
+        // The group does not exist yet; the reset creates it.
         Err(error) if error.exit == 3 => Vec::new(),
         Err(error) => return Err(error),
     };
@@ -69,7 +70,7 @@ pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<
     let wanted = wanted(client, &args, &former).await?;
     if wanted.is_empty() {
         return Err(CommandError::missing(format!(
-            "group {} has committed nothing there: name topics with --topic",
+            "no offsets to reset for group {}: select topics with --topic",
             args.group
         )));
     }
@@ -118,7 +119,7 @@ async fn set(
     Ok(())
 }
 
-/// Where the group is to go on in each partition.
+/// Computes the new offset for each selected partition, clamped to the partition's range.
 async fn wanted(
     client: &Client,
     args: &ResetArgs,
@@ -128,7 +129,7 @@ async fn wanted(
         Some(path) => {
             let name = path.display();
             let bytes = std::fs::read(path)
-                .map_err(|error| CommandError::usage(format!("{name} can't be read: {error}")))?;
+                .map_err(|error| CommandError::usage(format!("failed to read {name}: {error}")))?;
             read(&bytes).map_err(|error| CommandError::usage(format!("{name}: {error}")))?
         }
         None => places(client, args, former).await?.into_iter().map(|at| (at, None)).collect(),
@@ -165,7 +166,7 @@ async fn wanted(
     Ok(asked.into_iter().map(offset).collect())
 }
 
-/// The partitions that are meant.
+/// Returns the partitions selected by `--topic` and `--partition`, or all with a committed offset.
 async fn places(
     client: &Client,
     args: &ResetArgs,
@@ -187,7 +188,7 @@ async fn places(
         if let Some(unknown) = args.partition.iter().find(|number| **number as usize >= count) {
             let topic = topic.topic;
             return Err(CommandError::usage(format!(
-                "{topic} has no partition {unknown}: it has {count}, from 0"
+                "topic {topic} has no partition {unknown} (it has {count}, numbered from 0)"
             )));
         }
     }
@@ -222,13 +223,15 @@ async fn find(
     Ok(offsets)
 }
 
-/// Partitions with their offsets: a list, or what `group describe` has among other things.
+/// Parses an offsets file: a JSON array of partitions, or the output of `group describe`.
 fn read(bytes: &[u8]) -> Result<BTreeMap<Place, Option<u64>>, String> {
     let text = kontiki_text::decode(bytes)?;
     let document: Value =
-        serde_json::from_str(&text).map_err(|error| format!("it is no JSON: {error}"))?;
+        serde_json::from_str(&text).map_err(|error| format!("invalid JSON: {error}"))?;
     let list = document.get("partitions").unwrap_or(&document).as_array();
-    let list = list.ok_or("expected a list of partitions")?;
+    let list = list.ok_or(
+        "expected a JSON array of partitions, or the output of `group describe --output json`",
+    )?;
     let place = |one: &Value| {
         let topic = one.get("topic")?.as_str()?.to_owned();
         let partition = u32::try_from(one.get("partition")?.as_u64()?).ok()?;

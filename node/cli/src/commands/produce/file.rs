@@ -1,4 +1,4 @@
-//! A file as records: chunks of it, in order, in one partition.
+//! Produces a file as fixed-size records, in order, to one partition.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -13,10 +13,10 @@ use super::progress::Progress;
 use super::sender::Sender;
 use crate::commands::CommandError;
 
-/// Chunks that are read ahead.
+/// Maximum number of chunks to read ahead.
 const CHUNKS_MAX: usize = 4;
 
-/// Sends the file. Ctrl-C ends it with a failure, for the file isn't complete then.
+/// Sends the file. Ctrl-C causes an error, because the file is then incomplete.
 pub(super) async fn send(
     path: &Path,
     args: &ProduceArgs,
@@ -28,7 +28,7 @@ pub(super) async fn send(
         (Box::new(io::stdin()), None)
     } else {
         let file = File::open(path)
-            .map_err(|error| CommandError::usage(format!("{name} can't be read: {error}")))?;
+            .map_err(|error| CommandError::usage(format!("failed to open {name}: {error}")))?;
         let metadata = file.metadata().map_err(named)?;
         (Box::new(file), metadata.is_file().then_some(metadata.len()))
     };
@@ -42,7 +42,7 @@ pub(super) async fn send(
             chunk = chunks.recv() => chunk,
             _ = &mut interrupt => {
                 progress.end();
-                return Err(CommandError::fault(format!("{name} was sent in part only")));
+                return Err(CommandError::fault(format!("interrupted; {name} was partly sent")));
             }
         };
         let Some(chunk) = chunk else { break };
@@ -59,7 +59,7 @@ pub(super) async fn send(
     Ok(())
 }
 
-/// Chunks of this size, the last one may be shorter. A thread of its own reads them.
+/// Reads chunks of `chunk_bytes` on a dedicated thread. The last chunk may be shorter.
 fn read_chunks(
     mut source: Box<dyn Read + Send>,
     chunk_bytes: usize,
@@ -94,7 +94,7 @@ mod tests {
         let mut sizes = Vec::new();
         let mut all = Vec::new();
         while let Some(chunk) = chunks.recv().await {
-            let chunk = chunk.expect("nothing fails");
+            let chunk = chunk.expect("reading from memory cannot fail");
             sizes.push(chunk.len());
             all.extend_from_slice(&chunk);
         }

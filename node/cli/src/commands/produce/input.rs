@@ -1,4 +1,4 @@
-//! Records out of lines of the standard input.
+//! Converts lines of standard input to records.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use crate::commands::output::take_bytes;
 use crate::commands::raw_json::{self, RawObject};
 use crate::text::Line;
 
-/// The standard input. Where it is a file, every line of it can be a record: nothing is written of
-/// one whose last line is wrong.
+/// Opens standard input. If it is a regular file, validates every line first, so that an invalid
+/// line fails the command before any record is written.
 pub(super) fn checked(args: &ProduceArgs) -> Result<Lines, CommandError> {
     let mut lines = Lines::of_input(args.encoding)?;
     let topic: Arc<str> = Arc::from("");
@@ -24,8 +24,8 @@ pub(super) fn checked(args: &ProduceArgs) -> Result<Lines, CommandError> {
     Ok(lines)
 }
 
-/// Sends each line as a record, until the input ends or Ctrl-C is pressed. Where a line of a pipe
-/// is wrong, those before it are written.
+/// Sends each line as a record, until the input ends or Ctrl-C is pressed. If a line from a pipe is
+/// invalid, the lines before it are still written.
 pub(super) async fn send(
     lines: Lines,
     args: &ProduceArgs,
@@ -53,7 +53,7 @@ pub(super) async fn send(
     }
 }
 
-/// What a line stands for; a blank one between records stands for nothing, unless it is a value.
+/// Converts a line to a record. Returns `None` for a blank line in JSON or keyed input.
 fn record(
     args: &ProduceArgs,
     topic: Arc<str>,
@@ -70,8 +70,8 @@ fn record(
             Some((key, value)) => Ok(NewRecord::new(topic, value).key(key)),
             None if is_blank => return Ok(None),
             None => {
-                let tab = if separator == "\\t" { "; for a tab write $'\\t'" } else { "" };
-                let why = format!("there is no {separator:?}, which ends the key{tab}");
+                let tab = if separator == "\\t" { "; for a tab, use $'\\t'" } else { "" };
+                let why = format!("key separator {separator:?} not found{tab}");
                 Err(CommandError::usage(why))
             }
         },
@@ -81,7 +81,7 @@ fn record(
     Ok(Some(record))
 }
 
-/// What is before the separator, and behind it.
+/// Splits a line into key and value at the first separator.
 fn split(mut line: Vec<u8>, separator: &str) -> Option<(Vec<u8>, Vec<u8>)> {
     let wanted = separator.as_bytes();
     let at = line.windows(wanted.len()).position(|window| window == wanted)?;
@@ -92,48 +92,49 @@ fn split(mut line: Vec<u8>, separator: &str) -> Option<(Vec<u8>, Vec<u8>)> {
 
 fn from_json(topic: Arc<str>, line: &[u8]) -> Result<NewRecord, CommandError> {
     let wrong = |what: String| CommandError::usage(what);
-    let hint = "each line is one JSON object, as `jq -c` writes it";
+    let hint = "expected one JSON object per line, as written by `jq -c`";
     serde_json::from_slice::<IgnoredAny>(line).map_err(|error| {
-        // Its own line is always the first one.
+        // Drop the line number from serde's message: it is always 1.
         let why = error.to_string();
         let why = why.split(" at line ").next().unwrap_or_default();
-        wrong(format!("{why}, in column {}; {hint}", error.column()))
+        wrong(format!("invalid JSON at column {}: {why}; {hint}", error.column()))
     })?;
     let line = str::from_utf8(line).map_err(|error| wrong(format!("{error}; {hint}")))?;
     let mut object =
-        raw_json::object(line).ok_or_else(|| wrong(format!("it is not a JSON object; {hint}")))?;
+        raw_json::object(line).ok_or_else(|| wrong(format!("not a JSON object; {hint}")))?;
     let mut record = NewRecord::tombstone(topic);
     record.key = take_bytes(&mut object, "key")?.map(Into::into);
     record.value = take_bytes(&mut object, "value")?.map(Into::into);
     record.headers = headers(object.remove("headers"))?;
     if let Some(raw) = object.remove("partition") {
-        let invalid = || wrong("partition is not a number from 0".to_owned());
+        let invalid = || wrong("partition must be a non-negative integer".to_owned());
         record.partition = parse(raw).ok_or_else(invalid)?;
     }
     if let Some(raw) = object.remove("timestamp_ms") {
-        let invalid = || wrong("timestamp_ms is not a whole number".to_owned());
+        let invalid = || wrong("timestamp_ms must be an integer".to_owned());
         record.timestamp_ms = parse(raw).ok_or_else(invalid)?;
     }
-    // These are where it was read from.
+    // Ignore the source location that `consume --output json` includes.
     object.remove("topic");
     object.remove("offset");
     match object.keys().next() {
         None => Ok(record),
         Some(name) => Err(wrong(format!(
-            "{name} is unknown: key, value, headers, partition and timestamp_ms are known"
+            "unknown field {name}: expected key, value, headers, partition or timestamp_ms"
         ))),
     }
 }
 
-/// `None` if the value has another type.
+/// Parses a raw JSON value. Returns `None` if it is not a `T`.
 fn parse<'a, T: Deserialize<'a>>(raw: &'a str) -> Option<T> {
     serde_json::from_str(raw).ok()
 }
 
-/// Headers as a list of names and values, or as an object.
+/// Parses headers from an array of name/value objects, or from an object that maps names to values.
 fn headers(raw: Option<&str>) -> Result<Vec<Header>, CommandError> {
-    let wrong =
-        || CommandError::usage("headers are [{\"name\": .., \"value\": ..}, ..] or {name: value}");
+    let wrong = || {
+        CommandError::usage("headers must be [{\"name\": .., \"value\": ..}, ..] or {name: value}")
+    };
     let named = |name: String, mut object: RawObject<'_>| {
         let value = take_bytes(&mut object, "value")?.map(Into::into);
         Ok(Header { name: name.into(), value })
@@ -158,7 +159,7 @@ mod tests {
         Arc::from("t")
     }
 
-    /// What a line becomes with these flags: key and value, nothing, or a message.
+    /// Converts a line with the given flags and returns its key and value, or the error message.
     fn read(flags: &[&str], line: &str) -> Result<Option<(String, String)>, String> {
         #[derive(clap::Parser)]
         struct Cli {
@@ -185,12 +186,13 @@ mod tests {
         assert_eq!(read(&keyed, "a::b::c"), pair("a", "b::c"));
         assert_eq!(read(&keyed, " "), Ok(None));
         assert_eq!(read(&["--key-separator", "\t"], "\t"), pair("", ""));
-        let wrong = read(&keyed, "a:b").expect_err("there is no key");
-        assert_eq!(wrong, "line 3: there is no \"::\", which ends the key");
-        let wrong = read(&["--key-separator", "\\t"], "a\tb").expect_err("a shell leaves it");
-        assert!(wrong.ends_with("write $'\\t'"), "{wrong}");
+        let wrong = read(&keyed, "a:b").expect_err("the separator is missing");
+        assert_eq!(wrong, "line 3: key separator \"::\" not found");
+        let wrong =
+            read(&["--key-separator", "\\t"], "a\tb").expect_err("the separator is not a real tab");
+        assert!(wrong.ends_with("use $'\\t'"), "{wrong}");
         assert_eq!(read(&["--input", "json"], ""), Ok(None));
-        let wrong = read(&["--input", "json"], "[").expect_err("it goes on in the next line");
+        let wrong = read(&["--input", "json"], "[").expect_err("the JSON is incomplete");
         assert!(wrong.starts_with("line 3: ") && wrong.contains("jq -c"), "{wrong}");
     }
 
@@ -226,7 +228,7 @@ mod tests {
         let short = from_json(topic(), br#"{"headers":{"a":"b"}}"#).expect("a tombstone");
         assert_eq!((short.value, short.headers.len()), (None, 1));
         for wrong in [&b"[]"[..], b"{", br#"{"vlaue":1}"#, br#"{"partition":-1}"#] {
-            assert_eq!(from_json(topic(), wrong).expect_err("is refused").exit, 2);
+            assert_eq!(from_json(topic(), wrong).expect_err("the record is invalid").exit, 2);
         }
     }
 }

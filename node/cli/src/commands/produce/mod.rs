@@ -1,4 +1,4 @@
-//! Writes records: lines or JSON objects of the standard input, or a file in chunks.
+//! `kontiki produce`: writes lines or JSON objects from standard input, or a file in chunks.
 
 mod file;
 mod input;
@@ -16,18 +16,18 @@ use super::{CommandError, Globals};
 use crate::text::Written;
 use sender::Sender;
 
-/// When a record counts as written.
+/// Acknowledgement level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum AcksArg {
-    /// At once; failures are not noticed.
+    /// Do not wait for an acknowledgement; failures are not reported
     None,
-    /// When at least the leader has it; offsets are not reported.
+    /// Wait until at least the leader has the record; offsets are not reported
     Leader,
-    /// When a quorum has it on disk.
+    /// Wait until a quorum of replicas has the record on disk
     Quorum,
 }
 
-/// How record batches are compressed.
+/// Compression codec for record batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum CompressionArg {
     None,
@@ -37,22 +37,22 @@ enum CompressionArg {
     Zstd,
 }
 
-/// What the standard input is.
+/// Format of standard input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum InputArg {
-    /// Each line is a record's value.
+    /// One record value per line
     Lines,
-    /// Each line is a JSON object, as `kontiki consume --output json` writes it: key, value,
-    /// headers, partition, timestamp_ms; key_base64 and value_base64 for what is not text.
+    /// One JSON object per line, as written by `kontiki consume --output json`. Fields: key, value,
+    /// headers, partition, timestamp_ms; use key_base64 and value_base64 for binary data
     Json,
 }
 
-/// Records to be written.
+/// Arguments of `kontiki produce`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Lines are the same records however a file was saved: byte-order marks, line ends of Windows and
-blank lines at the end are no part of them. A file is looked through first, and written only where
-every line can be a record; of a pipe, the lines before a wrong one are written.
+Byte-order marks, Windows line endings and trailing blank lines are stripped from line input. If
+standard input is a file, all lines are validated first and nothing is written if any is invalid.
+If it is a pipe, the lines before the invalid one are written.
 
 Examples:
   echo 'hello, raft' | kontiki produce letters
@@ -60,27 +60,27 @@ Examples:
   kontiki produce letters --file photo.tar
   kontiki consume letters --until-end --output json | kontiki produce copies --input json")]
 pub struct ProduceArgs {
-    /// The topic; it has to exist
+    /// Topic name; the topic must exist
     topic: String,
-    /// The partition; by default the key decides, and records without a key go to all in turn.
-    /// With --file: 0
+    /// Partition to write to [default: chosen by the hash of the key; without a key, one partition
+    /// per batch; 0 with --file]
     #[arg(long, value_name = "NUMBER")]
     partition: Option<u32>,
-    /// What ends the key in each line; by default lines have no key
+    /// Split each line into key and value at this separator; by default records have no key
     #[arg(long, value_name = "TEXT", conflicts_with = "file")]
     key_separator: Option<String>,
-    /// A header for every record; may be repeated
+    /// Header to add to every record (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<(String, String)>,
-    /// What the standard input is
+    /// Input format
     #[arg(long, value_enum, default_value = "lines", conflicts_with = "file")]
     input: InputArg,
     #[arg(long, value_name = "NAME", conflicts_with = "file", help = ENCODING)]
     encoding: Option<Written>,
-    /// Write this file, byte for byte, in chunks, to one partition; - is the standard input
+    /// Write this file unchanged, in chunks, to one partition (-: standard input)
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Bytes of each record that a file is cut into, at most 32MiB
+    /// Size of each chunk (one record) of --file, at most 32MiB
     #[arg(
         long,
         value_name = "BYTES",
@@ -89,10 +89,10 @@ pub struct ProduceArgs {
         requires = "file"
     )]
     chunk_bytes: u32,
-    /// When a record counts as written
+    /// Acknowledgement level
     #[arg(long, value_enum, default_value = "quorum")]
     acks: AcksArg,
-    /// How record batches are compressed
+    /// Compression codec for record batches
     #[arg(long, value_enum, default_value = "none")]
     compression: CompressionArg,
 }
@@ -142,7 +142,7 @@ impl ProduceArgs {
     }
 }
 
-/// Does it. Ctrl-C ends it after what was read is written.
+/// Runs `kontiki produce`. On Ctrl-C, lines that were already sent are flushed before exit.
 pub(super) async fn run(args: ProduceArgs, globals: &Globals) -> Result<(), CommandError> {
     let sender = match &args.file {
         Some(path) => {

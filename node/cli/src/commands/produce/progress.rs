@@ -1,14 +1,14 @@
-//! How far a file is, on the standard error, if that is a terminal.
+//! Progress line for `produce --file`, shown on standard error if it is a terminal.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How often it is written.
+/// Minimum interval between updates.
 const EVERY: Duration = Duration::from_millis(200);
 
-/// See the module.
+/// Tracks the bytes sent and redraws the progress line.
 #[derive(Debug)]
 pub(super) struct Progress {
     visible: bool,
@@ -24,7 +24,7 @@ impl Progress {
         Self { visible, size, sent: 0, began: Instant::now(), written: None }
     }
 
-    /// This much more was sent.
+    /// Adds to the number of bytes sent, and redraws the line if an update is due.
     pub(super) fn add(&mut self, bytes: u64) {
         self.sent += bytes;
         if self.visible && self.written.is_none_or(|written| written.elapsed() >= EVERY) {
@@ -32,7 +32,7 @@ impl Progress {
         }
     }
 
-    /// Leaves the line.
+    /// Draws the final state and ends the line.
     pub(super) fn end(&mut self) {
         if self.visible && self.written.is_some() {
             self.write();
@@ -43,7 +43,7 @@ impl Progress {
     fn write(&mut self) {
         self.written = Some(Instant::now());
         let text = text(self.sent, self.size, self.began.elapsed());
-        // It is decoration: where it can't be written, the file still goes on.
+        // A failure to print progress must not fail the upload.
         let _ = write!(io::stderr(), "\r{text}\x1b[K").and_then(|()| io::stderr().flush());
     }
 }

@@ -1,4 +1,4 @@
-//! Hands records to the producer, looks at what becomes of them, and sums up.
+//! Passes records to the producer, checks their delivery results and prints a summary.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -7,15 +7,15 @@ use kontiki_client::{Delivered, Delivery, NewRecord, Producer};
 use serde_json::{Value, json};
 
 use crate::commands::CommandError;
-use crate::commands::output::{self, line};
+use crate::commands::output::{self, counted, line};
 
-/// What became of a record.
+/// Delivery result of one record.
 type Outcome = Result<Delivered, kontiki_client::Error>;
 
-/// Records whose outcome is not looked at yet.
+/// Maximum number of records whose delivery result has not been checked yet.
 const OUTSTANDING_MAX: usize = 100_000;
 
-/// What was written to a partition.
+/// Number and offset range of the records written to one partition.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 struct Written {
     records: u64,
@@ -23,14 +23,14 @@ struct Written {
     last: Option<u64>,
 }
 
-/// See the module.
+/// A producer that tracks pending deliveries and per-partition totals.
 #[derive(Debug)]
 pub(super) struct Sender {
     producer: Producer,
     topic: Arc<str>,
-    /// What a record is called in messages.
+    /// Name of an input unit in error messages: "line" or "chunk".
     noun: &'static str,
-    /// Each with its number among the lines or chunks.
+    /// Pending deliveries, each with its line or chunk number.
     outstanding: VecDeque<(u64, Delivery)>,
     partitions: BTreeMap<u32, Written>,
     records: u64,
@@ -54,7 +54,7 @@ impl Sender {
         self.topic.clone()
     }
 
-    /// Sends the record of a line or chunk; fails once an earlier one is known to have failed.
+    /// Sends the record of a line or chunk. Fails if an earlier record is known to have failed.
     pub(super) async fn send(
         &mut self,
         number: u64,
@@ -64,7 +64,7 @@ impl Sender {
         match self.producer.send(record).await {
             Ok(delivery) => self.outstanding.push_back((number, delivery)),
             Err(error) => {
-                // An earlier one may have failed before it.
+                // An earlier record may have failed too; report that one first.
                 self.settle_all().await?;
                 return Err(self.failed(number, error).await);
             }
@@ -78,26 +78,26 @@ impl Sender {
         Ok(())
     }
 
-    /// Waits for everything, and says what was written.
+    /// Waits for all pending deliveries and prints the summary.
     pub(super) async fn finish(mut self, json: bool) -> Result<(), CommandError> {
         self.settle_all().await?;
         if json { output::json(&self.json()) } else { self.text().lines().try_for_each(line) }
     }
 
-    /// Waits for everything that was sent before something else went wrong, and adds to that how
-    /// much was written; or says what went wrong with these.
+    /// Waits for pending deliveries after an input error. Returns `error` with the number of
+    /// records written, or the delivery error if one of them failed.
     pub(super) async fn stop(&mut self, error: CommandError) -> CommandError {
         match self.settle_all().await {
             Ok(()) => {
-                let (topic, records) = (&self.topic, self.records);
-                error.and(format!("the {records} records before it are written to {topic}"))
+                let (topic, records) = (&self.topic, counted(self.records, "record"));
+                error.and(format!("produced {records} to topic {topic} before the error"))
             }
             Err(earlier) => earlier,
         }
     }
 
     async fn settle_all(&mut self) -> Result<(), CommandError> {
-        // Deliveries say more than this: which record it was.
+        // Ignore the flush error: the individual deliveries also identify the failed record.
         let _ = self.producer.flush().await;
         while !self.outstanding.is_empty() {
             self.settle_first().await?;
@@ -105,7 +105,7 @@ impl Sender {
         Ok(())
     }
 
-    /// The first outcome, if it is there already.
+    /// Removes and returns the result of the oldest pending delivery, if it has completed.
     fn settled(&mut self) -> Option<(u64, Outcome)> {
         let (number, delivery) = self.outstanding.front()?;
         let settled = (*number, delivery.now()?);
@@ -132,7 +132,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Names the line or chunk that failed, and says what became of those before and after it.
+    /// Builds an error that names the failed line or chunk and counts the records stored before and
+    /// after it.
     async fn failed(&mut self, number: u64, error: kontiki_client::Error) -> CommandError {
         let _ = self.producer.flush().await;
         let (mut written, mut unsure) = (0_u64, 0_u64);
@@ -145,19 +146,21 @@ impl Sender {
         let later = match (written, unsure) {
             (0, 0) => "none after it".to_owned(),
             (_, 0) => format!("{written} after it"),
-            _ => format!("{written} after it, and {unsure} more may be"),
+            _ => format!("{written} after it, and possibly {unsure} more"),
         };
         let (noun, topic, before) = (self.noun, &self.topic, self.records);
-        let stored = if error.surely_not_done() { "was not stored" } else { "may not be stored" };
+        let stored =
+            if error.surely_not_done() { "was not stored" } else { "may not have been stored" };
         CommandError::from(error).context(format!(
-            "{noun} {number} {stored} in {topic} (the {before} before it are, {later})"
+            "{noun} {number} {stored} in topic {topic} (records stored: {before} before it, \
+             {later})"
         ))
     }
 
     fn text(&self) -> String {
         let (topic, records, bytes) = (&self.topic, self.records, self.bytes);
-        let plural = if records == 1 { "" } else { "s" };
-        let mut text = format!("{records} record{plural} ({bytes} bytes) written to {topic}");
+        let records = counted(records, "record");
+        let mut text = format!("Produced {records} ({bytes} bytes) to topic {topic}");
         for (partition, written) in &self.partitions {
             text.push_str(&match (written.first, written.last) {
                 (Some(first), Some(last)) if first == last => {
@@ -166,7 +169,7 @@ impl Sender {
                 (Some(first), Some(last)) => {
                     format!("\n  partition {partition}: offsets {first} to {last}")
                 }
-                _ => format!("\n  partition {partition}: {} records", written.records),
+                _ => format!("\n  partition {partition}: {}", counted(written.records, "record")),
             });
         }
         text

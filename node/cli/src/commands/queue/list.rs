@@ -1,4 +1,4 @@
-//! Lists queues.
+//! `kontiki queue list`: prints queues and their message counts.
 
 use kontiki_client::{Admin, v1};
 use serde_json::json;
@@ -7,7 +7,7 @@ use v1::list_queues_response::{Counts, Queue};
 use crate::commands::CommandError;
 use crate::commands::output;
 
-/// As many as an answer may have: the leaders are asked once for each page.
+/// The largest page size that the API allows, because every page queries the shard leaders.
 const PAGE: u32 = 10_000;
 
 pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandError> {

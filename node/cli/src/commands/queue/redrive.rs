@@ -1,4 +1,4 @@
-//! Redrives: messages go to another queue, or back to where they came from.
+//! Redrive commands, which move messages to another queue or back to their source queues.
 
 use clap::{Args, ValueEnum};
 use kontiki_client::{Admin, v1};
@@ -8,49 +8,49 @@ use crate::commands::globals::unmarked;
 use crate::commands::topic::{say, setting};
 use crate::commands::{CommandError, output};
 
-/// Messages to be moved.
+/// Arguments of `queue redrive`.
 #[derive(Debug, Args)]
 pub struct RedriveArgs {
-    /// The queue that they are in
+    /// Queue to move messages from
     queue: String,
-    /// Where to; without it, to the queue that each of them came from
+    /// Target queue [default: the queue that each message was dead-lettered from]
     #[arg(long, default_value = "", hide_default_value = true, value_name = "QUEUE")]
     to: String,
-    /// Only those that match, such as 'headers.color == "red"'
+    /// Move only messages that match this filter, such as 'headers.color == "red"'
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     #[arg(value_parser = unmarked)]
     filter: String,
-    /// What the filter is written in
+    /// Filter language
     #[arg(long, value_enum, default_value_t = FilterKind::Cel, value_name = "KIND")]
     filter_kind: FilterKind,
-    /// Messages in a second at most; 0: as many as go
+    /// Maximum messages per second (0: unlimited)
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     rate: u32,
-    /// Messages at most; 0: all that wait now
+    /// Maximum number of messages to move (0: all that are currently in the queue)
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     max: u64,
-    /// Only count
+    /// Count the matching messages without moving them
     #[arg(long)]
     dry_run: bool,
-    /// A header that they get on their way; may be repeated
+    /// Header to set on the moved messages (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     set_header: Vec<(String, String)>,
-    /// A header that they lose on their way; may be repeated
+    /// Header to remove from the moved messages (repeatable)
     #[arg(long, value_name = "NAME")]
     remove_header: Vec<String>,
-    /// Don't wait: it goes on by itself
+    /// Run the redrive in the background and return immediately
     #[arg(long)]
     detach: bool,
 }
 
-/// What a filter is written in.
+/// Filter language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum FilterKind {
-    /// A CEL expression
+    /// CEL expression
     Cel,
-    /// A filter policy of Amazon SNS on the headers
+    /// Amazon SNS filter policy, applied to the headers
     SnsAttributes,
-    /// A filter policy of Amazon SNS on the body
+    /// Amazon SNS filter policy, applied to the body
     SnsBody,
 }
 
@@ -82,8 +82,8 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
     if detach {
         let redrive = admin.start_redrive(request).await?.redrive;
         let text = format!(
-            "redrive {redrive} of {queue} is begun: \
-             kontiki queue redrives {queue} shows how far it is"
+            "Started redrive {redrive} of queue {queue}; see `kontiki queue redrives {queue}` for \
+             progress"
         );
         return say(json, &text, || json!({ "queue": queue, "redrive": redrive }));
     }
@@ -92,16 +92,15 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
     };
     let v1::RedriveProgress { examined, moved, stranded, filter_errors, redrive, .. } =
         admin.redrive(request, show).await?;
-    let would = if dry_run { "would be moved" } else { "are moved" };
-    let mut text = format!("{moved} of {examined} messages {would}");
+    let verb = if dry_run { "Would move" } else { "Moved" };
+    let mut text = format!("{verb} {moved} of {examined} messages");
     if stranded > 0 {
         text += &format!(
-            "; {stranded} can't be: it isn't known where to, that queue is gone, or they are too \
-             large for it"
+            "; {stranded} cannot be moved (target queue unknown or deleted, or message too large)"
         );
     }
     if filter_errors > 0 {
-        text += &format!("; on {filter_errors} the filter could not be evaluated");
+        text += &format!("; the filter failed to evaluate for {filter_errors}");
     }
     say(json, &text, || {
         json!({
@@ -150,7 +149,7 @@ pub(super) async fn cancel(
 ) -> Result<(), CommandError> {
     let request = v1::CancelRedriveRequest { queue: queue.clone(), redrive };
     let status = status(admin.cancel_redrive(request).await?.status());
-    let text = format!("redrive {redrive} of {queue} is {status}");
+    let text = format!("Redrive {redrive} of queue {queue} is {status}");
     say(json, &text, || json!({ "queue": queue, "redrive": redrive, "status": status }))
 }
 
