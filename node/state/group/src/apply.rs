@@ -1,4 +1,4 @@
-//! What each command does. It looks first and refuses, then writes.
+//! Applies consumer group commands. Each command is validated before it writes anything.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::key::Space;
@@ -10,13 +10,13 @@ use crate::mutant::{self, Mutant};
 use crate::overlay;
 use crate::rejection::Rejection;
 
-/// The offsets of a deleted group are removed one by one up to this number.
+/// Maximum number of a deleted group's offsets that are deleted row by row.
 const POINT_DELETES_MAX: usize = 1_024;
 
 /// Applies one committed command.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn apply(
     space: Space,
     context: Context<'_>,
@@ -70,7 +70,8 @@ pub fn apply(
     Ok(Ok(Reply::Done { version }))
 }
 
-/// Range tombstones slow down every later read, and abandoned groups expire by the thousand.
+/// Deletes a group's committed offsets, row by row if possible: range tombstones slow down every
+/// later read, and abandoned groups expire by the thousand.
 fn delete_offsets(
     view: &dyn View,
     batch: &mut WriteBatch,
@@ -94,7 +95,7 @@ fn delete_offsets(
 fn check(group: &str, command: &Command) -> Result<(), Rejection> {
     if group.is_empty() || group.len() > NAME_BYTES_MAX {
         let expected = format!("1 to {NAME_BYTES_MAX} bytes");
-        return Err(Rejection::invalid("the name of a group", group, &expected));
+        return Err(Rejection::invalid("the group name", group, &expected));
     }
     let offsets = match command {
         Command::Commit { offsets, .. } => offsets.len(),

@@ -1,59 +1,59 @@
-//! What can be asked of the groups of a shard, as it stands in the Raft log. Numbers are only ever
-//! appended.
+//! Consumer group commands as stored in the Raft log. Field and variant numbers are append-only.
 
 use minicbor::{Decode, Encode};
 
 use super::{Kind, TopicPartition};
 
-/// Offsets that one command may name.
+/// Maximum number of offsets in one command.
 pub const OFFSETS_MAX: usize = 10_000;
 
-/// A command about one group. It changes nothing where the group was saved since `version`.
+/// A command for one consumer group. It has no effect unless `version` is the group's current
+/// version.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Command {
-    /// The group is to be as it says.
+    /// Replaces the group's stored state.
     #[n(0)]
     Save(#[n(0)] Save),
-    /// Notes how far the group has come; at most [`OFFSETS_MAX`].
+    /// Commits at most [`OFFSETS_MAX`] offsets.
     #[n(1)]
     Commit {
-        /// The group.
+        /// The group's name.
         #[n(0)]
         group: String,
-        /// What the commit was permitted by.
+        /// The group version against which the commit was validated.
         #[n(1)]
         version: u64,
-        /// Where, and how far.
+        /// The offsets to commit.
         #[n(2)]
         offsets: Vec<Commit>,
     },
-    /// Forgets committed offsets; at most [`OFFSETS_MAX`].
+    /// Deletes at most [`OFFSETS_MAX`] committed offsets.
     #[n(2)]
     Forget {
-        /// The group.
+        /// The group's name.
         #[n(0)]
         group: String,
-        /// What it was permitted by.
+        /// The group version against which the deletion was validated.
         #[n(1)]
         version: u64,
-        /// Which.
+        /// The partitions whose offsets are deleted.
         #[n(2)]
         partitions: Vec<TopicPartition>,
     },
     /// Deletes the group with all of its offsets.
     #[n(3)]
     Delete {
-        /// The group.
+        /// The group's name.
         #[n(0)]
         group: String,
-        /// What it was permitted by.
+        /// The group version against which the deletion was validated.
         #[n(1)]
         version: u64,
     },
 }
 
 impl Command {
-    /// The group, and the version that this was based on.
+    /// Returns the group's name and the version that the command expects.
     pub(super) fn about(&self) -> (&str, u64) {
         match self {
             Self::Save(Save { group, version, .. })
@@ -64,63 +64,63 @@ impl Command {
     }
 }
 
-/// See [`Command::Save`].
+/// The arguments of [`Command::Save`]: the new state of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Save {
-    /// The group.
+    /// The group's name.
     #[n(0)]
     pub group: String,
-    /// What it was based on; 0: there was none.
+    /// The expected current version; 0 for a new group.
     #[n(1)]
     pub version: u64,
-    /// Who assigns.
+    /// The group's assignment protocol.
     #[n(2)]
     pub kind: Kind,
-    /// Of the members; it never falls.
+    /// The group epoch. A value below the stored epoch is ignored.
     #[n(3)]
     pub epoch: u32,
-    /// How many there are.
+    /// Number of members.
     #[n(4)]
     pub members: u32,
-    /// What they agree upon.
+    /// The members' Kafka protocol type, such as `consumer`.
     #[n(5)]
     pub protocol: String,
-    /// The members, as the coordinator knows them.
+    /// The membership state, encoded by the coordinator.
     #[cbor(n(6), with = "minicbor::bytes")]
     pub state: Vec<u8>,
 }
 
-/// One offset, to be committed.
+/// An offset to commit for one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Commit {
-    /// The partition.
+    /// The topic and partition.
     #[n(0)]
     pub at: TopicPartition,
-    /// The next offset that the group wants.
+    /// The next offset that the group will read.
     #[n(1)]
     pub offset: u64,
-    /// Leader epoch of the record before, where the client said it.
+    /// Leader epoch of the last consumed record, if the client sent it.
     #[n(2)]
     pub leader_epoch: Option<u32>,
-    /// Whatever the client wants to note with it.
+    /// Client-defined metadata, stored with the offset.
     #[n(3)]
     pub metadata: String,
 }
 
-/// What became of a [`Command`].
+/// The result of a [`Command`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Reply {
-    /// It was done; the group has this version now, 0 where it is deleted.
+    /// The command was applied.
     #[n(0)]
     Done {
-        /// See [`super::Head::version`].
+        /// The group's current [version](super::Head::version); 0 after a deletion.
         #[n(0)]
         version: u64,
     },
-    /// Nothing was done: the group has another version than the command was based on.
+    /// The command had no effect because it expected a different group version.
     #[n(1)]
     Changed {
-        /// The one that it has; 0: there is no such group.
+        /// The group's current version; 0 if the group does not exist.
         #[n(0)]
         version: u64,
     },

@@ -1,13 +1,13 @@
-//! Consumer groups, as their shard keeps them: who the members are, and how far they have come.
+//! The replicated state of consumer groups: membership and committed offsets.
 //!
-//! Who gets which partition is decided by one node, the leader of the shard, and not again by each
-//! replica: what is decided comes here as a whole and replaces what was there, if that is what the
-//! decision was based on. So a leader that isn't one any more changes nothing, and what a later
-//! release decides otherwise is the same on all replicas. What the members are is bytes here;
-//! after a restore they are empty, which means that there are no members.
+//! Only the shard's leader computes partition assignments; replicas do not recompute them. The
+//! leader proposes the complete new state, which replaces the old one if the version matches. A
+//! former leader therefore cannot change a group, and replicas agree even if releases assign
+//! differently. Membership is opaque bytes in this crate. After a restore the bytes are empty,
+//! which means no members.
 //!
-//! There is nothing in memory: a group costs a row, and each partition in which it has committed an
-//! offset another one.
+//! Nothing is held in memory. A group is stored in rows, with one more row for each partition in
+//! which it has committed an offset.
 
 mod apply;
 mod command;
@@ -26,44 +26,44 @@ use minicbor::{Decode, Encode};
 
 const VERSION: u8 = 1;
 
-/// Longest name of a group, in bytes.
+/// Maximum length of a group name, in bytes.
 pub const NAME_BYTES_MAX: usize = keys::NAME_BYTES_MAX;
 
-/// Who says which member gets what.
+/// A group's assignment protocol, which determines where partitions are assigned.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Kind {
-    /// Nobody: it only has offsets.
+    /// No assignment: the group only stores offsets.
     #[default]
     #[n(0)]
     Offsets,
-    /// One of the members.
+    /// Kafka's classic protocol: one member computes the assignment.
     #[n(1)]
     Classic,
-    /// The leader of its shard.
+    /// Kafka's consumer protocol: the leader of the group's shard computes the assignment.
     #[n(2)]
     Consumer,
 }
 
-/// What lists show of a group.
+/// The summary of a group, as shown in listings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Head {
-    /// How often it was saved.
+    /// Number of times the group has been saved.
     #[n(0)]
     pub version: u64,
-    /// Who assigns.
+    /// The group's assignment protocol.
     #[n(1)]
     pub kind: Kind,
-    /// Of its members: it rises when they change. Clients know it as the generation.
+    /// The group epoch, which increases when membership changes. Clients see it as the generation.
     #[n(2)]
     pub epoch: u32,
-    /// How many members it has.
+    /// Number of members.
     #[n(3)]
     pub members: u32,
-    /// What its members agree upon, as Kafka's clients name it: `consumer` for those that read.
+    /// The members' Kafka protocol type: `consumer` for ordinary consumers.
     #[n(4)]
     pub protocol: String,
-    /// Since when it is as it is, in milliseconds since 1970.
+    /// Time of the last save, in milliseconds since 1970.
     #[n(5)]
     pub saved_ms: i64,
 }
@@ -81,19 +81,19 @@ impl Head {
     }
 }
 
-/// How far a group has come in a partition.
+/// A group's committed offset in one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Committed {
-    /// The next offset that it wants.
+    /// The next offset that the group will read.
     #[n(0)]
     pub offset: u64,
-    /// Leader epoch of the record before, where the client said it.
+    /// Leader epoch of the last consumed record, if the client sent it.
     #[n(1)]
     pub leader_epoch: Option<u32>,
-    /// Whatever the client wanted to note with it.
+    /// Client-defined metadata, stored with the offset.
     #[n(2)]
     pub metadata: String,
-    /// When it was committed, in milliseconds since 1970.
+    /// Commit time, in milliseconds since 1970.
     #[n(3)]
     pub committed_ms: i64,
 }
@@ -111,18 +111,18 @@ impl Committed {
     }
 }
 
-/// A partition of a topic, by its number.
+/// A topic id and a partition number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct TopicPartition {
     /// The topic's id.
     #[cbor(n(0), with = "crate::codec::id")]
     pub topic: TopicId,
-    /// The partition's number in it.
+    /// The partition's number within the topic.
     #[n(1)]
     pub partition: u32,
 }
 
-/// Whether a row could be read, if it is one of a group.
+/// Checks that a group row decodes. Other rows always pass.
 pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
     match keys::row_of(row_key) {
         Some(keys::Row::Group) => Head::decode(space.shard, value).map(drop),
@@ -131,10 +131,10 @@ pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error
     }
 }
 
-/// The shard that a group lives on, of `1..=shard_count`: always the same one.
+/// Returns the shard in `1..=shard_count` that stores a group. The mapping never changes.
 ///
 /// # Panics
-/// Where there are no shards.
+/// If `shard_count` is 0.
 #[must_use]
 pub fn shard_of(name: &str, shard_count: u32) -> ShardId {
     ShardId(1 + crc32c::crc32c(name.as_bytes()) % shard_count)

@@ -1,4 +1,4 @@
-//! What readers need of groups, from rows alone.
+//! Reads consumer groups and committed offsets directly from rows.
 
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
@@ -8,24 +8,24 @@ use kontiki_storage::{Error, Family, View};
 
 use super::{Committed, Head, TopicPartition};
 
-/// Rows read in one step.
+/// Size limit of one scan.
 const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
-/// A group with the bytes of its members; `None`: there is none of that name.
+/// Returns a group's summary and encoded membership, or `None` if it does not exist.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn group(view: &dyn View, space: Space, name: &str) -> Result<Option<(Head, Bytes)>, Error> {
     let Some(head) = view.get(Family::State, &keys::group(space, name))? else { return Ok(None) };
     let state = view.get(Family::State, &keys::state(space, name))?;
-    let missing = || Error::corrupt_row(space.shard, "group", "its members are missing");
+    let missing = || Error::corrupt_row(space.shard, "group", "its membership row is missing");
     Ok(Some((Head::decode(space.shard, &head)?, state.ok_or_else(missing)?)))
 }
 
-/// The groups after a name, in order, at most `limit`.
+/// Returns at most `limit` groups with names after `after`, in key order.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn groups(
     view: &dyn View,
     space: Space,
@@ -37,7 +37,7 @@ pub fn groups(
         range = range.after(&keys::group(space, after));
     }
     let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
-    let no_name = || Error::corrupt_row(space.shard, "group", "its name");
+    let no_name = || Error::corrupt_row(space.shard, "group", "invalid group name");
     let decode = |(row_key, value): &Row| {
         let name = keys::name_of(row_key).ok_or_else(no_name)?.to_owned();
         Ok((name, Head::decode(space.shard, value)?))
@@ -45,10 +45,10 @@ pub fn groups(
     rows.iter().map(decode).collect()
 }
 
-/// How far a group has come in some partitions, in their order; `None`: it has committed nothing.
+/// Returns a group's committed offset for each of `partitions`; `None` if there is no commit.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn committed(
     view: &dyn View,
     space: Space,
@@ -63,10 +63,10 @@ pub fn committed(
     partitions.iter().map(one).collect()
 }
 
-/// All that a group has committed.
+/// Returns all committed offsets of a group.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn all_committed(
     view: &dyn View,
     space: Space,
@@ -79,7 +79,8 @@ pub fn all_committed(
         let Some((last, _)) = rows.last() else { return Ok(found) };
         range = range.after(last);
         for (row_key, value) in &rows {
-            let no_partition = || Error::corrupt_row(space.shard, "committed offset", "its key");
+            let no_partition =
+                || Error::corrupt_row(space.shard, "committed offset", "invalid key");
             let (topic, partition) = keys::partition_of(row_key).ok_or_else(no_partition)?;
             let at = TopicPartition { topic, partition };
             found.push((at, Committed::decode(space.shard, value)?));

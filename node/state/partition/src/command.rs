@@ -1,7 +1,7 @@
-//! What can be asked of the partitions of a shard, as it stands in the Raft log.
+//! Partition commands as stored in the Raft log.
 //!
-//! Numbers are only ever appended. A field or variant that is new in a release may be proposed
-//! only once the feature level says that every node understands it.
+//! Field and variant numbers are append-only. A new field or variant may be proposed only once the
+//! feature level shows that every node supports it.
 
 use bytes::Bytes;
 use kontiki_state_core::header::BatchHeader;
@@ -13,19 +13,19 @@ use crate::level::FeatureLevel;
 use crate::queue_settings::QueueSettings;
 use crate::settings::Settings;
 
-/// A command of a data shard.
+/// A command for the partitions of a data shard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Command {
-    /// Stores one record batch at the end of a partition.
+    /// Appends one record batch to a partition.
     #[n(0)]
     Append(#[n(0)] Append),
-    /// Makes a partition. Asking again changes nothing.
+    /// Creates a partition. Idempotent.
     #[n(1)]
     CreatePartition {
-        /// Its id, given out by the catalog.
+        /// The partition's id, assigned by the catalog.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The topic that it belongs to.
+        /// The partition's topic.
         #[cbor(n(1), with = "crate::codec::id")]
         topic: TopicId,
         /// The topic's settings.
@@ -34,138 +34,145 @@ pub enum Command {
         /// The version of these settings in the catalog.
         #[n(3)]
         settings_version: u64,
-        /// Set where it is to be a queue.
+        /// The queue settings, if the partition is a queue.
         #[n(4)]
         queue: Option<QueueSettings>,
-        /// The cluster's feature level, where it is one that data shards follow: so that they do
-        /// from their first partition on. See [`Command::Follow`].
+        /// The cluster's feature level, if it affects data shards, so that a shard uses it from its
+        /// first partition on. See [`Command::Follow`].
         #[n(5)]
         level: Option<FeatureLevel>,
     },
-    /// Deletes a partition: gone for clients at once, its rows leave over several commands.
+    /// Deletes a partition. Clients lose access at once; the rows are removed over several
+    /// commands.
     #[n(2)]
     DeletePartition {
-        /// The partition.
+        /// The partition to delete.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// How many rows to remove now, at least 1.
+        /// Maximum number of rows to remove in this command, at least 1.
         #[n(1)]
         limit: u32,
     },
-    /// Brings a topic's changed settings to one of its partitions.
+    /// Applies a topic's changed settings to one of its partitions.
     #[n(3)]
     UpdateSettings {
-        /// The partition.
+        /// The partition to update.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
         /// The topic's settings.
         #[n(1)]
         settings: Settings,
-        /// Their version in the catalog; an older one than the partition has changes nothing.
+        /// The settings' version in the catalog. The command has no effect unless the version is
+        /// newer than the partition's.
         #[n(2)]
         settings_version: u64,
-        /// Set where it is a queue.
+        /// The queue settings, if the partition is a queue.
         #[n(3)]
         queue: Option<QueueSettings>,
     },
-    /// Removes what the retention settings no longer keep, and what lies below the log start.
+    /// Removes batches that exceed the retention limits or lie below the log start offset.
     #[n(4)]
     Retain {
-        /// The partition.
+        /// The partition to trim.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// How many batches to remove now, at least 1.
+        /// Maximum number of batches to remove in this command, at least 1.
         #[n(1)]
         limit: u32,
     },
-    /// Moves the log start, on behalf of a client.
+    /// Advances the log start offset at a client's request.
     #[n(5)]
     DeleteRecords {
-        /// The partition.
+        /// The partition to trim.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The new log start; `None` is the high watermark. One below the log start changes
-        /// nothing.
+        /// The new log start offset; `None` means the high watermark. An offset below the current
+        /// log start has no effect.
         #[cbor(n(1), with = "crate::codec::id")]
         before: Option<Offset>,
-        /// How many batches to remove now, at least 1; `Retain` removes the rest.
+        /// Maximum number of batches to remove in this command, at least 1. `Retain` removes the
+        /// rest.
         #[n(2)]
         limit: u32,
     },
-    /// Forgets idle producers, and the last traces of partitions deleted long ago.
+    /// Expires idle producers and old deletion markers of partitions.
     #[n(6)]
     Expire {
-        /// How many of them to forget now, at least 1.
+        /// Maximum number of producers and markers to remove in this command, at least 1.
         #[n(0)]
         limit: u32,
     },
-    /// Notes how far durable subscriptions have come; at most [`POSITIONS_MAX`].
+    /// Commits at most [`POSITIONS_MAX`] positions of durable subscriptions.
     #[n(7)]
     CommitPositions(#[n(0)] Vec<CommitPosition>),
-    /// Forgets positions of subscriptions that are deleted; at most [`POSITIONS_MAX`].
+    /// Deletes at most [`POSITIONS_MAX`] positions of deleted subscriptions.
     #[n(8)]
     ForgetPositions(#[n(0)] Vec<PositionOf>),
-    /// From here on, the shard applies commands as this feature level of the cluster says. It
-    /// never falls. So all replicas change what they do at the same place of the log, and what was
-    /// logged before is applied as it was.
+    /// Raises the feature level at which the shard applies commands; it is never lowered. All
+    /// replicas thus change behavior at the same log index, and earlier entries replay unchanged.
     #[n(9)]
     Follow {
-        /// The level.
+        /// The cluster's feature level.
         #[n(0)]
         level: FeatureLevel,
     },
-    /// As [`Command::DeletePartition`], but a queue with messages in transit keeps its rows and
-    /// [drains](super::Phase::Draining): ask again later. Only from the feature level
-    /// [`DRAINING`](FeatureLevel::DRAINING) on.
+    /// Like [`Command::DeletePartition`], but a queue with messages in transit keeps its rows and
+    /// [drains](super::Phase::Draining); the caller retries later. Requires the feature level
+    /// [`DRAINING`](FeatureLevel::DRAINING).
     #[n(10)]
     DrainPartition {
-        /// The partition.
+        /// The partition to delete.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// How many rows to remove now, at least 1.
+        /// Maximum number of rows to remove in this command, at least 1.
         #[n(1)]
         limit: u32,
     },
-    /// As [`Command::Append`], while the wall clocks differ from the cluster's time: timestamps
-    /// are valid by either. Only from the feature level [`WALL_TIME`](FeatureLevel::WALL_TIME) on.
+    /// Like [`Command::Append`], for when the wall clocks differ from the cluster's time:
+    /// timestamps may be valid by either clock. Requires the feature level
+    /// [`WALL_TIME`](FeatureLevel::WALL_TIME).
     #[n(13)]
     AppendAt {
-        /// The batch.
+        /// The batch to append.
         #[n(0)]
         append: Append,
-        /// The majority's wall time, in milliseconds since 1970. Nothing expires by it.
+        /// The wall time of a majority of nodes, in milliseconds since 1970. Not used for expiry.
         #[n(1)]
         wall_ms: i64,
     },
-    /// Raises the shard's creation floor, and removes the markers of deleted partitions below it:
-    /// the floor refuses a late command to create any of them. Answered like [`Command::Expire`].
-    /// Only from the feature level [`FORGET_DELETED`](FeatureLevel::FORGET_DELETED) on.
+    /// Raises the shard's creation floor and removes the deletion markers below it. The floor
+    /// rejects late create commands for those partitions. The reply is the same as for
+    /// [`Command::Expire`]. Requires the feature level
+    /// [`FORGET_DELETED`](FeatureLevel::FORGET_DELETED).
     #[n(11)]
     ForgetDeleted {
         /// The new floor. Each partition of this shard with a lower id must have been created here,
         /// or deleted in the catalog.
         #[cbor(n(0), with = "crate::codec::id")]
         below: PartitionId,
-        /// How many markers to remove now, at least 1. The floor stops at the next one.
+        /// Maximum number of markers to remove in this command, at least 1. The floor stops at the
+        /// first remaining marker.
         #[n(1)]
         limit: u32,
     },
-    /// Removes rows that queues keep about sources which can't send any more. Answered like
-    /// [`Command::Expire`]. Only from [`FORGET_DELETED`](FeatureLevel::FORGET_DELETED) on.
+    /// Removes the origin rows of source queues that can no longer transfer messages. The reply is
+    /// the same as for [`Command::Expire`]. Requires the feature level
+    /// [`FORGET_DELETED`](FeatureLevel::FORGET_DELETED).
     #[n(12)]
     ForgetOrigins(#[n(0)] Vec<OriginRow>),
 }
 
-/// Names the row by which a queue recognizes messages that another queue hands over twice.
+/// Identifies the row that a queue uses to deduplicate transfers from one source queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct OriginRow {
-    /// The queue that has the row.
+    /// The target queue, which owns the row.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The queue that the messages came from.
+    /// The source queue of the transfers.
     #[cbor(n(1), with = "crate::codec::id")]
     pub source: PartitionId,
-    /// Whether it is the row for messages that were parked for another queue before.
+    /// Whether the row tracks messages that were renumbered because they were first parked for a
+    /// different target.
     #[n(2)]
     pub renumbered: bool,
 }
@@ -177,54 +184,55 @@ impl OriginRow {
     }
 }
 
-/// Positions that one command may name.
+/// Maximum number of positions in one command.
 pub const POSITIONS_MAX: usize = 256;
 
-/// One position, to be noted.
+/// A subscription position to commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct CommitPosition {
-    /// The partition.
+    /// The partition that the position is in.
     #[cbor(n(0), with = "crate::codec::id")]
     pub partition: PartitionId,
-    /// The subscription.
+    /// The durable subscription.
     #[cbor(n(1), with = "crate::codec::id")]
     pub subscription: SubscriptionId,
-    /// The next offset that it wants; one beyond the end counts as the end.
+    /// The next offset to read. An offset past the log end is clamped to the log end.
     #[cbor(n(2), with = "crate::codec::id")]
     pub offset: Offset,
-    /// Also where that is a step back. Once for each generation, unless that is 0.
+    /// Whether the position may move backward. A reset applies once per generation, except in
+    /// generation 0.
     #[n(3)]
     pub reset: bool,
-    /// Of the consumer that says so: a later one has a higher one. After a reset, what those before
-    /// it have to say changes nothing. 0: it isn't known, and is before all others.
+    /// The committing consumer's generation; newer consumers have higher ones. After a reset,
+    /// commits from older generations are ignored. 0 means unknown and is older than all others.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
 }
 
-/// Whose position, and where.
+/// Identifies a subscription's position in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct PositionOf {
-    /// The partition.
+    /// The partition that the position is in.
     #[cbor(n(0), with = "crate::codec::id")]
     pub partition: PartitionId,
-    /// The subscription.
+    /// The durable subscription.
     #[cbor(n(1), with = "crate::codec::id")]
     pub subscription: SubscriptionId,
 }
 
-/// See [`Command::Append`].
+/// The arguments of [`Command::Append`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Append {
-    /// Where to.
+    /// The partition to append to.
     #[cbor(n(0), with = "crate::codec::id")]
     pub partition: PartitionId,
-    /// Which of the entry's payloads is the batch.
+    /// Index of the batch among the log entry's payloads.
     #[n(1)]
     pub payload: u16,
-    /// What the state machine must know about the batch; the broker has read it from the bytes.
+    /// The batch's header fields, parsed by the broker.
     #[n(2)]
     pub header: BatchHeader,
-    /// Refuse unless the command is committed in this term.
+    /// If set, the append is rejected unless it is committed in this Raft term.
     #[n(3)]
     pub leader_term: Option<u64>,
 }

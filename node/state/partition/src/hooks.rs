@@ -8,13 +8,14 @@ use kontiki_storage::{Error, View, WriteBatch};
 use crate::Partitions;
 use crate::level::FeatureLevel;
 
-/// Keeps the delivery state of queues in step with their partitions. All errors are of storage.
+/// Keeps the delivery state of queues consistent with their partitions. All errors are storage
+/// errors.
 pub trait QueueHooks {
     /// Adds the state of a new queue.
     fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch);
 
-    /// Settings of a queue have changed: a tick is to look what follows from it. `late`: up to
-    /// where messages may be due later than those behind them now, and until when.
+    /// Schedules a tick at `time_ms` to apply a queue's changed settings. `late` is set if a FIFO
+    /// delay was shortened: messages below that offset may be due after newer ones until that time.
     fn wake(
         &mut self,
         queue: PartitionId,
@@ -23,7 +24,8 @@ pub trait QueueHooks {
         batch: &mut WriteBatch,
     );
 
-    /// A queue is being deleted: the excess that waited for consumers overflows after all.
+    /// Applies the overflow policy to excess messages that a queue being deleted had reserved for
+    /// consumers.
     fn overflow_deferred(
         &mut self,
         partitions: &mut Partitions,
@@ -35,10 +37,10 @@ pub trait QueueHooks {
     /// partition that is not a queue.
     fn must_drain(&self, queue: PartitionId, since_ms: i64, has_dead_letter: bool) -> bool;
 
-    /// A queue begins to drain: no tick is wanted for anything after `time_ms`.
+    /// Closes a queue for draining: cancels any tick scheduled after `time_ms`.
     fn close(&mut self, queue: PartitionId, time_ms: i64, batch: &mut WriteBatch);
 
-    /// Removes everything that a queue keeps besides its batches. `end` is its next offset. Returns
+    /// Removes all state of a queue except its batches. `end` is its log end offset. Returns
     /// whether the partition was a queue.
     fn delete(
         &mut self,
@@ -48,7 +50,7 @@ pub trait QueueHooks {
         end: Offset,
     ) -> Result<bool, Error>;
 
-    /// Removes the rows of a range, with a range tombstone only if they are many.
+    /// Deletes the rows in a range. Uses a range tombstone only if there are many.
     fn clear(
         &mut self,
         view: &dyn View,

@@ -14,8 +14,8 @@ use crate::queue_settings::QueueSettings;
 pub enum PartitionKind {
     /// A partition of a topic: retention removes its oldest batches.
     Log,
-    /// A queue. Its batches leave when all of their messages are settled, in any order, and
-    /// `log_start_offset` is that of the oldest batch.
+    /// A queue. A batch is removed once all of its messages are settled, in any order.
+    /// `log_start_offset` is the base offset of the oldest batch.
     Queue(Arc<QueueSettings>),
 }
 

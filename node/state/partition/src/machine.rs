@@ -1,6 +1,6 @@
-//! The state machine of a data shard, in memory.
+//! The in-memory state of a data shard's partitions.
 //!
-//! Memory: the row of every partition, some 400 bytes each, and what [`super::producers`] keeps.
+//! Memory: about 400 bytes per partition, plus the state in [`super::producers`].
 
 use std::collections::BTreeMap;
 
@@ -18,14 +18,14 @@ use crate::level::FeatureLevel;
 use crate::rejection::Rejection;
 use crate::settings::Settings;
 
-/// How long the trace of a deleted partition is kept, in milliseconds: a delayed command to create
-/// it arrives earlier than that. [`super::Command::ForgetDeleted`] removes it without waiting.
+/// How long a partition's deletion marker is kept, in milliseconds: longer than any create command
+/// can be delayed. [`super::Command::ForgetDeleted`] removes markers earlier.
 pub const DELETED_KEPT_MS: i64 = 24 * 3_600_000;
 
-/// Rows read in one step while a shard is loaded.
+/// Rows per scan while loading a shard.
 const LOAD_ROWS: usize = 1_024;
 
-/// A partition that clients may use.
+/// Returns a partition that clients may use.
 pub(super) fn live(
     rows: &BTreeMap<PartitionId, Box<PartitionState>>,
     partition: PartitionId,
@@ -40,17 +40,18 @@ pub struct Partitions {
     pub(crate) space: Space,
     pub(crate) rows: BTreeMap<PartitionId, Box<PartitionState>>,
     pub(super) producers: Producers,
-    /// How commands are applied, see [`super::Command::Follow`].
+    /// The feature level at which commands are applied; see [`super::Command::Follow`].
     pub(crate) level: FeatureLevel,
-    /// No partition with a lower id can be created, see [`super::Command::ForgetDeleted`].
+    /// The creation floor: no partition with a lower id can be created. See
+    /// [`super::Command::ForgetDeleted`].
     pub(crate) floor: PartitionId,
 }
 
 impl Partitions {
-    /// Reads the state from its rows.
+    /// Loads the state from its rows.
     ///
     /// # Errors
-    /// Of storage; rows that contradict themselves are corrupt.
+    /// Fails on a storage error or a corrupt row.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut rows = BTreeMap::new();
         let mut range = key::partitions(space);
@@ -72,14 +73,14 @@ impl Partitions {
         Ok(Self { space, rows, producers, level, floor })
     }
 
-    /// The same with what a batch has that is not in the engine yet.
+    /// Loads the state, including the changes in `batch` that are not yet written to the engine.
     pub fn load_with(view: &dyn View, batch: &WriteBatch, space: Space) -> Result<Self, Error> {
         let mut loaded = Self::load(&Merged::new(view, batch), space)?;
         loaded.producers.look_into_batch();
         Ok(loaded)
     }
 
-    /// Whether a row could be loaded that is neither a partition's nor a batch's.
+    /// Checks that a producer or feature level row decodes. Other rows always pass.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
         if key::is_of_a_producer(row_key) {
             let short = || Error::corrupt_row(space.shard, "producer", "its key is too short");
@@ -92,17 +93,17 @@ impl Partitions {
         }
     }
 
-    /// Which state of which shard this is.
+    /// Returns the key space that holds this shard's state rows.
     pub fn space(&self) -> Space {
         self.space
     }
 
-    /// A partition, in any phase.
+    /// Returns a partition in any phase.
     pub fn get(&self, partition: PartitionId) -> Option<&PartitionState> {
         self.rows.get(&partition).map(AsRef::as_ref)
     }
 
-    /// All partitions, deleted ones included, by id.
+    /// Returns all partitions in id order, including deleted ones.
     pub fn iter(&self) -> impl Iterator<Item = (PartitionId, &PartitionState)> {
         self.rows.iter().map(|(id, state)| (*id, state.as_ref()))
     }
@@ -117,17 +118,17 @@ impl Partitions {
         self.floor
     }
 
-    /// How many producers all partitions remember together.
+    /// Returns the number of producers tracked across all partitions.
     pub fn producers_count(&self) -> usize {
         self.producers.count()
     }
 
-    /// Whether a command to expire would find anything to forget.
+    /// Whether an `Expire` command would remove anything at `now_ms`.
     pub fn expiry_due(&self, now_ms: i64) -> bool {
         self.iter().any(|(id, state)| self.forgettable(id, state, now_ms))
     }
 
-    /// Whether a partition, or its least recent producer, can be forgotten.
+    /// Whether a partition's deletion marker or least recently active producer has expired.
     pub(super) fn forgettable(&self, id: PartitionId, state: &PartitionState, now_ms: i64) -> bool {
         match state.phase {
             Phase::Live => self.producers.oldest(id).is_some_and(|(last_ms, _)| {
@@ -150,18 +151,18 @@ impl Partitions {
         found.ok_or(Rejection::UnknownPartition { partition })
     }
 
-    /// For commands that have checked that it exists.
+    /// Returns a partition's mutable state. The caller must have checked that it exists.
     pub fn row_mut(&mut self, partition: PartitionId) -> &mut PartitionState {
-        self.rows.get_mut(&partition).expect("the command has looked it up before")
+        self.rows.get_mut(&partition).expect("the command checked that the partition exists")
     }
 
-    /// Puts the row of a partition, as it is in memory, into the batch.
+    /// Writes a partition's in-memory state to the batch.
     pub(super) fn put(&self, partition: PartitionId, batch: &mut WriteBatch) {
-        let state = self.rows.get(&partition).expect("the command has changed it before");
+        let state = self.rows.get(&partition).expect("the command just updated the partition");
         Self::put_row(self.space, partition, state, batch);
     }
 
-    /// Puts the row of a partition into the batch.
+    /// Writes a partition's row to the batch.
     pub fn put_row(
         space: Space,
         partition: PartitionId,
@@ -171,13 +172,13 @@ impl Partitions {
         batch.put(Family::State, key::partition(space, partition), state.encode());
     }
 
-    /// The trace of a partition that was deleted before it was created.
+    /// Returns the deletion marker for a partition that was deleted before it was created.
     pub(super) fn never_created(now_ms: i64) -> PartitionState {
         let state = PartitionState::new(TopicId(0), Settings::default(), 0, now_ms);
         PartitionState { phase: Phase::Deleted { since_ms: now_ms }, ..state }
     }
 
-    /// Whether both are the same state.
+    /// Whether both state machines hold the same state, ignoring caches.
     pub fn same(&self, other: &Self) -> bool {
         self.rows == other.rows
             && self.producers.same(&other.producers)
@@ -185,7 +186,7 @@ impl Partitions {
             && self.floor == other.floor
     }
 
-    /// Makes the cache of producers small, so that a test sees what it forgets.
+    /// Sets the capacity of the producer cache, so that tests can exercise eviction.
     pub fn set_producers_cached_max(&mut self, limit: usize) {
         self.producers.set_cached_max(limit);
     }

@@ -1,7 +1,7 @@
-//! How far a durable subscription has come in a partition.
+//! The committed position of a durable subscription in a partition.
 //!
-//! A row for each subscription and partition, and nothing in memory. It goes with the partition,
-//! and when the subscription is deleted.
+//! There is one row per subscription and partition, and nothing in memory. The row is removed when
+//! the partition or the subscription is deleted.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -12,17 +12,17 @@ use crate::codec;
 
 const VERSION: u8 = 1;
 
-/// A position.
+/// A durable subscription's committed position in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Position {
-    /// The next offset that the subscription wants. It may be below the log start: then it goes
-    /// on at the log start.
+    /// The next offset to read. If it is below the log start offset, reading resumes at the log
+    /// start.
     #[cbor(n(0), with = "crate::codec::id")]
     pub offset: Offset,
-    /// When it was noted, in milliseconds since 1970.
+    /// Commit time, in milliseconds since 1970.
     #[n(1)]
     pub noted_ms: i64,
-    /// The generation of the consumer that has reset it last; 0 where none has.
+    /// Generation of the consumer that last reset the position; 0 if it was never reset.
     #[cbor(n(2), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
 }

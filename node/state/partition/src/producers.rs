@@ -1,9 +1,9 @@
-//! The producers of a shard's partitions: of all of them when they last appended, of those in
-//! recent use also what is remembered of them.
+//! Tracks the idempotent producers of a shard's partitions: the last append time of every producer,
+//! and a cache of the sequence state of recently active ones.
 //!
-//! Memory: some 30 bytes for each producer of each partition, which `producers_max` bounds, and
-//! some 200 bytes for each of the [`CACHED_MAX`] in recent use. What is not cached is read from
-//! its row, so the cache never decides about a result.
+//! Memory: about 30 bytes per producer and partition, bounded by `producers_max`, and about 200
+//! bytes for each of the [`CACHED_MAX`] cache entries. A cache miss reads the row, so the cache
+//! never affects a result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,17 +15,17 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 use super::overlay;
 use super::sequence::ProducerState;
 
-/// How many producers of a shard are kept in memory whole.
+/// Maximum number of producer states cached per shard.
 const CACHED_MAX: usize = 16_384;
-/// Rows read in one step while a shard is loaded.
+/// Rows per scan while loading a shard.
 const LOAD_ROWS: usize = 4_096;
 
 type Id = (PartitionId, ProducerId);
 
-/// A map that forgets: when half of the limit is new, the older half goes.
+/// A cache in two halves: when the recent half is full, the older half is evicted.
 #[derive(Debug, Clone, Default)]
 struct Cache {
-    /// `None`: known to have no row.
+    /// A value of `None` means that the producer has no row.
     recent: BTreeMap<Id, Option<ProducerState>>,
     former: BTreeMap<Id, Option<ProducerState>>,
 }
@@ -35,7 +35,7 @@ impl Cache {
         self.recent.get(id).or_else(|| self.former.get(id))
     }
 
-    /// Returns whether others were forgotten.
+    /// Inserts an entry and returns whether others were evicted.
     fn insert(&mut self, id: Id, state: Option<ProducerState>, limit: usize) -> bool {
         self.recent.insert(id, state);
         if self.recent.len() < limit.div_ceil(2) {
@@ -46,16 +46,16 @@ impl Cache {
     }
 }
 
-/// See the module.
+/// The producer index and cache of one shard.
 #[derive(Debug, Clone)]
 pub(super) struct Producers {
     space: Space,
-    /// Per partition, by the time of the last append: who is to be forgotten first.
+    /// Each partition's producers by last append time, which is the eviction order.
     ages: BTreeMap<PartitionId, BTreeSet<(i64, ProducerId)>>,
     count: usize,
     cache: Cache,
     cached_max: usize,
-    /// Something may be in the batch that is neither in the cache nor in the engine.
+    /// Whether the write batch may hold producer rows that are in neither the cache nor the engine.
     batch_knows_more: bool,
 }
 
@@ -87,34 +87,34 @@ impl Producers {
         Ok(producers)
     }
 
-    /// To be called before a command: what earlier ones left in `batch` may have been written.
+    /// Must be called before each command, because `batch` may have been written and cleared.
     pub(super) fn begin(&mut self, batch: &WriteBatch) {
         if batch.is_empty() {
             self.batch_knows_more = false;
         }
     }
 
-    /// It was loaded from rows that are still in the batch.
+    /// Makes lookups check the write batch, after loading from rows that are not yet written.
     pub(super) fn look_into_batch(&mut self) {
         self.batch_knows_more = true;
     }
 
-    /// How many there are in all partitions.
+    /// Returns the number of producers across all partitions.
     pub(super) fn count(&self) -> usize {
         self.count
     }
 
-    /// How many there are in a partition.
+    /// Returns the number of producers in a partition.
     pub(super) fn count_in(&self, partition: PartitionId) -> usize {
         self.ages.get(&partition).map_or(0, BTreeSet::len)
     }
 
-    /// Who appended least recently in a partition, and when.
+    /// Returns the last append time and id of a partition's least recently active producer.
     pub(super) fn oldest(&self, partition: PartitionId) -> Option<(i64, ProducerId)> {
         self.ages.get(&partition).and_then(|ages| ages.first().copied())
     }
 
-    /// What is remembered of a producer, pending changes included.
+    /// Returns a producer's state, including unwritten changes.
     pub(super) fn get(
         &mut self,
         view: &dyn View,
@@ -137,7 +137,7 @@ impl Producers {
         Ok(state)
     }
 
-    /// Replaces what was remembered of a producer, `former`, by `state`.
+    /// Stores a producer's state. `former_append_ms` is its previous last append time, if any.
     pub(super) fn put(
         &mut self,
         batch: &mut WriteBatch,
@@ -155,9 +155,9 @@ impl Producers {
         self.keep(id, Some(state));
     }
 
-    /// Removes the producer that appended least recently in a partition.
+    /// Removes a partition's least recently active producer.
     pub(super) fn remove_oldest(&mut self, batch: &mut WriteBatch, partition: PartitionId) {
-        let oldest = self.oldest(partition).expect("asked for only where there is one");
+        let oldest = self.oldest(partition).expect("the caller checked that there is a producer");
         self.forget(partition, oldest);
         batch.delete(Family::State, key::producer(self.space, partition, oldest.1));
         self.keep((partition, oldest.1), None);
@@ -179,26 +179,26 @@ impl Producers {
 
     fn note(&mut self, partition: PartitionId, age: (i64, ProducerId)) {
         let fresh = self.ages.entry(partition).or_default().insert(age);
-        assert!(fresh, "partition {partition} has producer {} twice", age.1);
+        assert!(fresh, "producer {} is indexed twice in partition {partition}", age.1);
         self.count += 1;
     }
 
     fn forget(&mut self, partition: PartitionId, age: (i64, ProducerId)) {
         let ages = self.ages.get_mut(&partition);
-        let ages = ages.expect("a producer that is known is noted in its partition");
-        assert!(ages.remove(&age), "partition {partition} lacks producer {}", age.1);
+        let ages = ages.expect("every known producer is indexed in its partition");
+        assert!(ages.remove(&age), "producer {} is not indexed in partition {partition}", age.1);
         if ages.is_empty() {
             self.ages.remove(&partition);
         }
         self.count -= 1;
     }
 
-    /// Whether both remember the same of the same producers; what is cached doesn't count.
+    /// Whether both track the same producers and append times, ignoring the cache.
     pub(super) fn same(&self, other: &Self) -> bool {
         self.ages == other.ages && self.count == other.count
     }
 
-    /// Makes the cache small, so that a test sees what it forgets.
+    /// Sets the cache capacity, so that tests can exercise eviction.
     pub(super) fn set_cached_max(&mut self, limit: usize) {
         self.cached_max = limit;
     }

@@ -1,4 +1,4 @@
-//! What the partitions of a shard answer when they did what they were asked.
+//! Replies to successful partition commands.
 
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 use crate::level::FeatureLevel;
 use crate::settings::TimestampType;
 
-/// The answer to a command of a data shard.
+/// The reply to a partition command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Reply {
     /// The batch is stored.
@@ -15,21 +15,21 @@ pub enum Reply {
     /// The partition exists.
     #[n(1)]
     PartitionCreated {
-        /// It existed already.
+        /// Whether the partition already existed.
         #[n(0)]
         existed: bool,
     },
     /// The partition is deleted.
     #[n(2)]
     PartitionDeleted {
-        /// How many of its rows are still to be removed; at 0 nothing of it is left.
+        /// Number of rows that remain to be removed; 0 when the deletion is complete.
         #[n(0)]
         remaining: u64,
     },
-    /// The settings are known.
+    /// The settings were updated, or were already at least as new.
     #[n(3)]
     SettingsUpdated {
-        /// The version that is in force now.
+        /// The settings version now in effect.
         #[n(0)]
         settings_version: u64,
     },
@@ -39,71 +39,71 @@ pub enum Reply {
     /// The log start was moved.
     #[n(5)]
     RecordsDeleted(#[n(0)] Trimmed),
-    /// Producers and traces were forgotten.
+    /// Expired producers and deletion markers were removed.
     #[n(6)]
     Expired {
-        /// Producers whose sequence state was removed.
+        /// Number of producers whose sequence state was removed.
         #[n(0)]
         producers: u32,
-        /// Deleted partitions of which the last trace was removed.
+        /// Number of partitions whose deletion marker was removed.
         #[n(1)]
         partitions: u32,
-        /// Whether there is more to forget already.
+        /// Whether more state can already be removed.
         #[n(2)]
         more: bool,
     },
-    /// The positions are noted, or forgotten.
+    /// The positions were committed or deleted.
     #[n(7)]
     Positions {
-        /// How many have changed. Those of partitions that aren't there have not.
+        /// Number of positions that changed. Positions in unknown partitions are skipped.
         #[n(0)]
         changed: u32,
     },
-    /// The shard follows a feature level.
+    /// The shard's feature level is at least the requested one.
     #[n(8)]
     Follows {
-        /// Which.
+        /// The feature level now in effect.
         #[n(0)]
         level: FeatureLevel,
     },
-    /// The queue is deleted, and keeps its rows for its messages in transit.
+    /// The queue is deleted, but keeps its rows until its messages in transit are transferred.
     #[n(9)]
     Draining,
 }
 
-/// Where a batch is.
+/// The offset and time at which a batch was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Appended {
     /// The offset of its first record.
     #[cbor(n(0), with = "crate::codec::id")]
     pub base_offset: Offset,
-    /// When it was appended, in milliseconds since 1970; for a duplicate, when the original was.
+    /// Append time, in milliseconds since 1970. For a duplicate, the time of the original append.
     #[n(1)]
     pub append_time_ms: i64,
-    /// The partition's log start at the time of this answer.
+    /// The partition's log start offset when the command was applied.
     #[cbor(n(2), with = "crate::codec::id")]
     pub log_start_offset: Offset,
-    /// It had been stored before: nothing was appended now.
+    /// Whether the batch was already stored, so nothing was appended.
     #[n(3)]
     pub duplicate: bool,
-    /// Whose clock its timestamps come from, by the settings in force.
+    /// The timestamp type in the partition's current settings.
     #[n(4)]
     pub timestamp_type: TimestampType,
 }
 
-/// What was removed from the head of a log.
+/// The result of removing batches from the start of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Trimmed {
     /// The log start after the command.
     #[cbor(n(0), with = "crate::codec::id")]
     pub log_start_offset: Offset,
-    /// How many batches were removed.
+    /// Number of batches removed.
     #[n(1)]
     pub batches: u32,
-    /// The sum of their payloads' lengths.
+    /// Total payload size of the removed batches.
     #[n(2)]
     pub bytes: u64,
-    /// Whether there is more to remove already: propose `Retain` again.
+    /// Whether more batches can already be removed. If so, propose `Retain` again.
     #[n(3)]
     pub more: bool,
 }

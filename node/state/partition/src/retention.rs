@@ -1,4 +1,4 @@
-//! Which batches at the head of a log may go, and their removal.
+//! Decides which batches at the start of a log may be removed, and removes them.
 
 use kontiki_storage::engine::Row;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
@@ -12,7 +12,7 @@ use super::read::Batch;
 use super::state::PartitionState;
 use crate::settings::UNLIMITED;
 
-/// Rows looked at in one step.
+/// Rows per scan.
 const STEP_ROWS: usize = 256;
 
 /// Whether the oldest batch of a partition may be removed at `now_ms`.
@@ -31,24 +31,24 @@ pub(super) fn expendable(state: &PartitionState, oldest: &Batch, now_ms: i64) ->
     rest >= kept
 }
 
-/// Whether no record of a batch can be read any more.
+/// Whether a batch lies entirely below the log start offset.
 pub(super) fn below_start(state: &PartitionState, batch: &Batch) -> bool {
     batch.next_offset() <= state.log_start_offset
 }
 
-/// What was removed.
+/// Totals of the batches removed by one call.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Removed {
-    /// Batches.
+    /// Number of removed batches.
     pub batches: u32,
-    /// Their payloads.
+    /// Total payload size of the removed batches.
     pub bytes: u64,
-    /// The next one could go as well.
+    /// Whether the next batch could also be removed.
     pub more: bool,
 }
 
-/// Removes batches from the head of a log, at most `limit`, while `goes` says so. The caller puts
-/// the partition's row.
+/// Removes at most `limit` batches from the start of a log, while `goes` returns true. The caller
+/// writes the partition's row.
 pub(super) fn remove_head(
     view: &dyn View,
     batch: &mut WriteBatch,
@@ -62,13 +62,17 @@ pub(super) fn remove_head(
         let range = key::batches(space, id, state.first_base_offset, state.log_end_offset);
         let page = overlay::scan(view, batch, range, STEP_ROWS)?;
         if page.is_empty() {
-            return Err(Error::corrupt_row(space.shard, "batch", format!("{id} lacks some")));
+            return Err(Error::corrupt_row(
+                space.shard,
+                "batch",
+                format!("partition {id} is missing batches"),
+            ));
         }
         for stored in page {
             let oldest = decode(space.shard, &stored)?;
-            // Batches leave a queue when they are settled, not in their order.
+            // Queues may have gaps: their batches are removed when settled, in any order.
             if oldest.base_offset != state.first_base_offset && !state.kind.is_queue() {
-                let why = format!("{id} has a gap at {}", state.first_base_offset);
+                let why = format!("partition {id} has a gap at offset {}", state.first_base_offset);
                 return Err(Error::corrupt_row(space.shard, "batch", why));
             }
             if !goes(state, &oldest) {
@@ -97,12 +101,12 @@ fn remove(
         PayloadRef::Inline(_) => {}
     }
     let bytes = length(&oldest.row);
-    assert!(bytes <= state.bytes, "a partition's sum of bytes is too small");
+    assert!(bytes <= state.bytes, "a batch is larger than its partition's byte count");
     state.bytes -= bytes;
     state.batches -= 1;
     state.first_base_offset = oldest.next_offset();
-    assert!(state.first_base_offset <= state.log_end_offset, "a batch beyond the log's end");
-    // The newest batches of a queue may have been settled, and have left, before this one.
+    assert!(state.first_base_offset <= state.log_end_offset, "a batch extends past the log end");
+    // A queue's newer batches may have been settled and removed before this one.
     if state.batches == 0 && state.kind.is_queue() {
         state.first_base_offset = state.log_end_offset;
     }
@@ -119,10 +123,10 @@ pub fn decode(shard: ShardId, (row_key, value): &Row) -> Result<Batch, Error> {
 
 /// Length of a batch's payload.
 pub(super) fn length(row: &BatchRow) -> u64 {
-    u64::try_from(row.payload.len()).expect("a length in memory fits 64 bits")
+    u64::try_from(row.payload.len()).expect("a usize fits in u64")
 }
 
-/// The offset after `offset + delta`.
+/// Returns the offset after `offset + last_offset_delta`.
 pub(super) fn next(offset: Offset, last_offset_delta: u32) -> Offset {
     Offset(offset.0 + u64::from(last_offset_delta) + 1)
 }

@@ -1,7 +1,7 @@
-//! What a partition remembers of an idempotent producer, and how it judges the next batch.
+//! The sequence state of an idempotent producer in a partition, and the check of its next batch.
 //!
-//! The last five batches are remembered, as many as a Kafka producer has under way: a retry of any
-//! of them is answered with the original offset instead of being stored again.
+//! The state holds the last five batches, as many as a Kafka producer can have in flight. A retry
+//! of any of them returns the original offset and is not stored again.
 
 use bytes::Bytes;
 use kontiki_state_core::header::{ProducerEpoch, ProducerStamp, Sequence};
@@ -14,33 +14,33 @@ use crate::rejection::Rejection;
 
 const VERSION: u8 = 1;
 
-/// How many of a producer's last batches a retry is recognized among.
+/// Number of a producer's most recent batches for which retries are detected.
 pub const WINDOW_BATCHES: usize = 5;
 
-/// One batch of a producer.
+/// The sequence and offset of a recently appended batch, kept to detect retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Remembered {
-    /// The sequence of its first record.
+    /// Sequence number of the batch's first record.
     #[n(0)]
     pub base_sequence: Sequence,
-    /// How many records it has.
+    /// Number of records in the batch.
     #[n(1)]
     pub record_count: u32,
-    /// The offset of its first record.
+    /// Offset of the batch's first record.
     #[cbor(n(2), with = "crate::codec::id")]
     pub base_offset: Offset,
-    /// When it was appended, in milliseconds since 1970.
+    /// Append time, in milliseconds since 1970.
     #[n(3)]
     pub append_time_ms: i64,
 }
 
 impl Remembered {
-    /// The sequence of its last record.
+    /// Returns the sequence number of the batch's last record.
     pub fn last_sequence(&self) -> Sequence {
         self.base_sequence.advance(self.record_count - 1)
     }
 
-    /// The sequence that follows it.
+    /// Returns the base sequence expected for the next batch.
     pub fn next_sequence(&self) -> Sequence {
         self.base_sequence.advance(self.record_count)
     }
@@ -49,27 +49,27 @@ impl Remembered {
 /// The row of a producer in a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ProducerState {
-    /// Its newest epoch; older ones are fenced.
+    /// The producer's latest epoch; older epochs are fenced.
     #[n(0)]
     pub epoch: ProducerEpoch,
-    /// Its last batches in this epoch, oldest first: 1 to [`WINDOW_BATCHES`].
+    /// The last 1 to [`WINDOW_BATCHES`] batches in this epoch, oldest first.
     #[n(1)]
     pub window: Vec<Remembered>,
 }
 
 impl ProducerState {
-    /// Its newest batch.
+    /// Returns the producer's latest batch.
     pub fn last(&self) -> &Remembered {
-        self.window.last().expect("a window begins with the batch that it was made for")
+        self.window.last().expect("a window holds at least one batch")
     }
 
-    /// When it last appended, in milliseconds since 1970.
+    /// Returns the time of the producer's last append, in milliseconds since 1970.
     pub fn last_append_ms(&self) -> i64 {
         self.last().append_time_ms
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        assert!(self.is_sound(), "a producer's state contradicts itself: {self:?}");
+        assert!(self.is_sound(), "inconsistent producer state: {self:?}");
         codec::encode(VERSION, self)
     }
 
@@ -79,7 +79,7 @@ impl ProducerState {
         if state.is_sound() {
             Ok(state)
         } else {
-            Err(Error::corrupt_row(shard, "producer", "its batches contradict each other"))
+            Err(Error::corrupt_row(shard, "producer", "inconsistent batch sequences"))
         }
     }
 
@@ -93,18 +93,18 @@ impl ProducerState {
     }
 }
 
-/// What a batch is to its producer's sequence.
+/// The result of checking a batch's sequence number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The first of its epoch.
+    /// The first batch of a producer epoch.
     First,
-    /// The one that follows.
+    /// The batch has the next expected sequence.
     Next,
-    /// It was stored before.
+    /// A retry of a stored batch.
     Duplicate(Remembered),
 }
 
-/// Judges a batch of `record_count` records.
+/// Checks the producer epoch and sequence of a batch of `record_count` records.
 pub(super) fn judge(
     partition: PartitionId,
     known: Option<&ProducerState>,
@@ -114,8 +114,8 @@ pub(super) fn judge(
     let ProducerStamp { id: producer, epoch, base_sequence: got } = stamp;
     let first = got == Sequence(0);
     let Some(known) = known else {
-        // Taking any sequence here would let the second of two batches under way overtake the
-        // first one, when that was refused.
+        // Accepting any sequence here would let the second of two in-flight batches overtake the
+        // first if the first was rejected.
         let unknown = Rejection::UnknownProducerId { partition, producer, got };
         return if first { Ok(Verdict::First) } else { Err(unknown) };
     };
@@ -137,7 +137,7 @@ pub(super) fn judge(
     if got == expected { Ok(Verdict::Next) } else { Err(out_of_order(expected)) }
 }
 
-/// What is to be remembered after `batch` was stored.
+/// Returns the producer's state after `batch` was stored.
 pub(super) fn remember(
     known: Option<ProducerState>,
     epoch: ProducerEpoch,

@@ -1,4 +1,4 @@
-//! The row of a partition: where its log begins and ends, and what it is set to.
+//! The row of a partition: its log offsets, leader epochs and settings.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -12,33 +12,34 @@ use crate::settings::Settings;
 
 const VERSION: u8 = 1;
 
-/// How many changes of the leader epoch a partition remembers.
+/// Number of leader epoch changes that a partition keeps.
 pub const EPOCHS_KEPT: usize = 32;
 
-/// Whether a partition can be used.
+/// The lifecycle phase of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Phase {
-    /// It can.
+    /// Clients can use the partition.
     #[n(0)]
     Live,
-    /// It is deleted, and some of its rows are still there.
+    /// The partition is deleted, but some of its rows remain.
     #[n(1)]
     Deleting {
-        /// Since when, in milliseconds since 1970.
+        /// Start of the deletion, in milliseconds since 1970.
         #[n(0)]
         since_ms: i64,
     },
-    /// It is deleted and empty. This trace of it refuses a late command to create it.
+    /// The partition is deleted and empty. Its row is a deletion marker that rejects a late create
+    /// command.
     #[n(2)]
     Deleted {
-        /// Since when, in milliseconds since 1970.
+        /// End of the deletion, in milliseconds since 1970.
         #[n(0)]
         since_ms: i64,
     },
-    /// A deleted queue that still hands over its messages in transit. It is gone for clients.
+    /// A deleted queue that is still transferring messages to other queues. Clients cannot use it.
     #[n(3)]
     Draining {
-        /// When it was deleted, in milliseconds since 1970. Nothing becomes due after that.
+        /// Deletion time, in milliseconds since 1970. No timer of the queue fires after it.
         #[n(0)]
         since_ms: i64,
     },
@@ -47,18 +48,18 @@ pub enum Phase {
 /// The first offset that was written in a Raft term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct EpochStart {
-    /// The term; clients know it as the leader epoch.
+    /// The Raft term, which clients see as the leader epoch.
     #[n(0)]
     pub term: u64,
-    /// The offset.
+    /// The first offset written in the term.
     #[cbor(n(1), with = "crate::codec::id")]
     pub start: Offset,
 }
 
-/// Where the records of a leader epoch end.
+/// The end offset of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The epoch that the answer is about: the newest one that is not after the one asked for.
+    /// The latest epoch that is not after the requested one.
     pub term: u64,
     /// The offset after its last record.
     pub end_offset: Offset,
@@ -67,45 +68,45 @@ pub struct EpochEnd {
 /// The state of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PartitionState {
-    /// The topic that it belongs to; 0 when it was deleted before it was created.
+    /// The partition's topic; 0 if the partition was deleted before it was created.
     #[cbor(n(0), with = "crate::codec::id")]
     pub topic: TopicId,
-    /// Whether it can be used.
+    /// The partition's lifecycle phase.
     #[n(1)]
     pub phase: Phase,
-    /// When it was created, in milliseconds since 1970.
+    /// Creation time, in milliseconds since 1970.
     #[n(2)]
     pub created_ms: i64,
     /// The oldest offset that can be read.
     #[cbor(n(3), with = "crate::codec::id")]
     pub log_start_offset: Offset,
-    /// The next offset to be written. As what is applied is committed, it is the high watermark
-    /// and the last stable offset as well.
+    /// The next offset to be written. Only committed data is applied, so this is also the high
+    /// watermark and the last stable offset.
     #[cbor(n(4), with = "crate::codec::id")]
     pub log_end_offset: Offset,
     /// The first offset of the oldest batch that has a row; `log_end_offset` when there is none.
     /// Batches below the log start keep their rows until they are removed.
     #[cbor(n(5), with = "crate::codec::id")]
     pub first_base_offset: Offset,
-    /// Sum of the payloads of all batches that have a row.
+    /// Total payload size of all stored batches.
     #[n(6)]
     pub bytes: u64,
-    /// How many batches have a row.
+    /// Number of stored batches.
     #[n(7)]
     pub batches: u64,
-    /// The newest timestamp that was ever written; -1 = none.
+    /// The highest timestamp ever written; -1 if none.
     #[n(8)]
     pub running_max_timestamp: i64,
     /// The newest changes of the leader epoch, oldest first; at most [`EPOCHS_KEPT`].
     #[n(9)]
     pub epochs: Vec<EpochStart>,
-    /// The settings in force.
+    /// The current settings.
     #[n(10)]
     pub settings: Settings,
-    /// Their version in the catalog.
+    /// The settings' version in the catalog.
     #[n(11)]
     pub settings_version: u64,
-    /// Log or queue.
+    /// Whether the partition is a log or a queue.
     #[n(12)]
     pub kind: PartitionKind,
 }
@@ -129,7 +130,7 @@ impl PartitionState {
         }
     }
 
-    /// Whether clients may use it.
+    /// Whether clients may use the partition.
     pub fn is_live(&self) -> bool {
         match self.phase {
             Phase::Live => true,
@@ -145,7 +146,7 @@ impl PartitionState {
         }
     }
 
-    /// How many records can be read.
+    /// Returns the number of readable records.
     pub fn records(&self) -> u64 {
         self.log_end_offset.0 - self.log_start_offset.0
     }
@@ -155,10 +156,10 @@ impl PartitionState {
         self.epochs.last().map(|epoch| epoch.term)
     }
 
-    /// Where the records of the newest epoch that is not after `term` end: a reader that has read
-    /// further has read what was never committed. `None` when nothing was ever written.
+    /// Returns the end offset of the latest epoch that is not after `term`, or `None` if nothing
+    /// was ever written. A reader past that offset has read records that were never committed.
     ///
-    /// For a term before all that are remembered, the end is where the oldest of those starts.
+    /// For a term older than all stored epochs, the end is the start of the oldest stored epoch.
     pub fn end_offset_for_epoch(&self, term: u64) -> Option<EpochEnd> {
         let after = self.epochs.partition_point(|epoch| epoch.term <= term);
         let end_offset = self.epochs.get(after).map_or(self.log_end_offset, |next| next.start);
@@ -170,7 +171,7 @@ impl PartitionState {
         }
     }
 
-    /// Checks that an offset is one that a reader may stand at, both ends included.
+    /// Checks that an offset lies between the log start and the log end, inclusive.
     ///
     /// # Errors
     /// [`Rejection::OffsetOutOfRange`].
@@ -183,10 +184,13 @@ impl PartitionState {
         }
     }
 
-    /// Notes that the next batch is written in `term`.
+    /// Records that the next batch is written in `term`.
     pub(super) fn enter_epoch(&mut self, term: u64) {
         let known = self.leader_epoch();
-        assert!(known.is_none_or(|known| known <= term), "a term before the last one: {term}");
+        assert!(
+            known.is_none_or(|known| known <= term),
+            "term {term} is older than the last leader epoch"
+        );
         if known == Some(term) {
             return;
         }
@@ -196,20 +200,20 @@ impl PartitionState {
         self.epochs.push(EpochStart { term, start: self.log_end_offset });
     }
 
-    /// The bytes of the row.
+    /// Encodes the partition's row.
     pub fn encode(&self) -> Bytes {
         self.check();
         codec::encode(VERSION, self)
     }
 
-    /// Reads a row of `shard`.
+    /// Decodes a row of `shard`.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         let state: Self = codec::decode(VERSION, row)
             .map_err(|fault| Error::corrupt_row(shard, "partition", fault.to_string()))?;
         if state.is_sound() {
             Ok(state)
         } else {
-            Err(Error::corrupt_row(shard, "partition", "its offsets contradict each other"))
+            Err(Error::corrupt_row(shard, "partition", "inconsistent offsets"))
         }
     }
 
@@ -225,6 +229,6 @@ impl PartitionState {
     }
 
     fn check(&self) {
-        assert!(self.is_sound(), "a partition's state contradicts itself: {self:?}");
+        assert!(self.is_sound(), "inconsistent partition state: {self:?}");
     }
 }

@@ -1,5 +1,5 @@
-//! The record batches of a queue: which one a message is in, and their removal once all of their
-//! messages are settled.
+//! Finds the record batch of a queue message, and removes batches once all their messages are
+//! settled.
 
 use bytes::{Buf, Bytes};
 use kontiki_storage::Error;
@@ -11,7 +11,7 @@ use super::machine::Work;
 use crate::partition::read::Batch;
 use crate::partition::{PartitionState, decode_batch};
 
-/// The batch that has a message.
+/// Returns the batch that contains `offset`.
 pub(super) fn containing(work: &mut Work<'_>, offset: Offset) -> Result<Batch, Error> {
     let row_key = key::batch(work.space, work.id, offset);
     if let Some(row) = work.get(&row_key)? {
@@ -20,12 +20,12 @@ pub(super) fn containing(work: &mut Work<'_>, offset: Offset) -> Result<Batch, E
     let range = key::batches(work.space, work.id, Offset(0), Offset(offset.0 + 1));
     let found = work.last(&range)?;
     let batch = found.map(|row| decode_batch(work.space.shard, &row)).transpose()?;
-    batch
-        .filter(|batch| batch.next_offset() > offset)
-        .ok_or_else(|| work.corrupt("batch", format!("none has message {offset} of {}", work.id)))
+    batch.filter(|batch| batch.next_offset() > offset).ok_or_else(|| {
+        work.corrupt("batch", format!("no batch contains offset {offset} of queue {}", work.id))
+    })
 }
 
-/// Notes that messages of one batch are settled, and removes the batch if they are the last ones.
+/// Counts messages of one batch as settled, and removes the batch if none remain.
 pub(super) fn settle(
     work: &mut Work<'_>,
     partition: &mut PartitionState,
@@ -54,7 +54,7 @@ pub(super) fn settle(
     remove(work, partition, batch)
 }
 
-/// How many messages of a batch are settled, of one that is still there.
+/// Returns the number of settled messages in a stored batch.
 pub(super) fn settled(work: &mut Work<'_>, base: Offset) -> Result<u32, Error> {
     let row = work.get(&keys::settled(work.space, work.id, base))?;
     row.map_or(Ok(0), |row| decode_count(work, &row))
@@ -65,7 +65,7 @@ fn encode_count(settled: u32) -> Bytes {
 }
 
 fn decode_count(work: &Work<'_>, mut row: &[u8]) -> Result<u32, Error> {
-    if row.len() == 4 { Ok(row.get_u32()) } else { Err(work.corrupt("settled", "its length")) }
+    if row.len() == 4 { Ok(row.get_u32()) } else { Err(work.corrupt("settled", "invalid length")) }
 }
 
 fn remove(work: &mut Work<'_>, partition: &mut PartitionState, batch: &Batch) -> Result<(), Error> {
@@ -74,8 +74,8 @@ fn remove(work: &mut Work<'_>, partition: &mut PartitionState, batch: &Batch) ->
         PayloadRef::Stored(location) => work.batch.release(location),
         PayloadRef::Inline(_) => {}
     }
-    let bytes = u64::try_from(batch.row.payload.len()).expect("a length in memory fits 64 bits");
-    assert!(bytes <= partition.bytes, "a queue's sum of bytes is too small");
+    let bytes = u64::try_from(batch.row.payload.len()).expect("a usize fits in u64");
+    assert!(bytes <= partition.bytes, "a batch is larger than its queue's byte count");
     partition.bytes -= bytes;
     partition.batches -= 1;
     if batch.base_offset == partition.first_base_offset {

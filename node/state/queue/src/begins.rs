@@ -1,12 +1,12 @@
-//! Where rows of a queue begin.
+//! In-memory lower bounds for scans of a queue's rows.
 //!
-//! What is taken from the front of a range of rows again and again leaves deleted ones there, and
-//! whoever looks for the first row passes over all of them until the engine has removed them at
-//! last: a million messages that are due at once would be looked for a million times behind up to a
-//! million others. So a queue knows, in memory, below what there can be no rows.
+//! Repeatedly deleting from the front of a key range leaves tombstones, and every scan for the
+//! first row must skip them until the engine compacts them. With a million messages due at once,
+//! each of a million scans would skip up to a million tombstones. A queue therefore tracks the key
+//! below which there are no rows.
 //!
-//! A bound says where to begin to look and nothing else. Replicas that have read their rows anew
-//! begin with none, and find the same.
+//! A bound is only a hint for where to start a scan. A replica that reloads its state starts
+//! without bounds and gets the same results.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use kontiki_storage::id::Offset;
 
 use super::gaps::Gaps;
 
-/// Groups of which something is known: some 40 bytes each. With one more all are forgotten, and
-/// found again.
+/// Maximum number of groups with a cached bound, about 40 bytes each. One more group clears the
+/// cache.
 const GROUPS_MAX: usize = 1_024;
 
-/// Nothing has a key below it.
+/// A lower bound: no row has a smaller key.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Bound<K>(K);
 
@@ -27,39 +27,41 @@ impl<K: Copy + Ord> Bound<K> {
         self.0
     }
 
-    /// A row was put.
+    /// Lowers the bound, if necessary, for a newly written row.
     pub(super) fn put(&mut self, key: K) {
         self.0 = self.0.min(key);
     }
 
-    /// It was looked: there is nothing below this key.
+    /// Sets the bound after a scan found no row below `key`.
     pub(super) fn begin_at(&mut self, key: K) {
         self.0 = key;
     }
 }
 
-/// The bounds of one queue.
+/// The scan bounds and known key gaps of one queue.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Begins {
-    /// Marks of messages that wait here.
+    /// Bound for the rows of available and scheduled messages.
     pub waiting: Bound<Offset>,
     pub dues: Bound<(i64, Offset)>,
     pub expiries: Bound<(i64, Offset)>,
-    /// Times at which deduplication ids are forgotten.
+    /// Bound for the cleanup times of deduplication ids.
     pub seen: Bound<i64>,
-    /// By base offset. New batches lie behind every gap.
+    /// Gaps between batches, by base offset. New batches always follow every gap.
     pub batch_gaps: Gaps,
-    /// By offset.
+    /// Gaps between message rows, by offset.
     pub mark_gaps: Gaps,
-    /// By [`time_key`].
+    /// Gaps between expiry rows, by [`time_key`].
     pub expiry_gaps: Gaps,
-    /// There were more than [`GROUPS_MAX`] groups, so one without a bound may not be new.
+    /// Whether the group bounds were ever cleared for exceeding [`GROUPS_MAX`]. If so, a group
+    /// without a bound may not be new.
     pub has_forgotten_groups: bool,
     ready: BTreeMap<u8, Bound<Offset>>,
     groups: BTreeMap<u64, Bound<Offset>>,
 }
 
-/// A time and an offset as a number that sorts like their key, in which no time is before 1970.
+/// Packs a time and an offset into a number that sorts like their row key. Times before 1970 count
+/// as 1970.
 pub(super) fn time_key((time_ms, offset): (i64, Offset)) -> u128 {
     (u128::try_from(time_ms).unwrap_or(0) << 64) | u128::from(offset.0)
 }
@@ -71,12 +73,12 @@ impl Begins {
     }
 
     pub(super) fn put_expiry(&mut self, time_ms: i64, offset: Offset) {
-        // Earlier times share the key of 1970, and sort by offset there.
+        // Times before 1970 are stored as 0, and sort by offset among themselves.
         self.expiries.put((time_ms.max(0), offset));
         self.expiry_gaps.put(time_key((time_ms, offset)));
     }
 
-    /// Of what waits out of order, in a class.
+    /// Returns the bound for the ready index of a priority class.
     pub(super) fn ready(&self, class: u8) -> Offset {
         self.ready.get(&class).copied().unwrap_or_default().get()
     }
@@ -91,7 +93,7 @@ impl Begins {
         self.ready.insert(class, Bound(offset));
     }
 
-    /// Of what waits in a group.
+    /// Returns the bound for the queued messages of a group.
     pub(super) fn group(&self, group: u64) -> Offset {
         self.groups.get(&group).copied().unwrap_or_default().get()
     }
@@ -111,7 +113,7 @@ impl Begins {
     }
 }
 
-/// They are no part of a queue's state.
+/// Bounds are hints, not queue state, so they always compare equal.
 impl PartialEq for Begins {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -1,6 +1,6 @@
-//! What can be asked of a queue, as it stands in the Raft log.
+//! Queue commands as stored in the Raft log.
 //!
-//! Numbers are only ever appended, as for [`crate::partition::Command`].
+//! Field and variant numbers are append-only, as for [`crate::partition::Command`].
 
 use kontiki_storage::id::{Offset, PartitionId};
 use minicbor::{Decode, Encode};
@@ -17,196 +17,201 @@ pub enum Command {
     /// Leases messages to consumers, in the order of the list.
     #[n(1)]
     Acquire {
-        /// The queue.
+        /// The queue to receive from.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// Who wants how many.
+        /// One request per consumer.
         #[n(1)]
         wanted: Vec<Acquire>,
     },
-    /// Ends or changes leases.
+    /// Settles or extends leases.
     #[n(2)]
     Settle {
-        /// The queue.
+        /// The queue that holds the messages.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// Which, and how.
+        /// The leases and the action for each.
         #[n(1)]
         settlements: Vec<Settlement>,
-        /// What consumers say about failures, by their places in the list above, in order; only
-        /// about [`Action::Reject`] and about [`Action::Release`] as failed.
+        /// Failure details from consumers, ordered by index into `settlements`. Allowed only for
+        /// [`Action::Reject`] and a failed [`Action::Release`].
         #[cbor(n(2), skip_if = "are_none")]
         reasons: Vec<Reason>,
     },
-    /// Does what has become due: leases that end, delays that are over, messages that expire, ids
-    /// that are forgotten.
+    /// Processes due timers: lease expiry, delays, message expiry and the cleanup of deduplication
+    /// ids.
     #[n(3)]
     Tick {
-        /// The queue.
+        /// The queue whose timers are due.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// How many of them at most, at least 1.
+        /// Maximum number of items to process, at least 1.
         #[n(1)]
         limit: u32,
     },
-    /// Removes waiting messages that were there when the purge began. Those in flight stay.
+    /// Removes messages that were stored before the purge began. Leased messages stay, unless the
+    /// queue's `purge_scope` includes them.
     #[n(4)]
     Purge {
-        /// The queue.
+        /// The queue to purge.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// Only messages below this offset.
+        /// Only messages below this offset are removed.
         #[cbor(n(1), with = "crate::codec::id")]
         before: Offset,
-        /// How many at most, at least 1.
+        /// Maximum number of messages to remove, at least 1.
         #[n(2)]
         limit: u32,
     },
-    /// What is in the outbox up to a sequence is in the other queue: it leaves this one.
+    /// Removes messages from the outbox (the messages in transit) after their target stored them.
     #[n(5)]
     Transferred {
-        /// The queue.
+        /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The last sequence that has arrived.
+        /// The last outbox sequence that was transferred.
         #[n(1)]
         through: u64,
-        /// Set where they arrived nowhere: no queue is to have them, and they are dropped.
+        /// Set if the messages had no target and are dropped.
         #[n(2)]
         dropped: Option<Dropped>,
-        /// Set where they were parked: then `through` is the number of the last one.
+        /// Set if the messages were parked (set aside for their target). `through` is then the last
+        /// one's parking number.
         #[n(3)]
         parked: Option<ParkedFor>,
     },
-    /// Puts waiting messages, oldest first, into the outbox: they are to be moved to another queue
-    /// because an operator wants so.
+    /// Moves messages to another queue at an operator's request, by adding them to the outbox,
+    /// oldest first.
     #[n(6)]
     Divert {
-        /// The queue.
+        /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// These messages; those that don't wait any more are left out.
+        /// The messages to move. Those that are no longer available or scheduled are skipped.
         #[cbor(n(1), with = "crate::codec::id")]
         offsets: Vec<Offset>,
         /// The name of the queue to move them to.
         #[n(2)]
         target: String,
     },
-    /// Begins to move messages that wait now to other queues, as a task that outlives whoever
-    /// wants it. A queue has one at a time.
+    /// Starts a redrive: a background task that moves currently stored messages to other queues and
+    /// outlives its caller. A queue runs one at a time.
     #[n(7)]
     StartRedrive {
-        /// The queue.
+        /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// What is to be moved, and how.
+        /// The messages to move and the options of the task.
         #[n(1)]
         spec: RedriveSpec,
     },
-    /// Takes such a task one step on, once: a step that doesn't begin where the task is has no
-    /// effect.
+    /// Advances a redrive task by one step. Idempotent: a step that does not start at the task's
+    /// position has no effect.
     #[n(8)]
     StepRedrive {
-        /// The queue.
+        /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The step.
+        /// The step to apply.
         #[n(1)]
         step: RedriveStep,
     },
-    /// Ends such a task, unless it has ended. What was moved stays moved.
+    /// Cancels a running redrive task. Completed moves are not undone.
     #[n(9)]
     CancelRedrive {
-        /// The queue.
+        /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The number of the task.
+        /// The task's number.
         #[n(1)]
         redrive: u64,
     },
-    /// Messages wait for queues that don't take them, and hold up nothing behind them any more.
-    /// Only from the feature level [`PARKING`](crate::level::FeatureLevel::PARKING) on.
+    /// Sets aside messages whose target queues do not accept them, so that they no longer block
+    /// other transfers. Requires the feature level
+    /// [`PARKING`](crate::level::FeatureLevel::PARKING).
     #[n(10)]
     Park(#[n(0)] Park),
-    /// Grants the leases of an earlier [`Acquire`] again, whose answer was lost. This and the
-    /// following: only from [`SQS_AMQP`](crate::level::FeatureLevel::SQS_AMQP) on.
+    /// Returns the leases of an earlier [`Acquire`] whose response was lost. This and the following
+    /// commands require the feature level [`SQS_AMQP`](crate::level::FeatureLevel::SQS_AMQP).
     #[n(11)]
     Reacquire {
-        /// The queue.
+        /// The queue to receive from.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The same request again.
+        /// The original request.
         #[n(1)]
         wanted: Acquire,
     },
-    /// Notes that a purge begins, unless the last one was less than `purge_interval_ms` ago.
+    /// Records the start of a purge, unless the last one started less than `purge_interval_ms` ago.
     #[n(12)]
     BeginPurge {
-        /// The queue.
+        /// The queue to purge.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
     },
-    /// Makes dead letters of messages that the queue had no room for.
+    /// Dead-letters messages that the queue rejected because it was full.
     #[n(13)]
     Spill(#[n(0)] Enqueue),
-    /// Records how many messages waiting consumers can take, see [`super::Demand`]. Only from
-    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
+    /// Records how many messages waiting consumers can accept; see [`super::Demand`]. Requires the
+    /// feature level [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
     #[n(14)]
     SetDemand {
-        /// The queue.
+        /// The queue that the consumers wait on.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// Replaces the earlier number.
+        /// The new demand, which replaces the previous one.
         #[n(1)]
         messages: u64,
     },
 }
 
-/// See [`Command::Park`].
+/// The arguments of [`Command::Park`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Park {
-    /// The queue that they are in.
+    /// The source queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The queue for which they are parked already; `None`: they are the first ones of the outbox.
+    /// The target for which the messages are already parked; `None` if they are at the front of the
+    /// outbox.
     #[cbor(n(1), with = "crate::codec::id")]
     pub from: Option<PartitionId>,
-    /// The first of them: its number there.
+    /// The first message's outbox sequence, or its parking number if `from` is set.
     #[n(2)]
     pub first: u64,
-    /// The last of them.
+    /// The last message's sequence or parking number.
     #[n(3)]
     pub through: u64,
-    /// The queues that they are for, at least one; [`PartitionId`] 0 where there is none yet.
+    /// The target queues, at least one; [`PartitionId`] 0 if the target does not exist yet.
     #[cbor(n(4), with = "crate::codec::id")]
     pub targets: Vec<PartitionId>,
-    /// Set where other queues have them already.
+    /// Set if other queues have already received the messages.
     #[n(5)]
     pub shared: Option<Shared>,
 }
 
-/// Which parked messages a command is about.
+/// Identifies the parked messages that a command applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct ParkedFor {
-    /// The queue that they wait for.
+    /// The target queue of the messages.
     #[cbor(n(0), with = "crate::codec::id")]
     pub target: PartitionId,
-    /// The number of the first one.
+    /// The first message's parking number.
     #[n(1)]
     pub first: u64,
 }
 
-/// What a command may bring the receivers of a queue.
+/// The way in which a command may make messages deliverable in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Brings {
-    /// Messages that were not there before.
+    /// The command adds new messages.
     Messages(PartitionId),
-    /// The turn of messages that wait until others are settled.
+    /// The command settles messages, which may unblock others.
     Turns(PartitionId),
 }
 
 impl Command {
-    /// Whose receivers may get something by it, at once.
+    /// Returns the queue whose waiting consumers this command may serve immediately, and the
+    /// reason.
     #[must_use]
     pub fn brings(&self) -> Option<Brings> {
         match self {
@@ -229,253 +234,254 @@ impl Command {
     }
 }
 
-/// A variant's fields are references already.
+/// Takes a double reference because the derive already binds a variant's fields by reference.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "the derive passes a reference to it")]
 fn are_none(reasons: &&Vec<Reason>) -> bool {
     reasons.is_empty()
 }
 
-/// See [`Command::Enqueue`].
+/// The arguments of [`Command::Enqueue`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Enqueue {
-    /// Where to.
+    /// The target queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// Which of the entry's payloads is the record batch.
+    /// Index of the record batch among the log entry's payloads.
     #[n(1)]
     pub payload: u16,
-    /// What the state machine must know about the batch.
+    /// The batch's header fields, parsed by the broker.
     #[n(2)]
     pub header: BatchHeader,
-    /// What its messages ask for, by their number in the batch, in order; those that ask for
-    /// nothing are not in the list.
+    /// Delivery attributes, ordered by message index. Messages without attributes are omitted.
     #[n(3)]
     pub attributes: Vec<Attributes>,
-    /// Set where the messages come from another queue's outbox.
+    /// Set if the messages are transferred from a queue's outbox.
     #[n(4)]
     pub origin: Option<Origin>,
-    /// The bytes that each message counts for in `bytes_max`; empty: equal shares of the batch.
+    /// The size of each message as counted toward `bytes_max`; if empty, equal shares of the batch.
     /// Ignored before [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub sizes: Vec<u32>,
 }
 
-/// What one message of a batch asks for.
+/// The delivery attributes of one message in a batch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Attributes {
-    /// Its number in the batch, from 0.
+    /// The message's zero-based index in the batch.
     #[n(0)]
     pub number: u32,
-    /// Not to be delivered before, in milliseconds since 1970. Overrides the queue's delay.
+    /// Earliest delivery time, in milliseconds since 1970. Overrides the queue's delay.
     #[n(1)]
     pub deliver_at_ms: Option<i64>,
-    /// Not to be delivered from then on, in milliseconds since 1970.
+    /// Expiry time, in milliseconds since 1970.
     #[n(2)]
     pub expires_at_ms: Option<i64>,
-    /// Higher is delivered first; more than the queue's maximum counts as that.
+    /// Higher priorities are delivered first. Clamped to the queue's maximum.
     #[n(3)]
     pub priority: u8,
-    /// Stands for the name of its group.
+    /// Hash of the message's group name.
     #[n(4)]
     pub group: Option<u64>,
-    /// Stands for its deduplication id.
+    /// Hash of the message's deduplication id.
     #[cbor(n(5), with = "minicbor::bytes")]
     pub deduplication: Option<[u8; 16]>,
-    /// Not to be delivered for so long from when it is stored. Overrides the queue's delay; a
-    /// moment in `deliver_at_ms` overrides this.
+    /// Delivery delay from the append time. Overrides the queue's delay, and is overridden by
+    /// `deliver_at_ms`.
     #[n(6)]
     pub delay_ms: Option<i64>,
-    /// Not to be delivered after so long from when it is stored; the earlier of this and
-    /// `expires_at_ms` counts.
+    /// Time to live from the append time. If `expires_at_ms` is also set, the earlier one applies.
     #[n(7)]
     pub time_to_live_ms: Option<i64>,
 }
 
-/// Where messages come from that another queue hands over.
+/// The source of messages that are transferred from a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Origin {
-    /// That queue. It may be the one that gets them: then there is no other one to have them, and
-    /// they come back, to its end.
+    /// The source queue. It equals the target if no other queue can take the messages, which then
+    /// return to the end of their own queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The sequence of the first message in that queue's outbox; the others follow.
+    /// The first message's sequence in the source's outbox. The others are consecutive unless
+    /// `gapped` is set.
     #[n(1)]
     pub first_sequence: u64,
-    /// Set where other queues get the same messages: they stay in the outbox until
-    /// [`Command::Transferred`] says that all of them have arrived.
+    /// Set if other queues receive the same messages. They then stay in the outbox until
+    /// [`Command::Transferred`] confirms that all targets have them.
     #[n(2)]
     pub shared: Option<Shared>,
-    /// Set where the messages don't follow each other there.
+    /// Set if the messages' sequences are not consecutive.
     #[n(3)]
     pub gapped: Option<Gapped>,
 }
 
-/// See [`Origin::gapped`].
+/// The end of a transfer whose sequences are not consecutive; see [`Origin::gapped`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Gapped {
-    /// The number of the last one.
+    /// The last message's sequence or parking number.
     #[n(0)]
     pub through: u64,
-    /// The numbers are those of parked messages ([`Parked::sequence`](super::read::Parked)), and no
-    /// sequences of the outbox.
+    /// Whether the numbers are parking numbers ([`Parked::sequence`](super::read::Parked)) rather
+    /// than outbox sequences.
     #[n(1)]
     pub renumbered: bool,
 }
 
 impl Origin {
-    /// The sequence or number of the last of so many messages.
+    /// Returns the sequence or parking number of the last message in a transfer of `messages`.
     pub(super) fn last(&self, messages: u32) -> u64 {
         let following = (self.first_sequence + u64::from(messages)).saturating_sub(1);
         self.gapped.map_or(following, |gapped| gapped.through)
     }
 }
 
-/// See [`Origin::shared`].
+/// Marks messages that are transferred to several targets; see [`Origin::shared`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Shared {
-    /// They are.
+    /// The messages have more than one target.
     #[n(0)]
     Yes,
 }
 
-/// See [`Command::Transferred`].
+/// The reason why messages in transit are dropped; see [`Command::Transferred`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Dropped {
-    /// An exchange has led them nowhere, or they have come round to a queue by themselves.
+    /// An exchange routed the messages to no queue, or they are in a dead-letter cycle.
     #[n(0)]
     Unroutable,
 }
 
-/// What one consumer asks for.
+/// One consumer's request for leases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Acquire {
-    /// How many messages at most, at least 1.
+    /// Maximum number of messages, at least 1.
     #[n(0)]
     pub max: u32,
-    /// How long to lease them; 0 = as long as the queue says.
+    /// Lease duration; 0 uses the queue's setting.
     #[n(1)]
     pub lease_ms: i64,
-    /// The consumer only looks, and doesn't wait: messages with a time to live of 0 aren't for it.
+    /// Whether the consumer polls without waiting. It then gets no messages with a time to live of
+    /// 0.
     #[cbor(n(2), with = "crate::codec::unset", has_nil)]
     pub polls: bool,
-    /// Stands for an id under which it can ask for the same leases again.
+    /// Hash of the receive attempt id, with which the consumer can request the same leases again.
     #[n(3)]
     pub attempt: Option<u64>,
-    /// How many of the consumers behind it get as large a share of the available messages.
+    /// Number of later consumers that get an equal share of the available messages.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub peers: u32,
 }
 
-/// What is to become of one lease.
+/// An action on one lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Settlement {
-    /// The message.
+    /// The message's offset.
     #[cbor(n(0), with = "crate::codec::id")]
     pub offset: Offset,
-    /// The lease under which it was delivered.
+    /// The lease under which the message was delivered.
     #[n(1)]
     pub lease: u64,
-    /// What to do.
+    /// The action to apply.
     #[n(2)]
     pub action: Action,
 }
 
-/// What a consumer says about deliveries that failed.
+/// A consumer's error report for a run of failed deliveries.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Reason {
-    /// The first of the settlements that it is about, from 0.
+    /// Zero-based index of the first settlement that the report covers.
     #[n(0)]
     pub first: u32,
-    /// How many of them, at least 1.
+    /// Number of settlements covered, at least 1.
     #[n(1)]
     pub count: u32,
-    /// The class of the error, see [`super::is_class`]; empty: none.
+    /// The error class (see [`super::is_class`]); empty if there is none.
     #[n(2)]
     pub class: String,
-    /// A text for people, at most [`super::ERROR_BYTES_MAX`]; may be empty.
+    /// A human-readable error message of at most [`super::ERROR_BYTES_MAX`] bytes; may be empty.
     #[n(3)]
     pub error: String,
 }
 
-/// What to do with a leased message.
+/// An action on a leased message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Action {
-    /// It is done, and never delivered again.
+    /// Removes the message as processed. It is never delivered again.
     #[n(0)]
     Acknowledge,
-    /// It is to be delivered again.
+    /// Releases the message for redelivery.
     #[n(1)]
     Release {
-        /// After so many milliseconds; `None` = after the backoff of the error's class or of the
-        /// queue if it failed, at once otherwise.
+        /// Redelivery delay in milliseconds. If `None`, a failed delivery uses the backoff of its
+        /// error class or of the queue, and any other has no delay.
         #[n(0)]
         delay_ms: Option<i64>,
         /// Whether this attempt failed.
         #[n(1)]
         failed: bool,
     },
-    /// It is to be moved to the dead-letter queue, or dropped where there is none.
+    /// Dead-letters the message, or drops it if there is no dead-letter queue.
     #[n(2)]
     Reject,
-    /// The lease ends so many milliseconds from now.
+    /// Extends the lease.
     #[n(3)]
     Extend {
-        /// At least 1.
+        /// Milliseconds from now until the lease expires, at least 1.
         #[n(0)]
         lease_ms: i64,
     },
-    /// Nobody was given it: it is to be delivered again at once, and that it was leased doesn't
-    /// count as an attempt.
+    /// Returns a message that never reached its consumer. It is available again immediately, and
+    /// the lease does not count as an attempt.
     #[n(4)]
     Return,
-    /// It is done, whoever has it now: also where this lease has ended, and the message waits again
-    /// or is leased to somebody else. In a FIFO queue it is [`Action::Acknowledge`].
+    /// Acknowledges the message even if this lease has expired and the message was requeued or
+    /// leased again. In a FIFO queue, the same as [`Action::Acknowledge`].
     #[n(5)]
     Delete,
-    /// It is dropped if it waits, whatever the lease: nobody wants it done any more. Only from the
-    /// feature level [`PARKING`](crate::level::FeatureLevel::PARKING) on.
+    /// Drops the message if it is available or scheduled, ignoring the lease number, because it is
+    /// no longer needed. Requires the feature level
+    /// [`PARKING`](crate::level::FeatureLevel::PARKING).
     #[n(6)]
     Withdraw,
 }
 
-/// Why a message is moved to another queue.
+/// The reason why a message is moved to another queue.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Transfer {
-    /// A consumer rejected it.
+    /// A consumer rejected the message.
     #[n(0)]
     Rejected,
-    /// Its time was over.
+    /// The message's time to live ended.
     #[n(1)]
     Expired,
     /// The queue was full.
     #[n(2)]
     MaxLength,
-    /// It had all of its attempts.
+    /// The message used all its delivery attempts.
     #[n(3)]
     AttemptsExhausted,
-    /// An operator wants it there.
+    /// An operator moved the message.
     #[n(4)]
     Diverted {
-        /// The queue.
+        /// The target queue's name.
         #[n(0)]
         target: String,
     },
-    /// The same, by a task that changes headers on the way.
+    /// A redrive task that edits headers moved the message.
     #[n(5)]
     Redriven {
-        /// The queue.
+        /// The target queue's name.
         #[n(0)]
         target: String,
-        /// The number of the task, whose row says which headers.
+        /// The number of the task, whose row holds the header edits.
         #[n(1)]
         redrive: u64,
     },
 }
 
 impl Transfer {
-    /// The queue that an operator wants the message in; `None`: it is a dead letter.
+    /// Returns the target queue chosen by an operator, or `None` for a dead letter.
     #[must_use]
     pub fn wanted(&self) -> Option<&str> {
         match self {

@@ -1,15 +1,14 @@
-//! Fair shares of groups in a queue that isn't FIFO: of all groups that are known to wait, the one
-//! with the fewest messages in flight is next, so that one that sends much delays only itself.
+//! Fair delivery among message groups in a non-FIFO queue. Of the groups known to have available
+//! messages, the one with the fewest in flight is served next, so a busy group delays only itself.
 //!
-//! Where the message that the cursor meets is of a group that has something in flight, the cursor
-//! passes over it, to look for a group that has nothing. So what was passed over lies before the
-//! cursor, in a row under its group, and the group is known by its next message. The cursor passes
-//! each message once; within one command it passes over [`LOOKED_AHEAD_MAX`] at most, and no more
-//! than [`PASSED_GROUPS_MAX`] groups are known at a time (some 150 bytes each). A message without a
-//! group is never passed over.
+//! If the message at the cursor belongs to a group with messages in flight, the cursor skips it to
+//! look for an idle group. A skipped message stays before the cursor, indexed by its group, and the
+//! group is tracked by its next message. The cursor passes each message once. One command skips at
+//! most [`LOOKED_AHEAD_MAX`] messages, and at most [`PASSED_GROUPS_MAX`] groups are tracked at a
+//! time (about 150 bytes each). A message without a group is never skipped.
 //!
-//! Messages of a group come in any order, and the group of what has a priority, or comes again
-//! without a pause, doesn't matter.
+//! Order within a group is not guaranteed. Groups are ignored for messages that have a priority or
+//! are redelivered without delay.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -18,29 +17,30 @@ use super::groups;
 use super::machine::{Queue, Work};
 use super::ready::{self, Next, Search};
 
-/// Messages that the cursor passes over in one command to find another group.
+/// Maximum number of messages that one command skips to find another group.
 pub(super) const LOOKED_AHEAD_MAX: u32 = 1_024;
-/// Groups that may be passed over at a time.
+/// Maximum number of skipped groups tracked at a time.
 pub(super) const PASSED_GROUPS_MAX: usize = 1_024;
 
-/// What becomes of a message that the cursor meets.
+/// The decision for the message at the cursor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// It is next.
+    /// Deliver the message now.
     Now,
-    /// It is passed over.
+    /// Skip the message.
     Later,
-    /// It stays: something that was passed over is next.
+    /// Leave the cursor at the message and deliver a previously skipped one.
     Stays,
 }
 
 impl Queue {
-    /// How many messages of a group are in flight.
+    /// Returns the number of a group's messages that are leased or awaiting redelivery.
     pub(super) fn in_flight(&self, group: u64) -> usize {
         self.groups.get(&group).map_or(0, std::collections::BTreeSet::len)
     }
 
-    /// The number in flight of a group has changed by one.
+    /// Reorders a skipped group after its in-flight count changed by one. `before` computes the
+    /// previous count from the current one.
     pub(super) fn note_in_flight(&mut self, group: u64, before: impl Fn(usize) -> usize) {
         if self.shares.is_empty() {
             return;
@@ -52,22 +52,23 @@ impl Queue {
         }
     }
 
-    /// A group waits before the cursor, and is to go on at a message.
+    /// Tracks a skipped group, which resumes at `offset`.
     pub(super) fn pass_over(&mut self, work: &mut Work<'_>, group: u64, offset: Offset) {
         self.free(work, group, offset);
         self.shares.insert((self.in_flight(group), offset));
         self.state.passed += 1;
     }
 
-    /// A group doesn't go on at that message any more.
+    /// Stops tracking the skipped group that resumes at `offset`.
     pub(super) fn unpass(&mut self, work: &mut Work<'_>, offset: Offset) {
-        let group = self.free.get(&offset).expect("the caller has found it");
+        let group = self.free.get(&offset).expect("the caller checked that a group resumes here");
         self.shares.remove(&(self.in_flight(*group), offset));
         self.unfree(work, offset);
         self.state.passed -= 1;
     }
 
-    /// Whether the next message of a group, at that offset, can wait in its row under the group.
+    /// Whether a group's message at `offset` can be indexed by its group without exceeding the
+    /// limit on skipped groups.
     pub(super) fn can_pass_over(&self, group: u64, offset: Offset) -> bool {
         offset >= self.state.cursor
             || self.free_groups.contains_key(&group)
@@ -76,7 +77,7 @@ impl Queue {
 }
 
 impl Search {
-    /// What is next of the messages that have no priority.
+    /// Detaches the next message without a priority, in fair order.
     pub(super) fn fair(
         &mut self,
         queue: &mut Queue,
@@ -90,7 +91,7 @@ impl Search {
         take_passed(queue, work, offset).map(Some)
     }
 
-    /// Whether it is the turn of a message of a group that the cursor meets.
+    /// Decides whether to deliver or skip the message of `group` at the cursor.
     pub(super) fn turn(&mut self, queue: &Queue, group: u64) -> Turn {
         let known = queue.free_groups.contains_key(&group);
         if !known && queue.in_flight(group) == 0 {
@@ -105,21 +106,21 @@ impl Search {
     }
 }
 
-/// Takes a message that was passed over; its group goes on at the next one.
+/// Detaches a skipped message. Its group resumes at its next message.
 pub(super) fn take_passed(
     queue: &mut Queue,
     work: &mut Work<'_>,
     offset: Offset,
 ) -> Result<Next, Error> {
     let mark = ready::mark_of(work, offset)?;
-    let mark = mark.ok_or_else(|| work.corrupt("message", "passed over, and without a mark"))?;
+    let mark = mark.ok_or_else(|| work.corrupt("message", "a skipped message has no row"))?;
     queue.unpass(work, offset);
     ready::leave(queue, work, offset, &mark);
     go_on(queue, work, mark.message.group)?;
     Ok(Next { offset, message: mark.message, base: None })
 }
 
-/// After the message has left at which a group was to go on: it goes on at another one.
+/// Advances a skipped group to its next message, after its previous one was removed.
 pub(super) fn go_on(
     queue: &mut Queue,
     work: &mut Work<'_>,

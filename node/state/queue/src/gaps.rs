@@ -1,11 +1,11 @@
 //! Ranges of keys that a scan has found empty, so that later scans skip their tombstones.
 //!
-//! A lower bound ([`super::begins`]) is not enough where one old row stays in front of everything
-//! that was deleted since. Gaps are hints in memory: a scan returns the same rows without them.
+//! A lower bound ([`super::begins`]) is not enough if one old row remains in front of many deleted
+//! ones. Gaps are in-memory hints: a scan returns the same rows without them.
 
 use std::ops::Range;
 
-/// Gaps that are kept for one kind of row of one queue, 32 bytes each. The widest ones stay.
+/// Maximum number of gaps per queue and row kind, 32 bytes each. The widest ones are kept.
 const GAPS_MAX: usize = 32;
 /// A narrower gap is cheaper to scan than to skip.
 const WIDTH_MIN: u128 = 32;
@@ -18,8 +18,9 @@ pub(super) type Span = Range<u128>;
 pub(super) struct Gaps(Vec<Span>);
 
 impl Gaps {
-    /// The first `limit` rows of a range. `read` returns the first rows of a part of it, fewer than
-    /// asked only at the part's end, each with the keys that it occupies.
+    /// Returns the first `limit` rows of a range. `read` returns the first rows of a subrange, each
+    /// with the keys that it occupies; it may return fewer than requested only at the subrange's
+    /// end.
     pub(super) fn scan<T, E>(
         &mut self,
         range: Span,
@@ -58,7 +59,7 @@ impl Gaps {
         }
     }
 
-    /// Drops the gaps that end at or before `key`, where no scan is expected any more.
+    /// Drops the gaps that end at or before `key`, below which no more scans are expected.
     pub(super) fn forget_before(&mut self, key: u128) {
         self.0.retain(|gap| gap.end > key);
     }

@@ -1,13 +1,13 @@
-//! The order of FIFO groups: whose turn it is, and where a group goes on.
+//! Delivery order within FIFO groups: which message is next, and where a group resumes.
 //!
-//! As long as something of a group is held (leased, or to be delivered again), nothing behind it is
-//! delivered, but to the consumer that has all of it. What the cursor passed over for that is found
-//! again by the group's own rows when the group is free: it goes on there.
+//! While a group has a message that is leased or awaiting redelivery, its later messages are
+//! delivered only to the consumer that holds all such messages. The cursor skips blocked messages.
+//! Once the group is unblocked, it finds them through its own index rows.
 //!
-//! The cursor stops at a message that isn't due yet, for those behind it are due later: unless the
-//! queue's delay was made shorter since. Then it passes over them, and a group that begins with one
-//! goes on when that is due, as a head ([`Waiting::Head`]): there may be any number of them, so
-//! they are not in memory.
+//! The cursor stops at a message that is not due yet, because later messages are due later. The
+//! exception is a queue whose delay was shortened: the cursor then skips such messages, and a group
+//! that starts with one resumes when it is due, as a group head ([`Waiting::Head`]). The number of
+//! heads is unbounded, so they are not held in memory.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -19,11 +19,11 @@ use super::mark::{Mark, Waiting};
 use super::ready::{self, Next, Search};
 use crate::mutant::{self, Mutant};
 
-/// How many returned messages earlier releases looked at to find one whose turn it is.
+/// Number of released messages that earlier releases examined to find a deliverable one.
 const RETURNED_LOOKED_AT_MAX: usize = 1_024;
 
 impl Queue {
-    /// The first held message of a group, where it is to be delivered again now.
+    /// Returns a group's first in-flight message, if it can be redelivered now.
     fn turn_of(&self, group: u64) -> Option<Offset> {
         let first = *self.groups.get(&group)?.first()?;
         self.is_returned(first).then_some(first)
@@ -36,7 +36,7 @@ impl Queue {
         })
     }
 
-    /// Changes what is held of a group, and keeps `turns` true.
+    /// Applies a change to a group's in-flight messages and keeps [`Queue::turns`] up to date.
     pub(super) fn in_group<T>(
         &mut self,
         group: Option<u64>,
@@ -57,18 +57,19 @@ impl Queue {
 }
 
 impl Search {
-    /// The first message of a FIFO queue that comes again and whose turn it is.
+    /// Returns the first message of a FIFO queue that awaits redelivery and is not blocked by its
+    /// group.
     pub(super) fn in_turn(&self, queue: &Queue, work: &Work<'_>) -> Option<(u8, Offset)> {
         if work.is_old() {
             let mut candidates = queue.returned.iter().take(RETURNED_LOOKED_AT_MAX);
             return candidates.find(|(_, offset)| self.is_turn(queue, *offset)).copied();
         }
         let first = queue.turns.first().into_iter().chain(self.following.first()).min()?;
-        let held = queue.held.get(first).expect("it is to be delivered again");
+        let held = queue.held.get(first).expect("a message awaiting redelivery has a delivery row");
         Some((held.message.class, *first))
     }
 
-    /// The present consumer is given a message, which has left its place.
+    /// Records that a detached message is leased to the current consumer.
     pub(super) fn give(&mut self, queue: &Queue, next: &Next) {
         self.given.insert(next.offset);
         self.following.remove(&next.offset);
@@ -79,26 +80,26 @@ impl Search {
         self.following.extend(behind.filter(|offset| queue.is_returned(**offset)));
     }
 
-    /// Whether all earlier messages of the group that are held are with the present consumer.
+    /// Whether the current consumer holds all earlier in-flight messages of this message's group.
     fn is_turn(&self, queue: &Queue, offset: Offset) -> bool {
         let group = queue.held.get(&offset).and_then(|held| held.message.group);
         let Some(offsets) = group.and_then(|group| queue.groups.get(&group)) else { return true };
         offsets.range(..offset).all(|earlier| self.given.contains(earlier))
     }
 
-    /// Whether something of a group is held that the present consumer was not given.
+    /// Whether a group has in-flight messages that the current consumer did not receive.
     fn is_blocked(&self, queue: &Queue, work: &Work<'_>, group: u64) -> bool {
         let Some(held) = queue.groups.get(&group) else { return false };
         let is_given = |offset: &Offset| self.given.contains(offset);
         if work.is_old() {
             return !held.iter().all(is_given);
         }
-        // What others have comes before what this consumer was given, and what is to be delivered
-        // again behind it.
+        // Checking both ends suffices: other consumers' messages precede this consumer's, and
+        // messages awaiting redelivery follow them.
         !held.first().is_some_and(is_given) || !held.last().is_some_and(is_given)
     }
 
-    /// Whether something of a group comes before the message that the cursor meets.
+    /// Whether the message at the cursor must wait for an earlier message of its group.
     pub(super) fn waits(
         &self,
         queue: &mut Queue,
@@ -111,13 +112,14 @@ impl Search {
         if self.is_blocked(queue, work, group) || queue.free_groups.contains_key(&group) {
             return Ok(true);
         }
-        // Messages that the present consumer has block nothing, but some may have been passed over
-        // while they were with another one, or weren't due.
+        // The current consumer's messages do not block the group, but earlier ones may have been
+        // skipped while another consumer held the group or before they were due.
         let passed = queue.groups.contains_key(&group) || queue.state.is_unordered();
         Ok(passed && first_of_group(queue, work, group)?.is_some())
     }
 
-    /// The next message of the group that the consumer has, or of one that has become free.
+    /// Detaches the next message of a group that the current consumer holds, or of an unblocked
+    /// group.
     pub(super) fn free_group(
         &mut self,
         queue: &mut Queue,
@@ -142,14 +144,14 @@ impl Search {
     }
 }
 
-/// Takes a waiting message of a FIFO group, before the cursor, if its time has come.
+/// Detaches a FIFO group's message before the cursor, if it is due.
 fn take_in_group(
     queue: &mut Queue,
     work: &mut Work<'_>,
     offset: Offset,
 ) -> Result<Option<Next>, Error> {
     let mark = ready::mark_of(work, offset)?;
-    let mark = mark.ok_or_else(|| work.corrupt("message", "in a group, and without a mark"))?;
+    let mark = mark.ok_or_else(|| work.corrupt("message", "a group entry has no message row"))?;
     if let Waiting::InOrder { due_ms: Some(due) } = mark.waiting
         && due > work.stamp.time_ms
     {
@@ -162,13 +164,13 @@ fn take_in_group(
     Ok(Some(Next { offset, message: mark.message, base: None }))
 }
 
-/// The oldest waiting message of a group that the cursor has passed.
+/// Returns a group's oldest queued message before the cursor.
 pub(super) fn first_of_group(
     queue: &mut Queue,
     work: &mut Work<'_>,
     group: u64,
 ) -> Result<Option<Offset>, Error> {
-    // Each row of a group has a mark.
+    // Every group entry has a message row, so there are no entries.
     if queue.state.marks == 0 {
         return Ok(None);
     }
@@ -183,7 +185,7 @@ pub(super) fn first_of_group(
     Ok(first)
 }
 
-/// After a message has left a FIFO group: the group may go on, if nothing else of it is held.
+/// Resumes a FIFO group after a message was removed, unless others of the group are in flight.
 pub(super) fn unblock(
     queue: &mut Queue,
     work: &mut Work<'_>,
@@ -198,21 +200,22 @@ pub(super) fn unblock(
             queue.free(work, group, offset);
         } else {
             let mark = ready::mark_of(work, offset)?;
-            let mark = mark.ok_or_else(|| work.corrupt("message", "in a group, and no mark"))?;
+            let mark =
+                mark.ok_or_else(|| work.corrupt("message", "a group entry has no message row"))?;
             lead(queue, work, offset, mark);
         }
     }
     Ok(())
 }
 
-/// Has a group go on at its first message, which the cursor has passed, if that is due.
+/// Makes a group's first message, which the cursor has passed, the group head if it is due.
 fn lead(queue: &mut Queue, work: &mut Work<'_>, offset: Offset, mark: Mark) {
     match mark.waiting {
         Waiting::InOrder { due_ms } if due_ms.is_none_or(|due| due <= work.stamp.time_ms) => {
             ready::leave(queue, work, offset, &mark);
             ready::wait(queue, work, offset, &Mark { waiting: Waiting::Head, ..mark });
         }
-        // When its time comes; or it does already.
+        // The message is not due yet, or is already the head.
         Waiting::InOrder { .. }
         | Waiting::Head
         | Waiting::Due { .. }
@@ -222,7 +225,7 @@ fn lead(queue: &mut Queue, work: &mut Work<'_>, offset: Offset, mark: Mark) {
     }
 }
 
-/// A message of a FIFO queue is due: it stays where it is, and its group may go on there.
+/// Marks a message of a FIFO queue as due. It keeps its position, and its group may resume there.
 pub(super) fn come_due(
     queue: &mut Queue,
     work: &mut Work<'_>,

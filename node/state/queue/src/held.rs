@@ -1,4 +1,4 @@
-//! Messages that are leased, or that were and are to be delivered again.
+//! The rows of in-flight messages: those that are leased or awaiting redelivery.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -10,46 +10,47 @@ use crate::codec;
 
 const VERSION: u8 = 1;
 
-/// Where a held message is.
+/// The state of an in-flight message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Place {
-    /// With a consumer.
+    /// Leased to a consumer.
     #[n(0)]
     Leased {
-        /// The lease.
+        /// The lease number.
         #[n(0)]
         lease: u64,
-        /// Until when, in milliseconds since 1970.
+        /// Lease expiry, in milliseconds since 1970.
         #[n(1)]
         until_ms: i64,
     },
-    /// To be delivered again.
+    /// Awaiting redelivery.
     #[n(1)]
     Returned {
-        /// Not before then, in milliseconds since 1970; only in a FIFO queue, whose groups wait for
-        /// it.
+        /// Earliest redelivery time, in milliseconds since 1970. Set only in a FIFO queue, where
+        /// the message blocks its group until then.
         #[n(0)]
         due_ms: Option<i64>,
     },
 }
 
-/// The row of a held message.
+/// The row of a message that is leased or awaiting redelivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Held {
     #[n(0)]
     pub message: Message,
-    /// The first offset of its record batch.
+    /// The base offset of the message's record batch.
     #[cbor(n(1), with = "crate::codec::id")]
     pub base: Offset,
     #[n(2)]
     pub place: Place,
-    /// The receive that has leased it, where that can be repeated: its id, and until when.
+    /// The id of the receive attempt that leased the message, and the time until which the attempt
+    /// can be retried.
     #[n(3)]
     pub attempt: Option<(u64, i64)>,
 }
 
 impl Held {
-    /// When something happens to it by itself.
+    /// Returns the time of the next timer: lease expiry, redelivery or message expiry.
     pub(super) fn deadline_ms(&self) -> Option<i64> {
         match self.place {
             Place::Leased { until_ms, .. } => Some(until_ms),
@@ -66,6 +67,6 @@ impl Held {
 
     pub(super) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "held message", fault.to_string()))
+            .map_err(|fault| Error::corrupt_row(shard, "in-flight message", fault.to_string()))
     }
 }

@@ -1,8 +1,8 @@
-//! How the deliveries of a message failed, for whoever finds it in the dead-letter queue.
+//! The failure history of a message, which is attached when the message is dead-lettered.
 //!
-//! It is kept only in queues that have a dead-letter queue, and only for messages of which a
-//! delivery failed: one row on disk for each, at most some 2.5 KiB (an error of 1 KiB, and 16
-//! attempts with a class of 64 bytes). In memory there is nothing of it.
+//! A history exists only for messages with a failed delivery, in queues that have a dead-letter
+//! queue. It is one row of at most about 2.5 KiB (a 1 KiB error, and 16 attempts with a 64-byte
+//! class), and is never held in memory.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -13,46 +13,46 @@ use super::Reason;
 use crate::codec;
 
 const VERSION: u8 = 1;
-/// The latest attempts that are kept.
+/// Number of most recent failed attempts that a history keeps.
 pub const ATTEMPTS_KEPT: usize = 16;
-/// Longest text of an error, in bytes.
+/// Maximum length of an error message, in bytes.
 pub const ERROR_BYTES_MAX: usize = 1_024;
 
-/// How the deliveries of a message failed.
+/// The failed deliveries of a message.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct History {
-    /// The latest ones, oldest first; at most [`ATTEMPTS_KEPT`].
+    /// The most recent failed attempts, oldest first; at most [`ATTEMPTS_KEPT`].
     #[n(0)]
     pub attempts: Vec<Attempt>,
-    /// What was said last about why, if anything ever was.
+    /// The last error message that a consumer reported; empty if there was none.
     #[n(1)]
     pub error: String,
 }
 
-/// A delivery that failed.
+/// A failed delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Attempt {
-    /// When it ended, in milliseconds since 1970.
+    /// Time of the failure, in milliseconds since 1970.
     #[n(0)]
     pub at_ms: i64,
-    /// How it ended.
+    /// The kind of failure.
     #[n(1)]
     pub how: How,
-    /// The class of the error; empty: none was said.
+    /// The error class; empty if none was reported.
     #[n(2)]
     pub class: String,
 }
 
-/// How a delivery failed.
+/// The way in which a delivery failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum How {
-    /// The consumer gave it back.
+    /// The consumer released the message as failed.
     #[n(0)]
     Released,
-    /// The consumer didn't settle it in time.
+    /// The lease expired before the consumer settled the message.
     #[n(1)]
     LeaseEnded,
-    /// The consumer doesn't want it to be delivered again.
+    /// The consumer rejected the message.
     #[n(2)]
     Rejected,
 }

@@ -12,7 +12,8 @@ use crate::partition::{Partitions, QueueHooks};
 
 /// A range with fewer rows is deleted row by row: a range tombstone slows every later read.
 const DELETED_SINGLY_MAX: usize = 256;
-/// After so many messages, a queue may have too many tombstones to look for its rows.
+/// A queue that has stored more messages than this may have too many tombstones to scan, so its
+/// rows are deleted by range.
 const SCANNED_MESSAGES_MAX: u64 = 10_000;
 
 impl QueueHooks for Queues {
@@ -50,7 +51,7 @@ impl QueueHooks for Queues {
 
     fn must_drain(&self, queue: PartitionId, since_ms: i64, has_dead_letter: bool) -> bool {
         self.get(queue).is_some_and(|queue| {
-            // A tick that is late may still find messages that expired before the deletion.
+            // A late tick may still dead-letter messages that expired before the deletion.
             let is_due = queue.due_ms.is_some_and(|due_ms| due_ms <= since_ms);
             queue.moving() > 0 || (is_due && has_dead_letter)
         })

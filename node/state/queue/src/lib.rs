@@ -1,40 +1,39 @@
-//! Queues: the delivery of a partition's messages, each to one consumer at a time, until it is
-//! settled.
+//! The queue state machine: delivers each message of a partition to one consumer at a time, until
+//! it is settled.
 //!
-//! A queue is a partition (its log of record batches, its dense offsets) and what is known of the
-//! delivery of its messages. A message that simply waits for its turn is only a number in the range
-//! from the cursor to the log's end; only what differs has a row of its own: a message that is
-//! leased,
-//! that waits for a time, that has a priority, a group or an expiry, or that was settled before the
-//! cursor came to it. In memory are the messages that are leased or that come again after a lease,
-//! of which there are at most `in_flight_max`, and nothing that grows with the depth of the queue.
+//! A queue is a partition (a log of record batches with dense offsets) plus delivery state. An
+//! ordinary available message has no row: it is just an offset between the cursor and the log end.
+//! A message has rows only if it is leased or scheduled, has a priority, group or expiry, or was
+//! settled ahead of the cursor. Memory holds only the messages that are leased or awaiting
+//! redelivery, at most `in_flight_max`, and does not grow with the queue's depth.
 //!
-//! A message is in one of these places:
+//! Each message is in one of these states:
 //!
-//! | place | rows | in memory |
+//! | state | rows | in memory |
 //! |---|---|---|
-//! | in order, nothing special | none (from the cursor on) | - |
-//! | in order, with attributes | mark | - |
-//! | in order in a FIFO queue, and waits for a time | mark, due | - |
-//! | waits for a time, or did, and has no priority | mark, due | - |
-//! | waits out of order (priority) | mark, ready | - |
-//! | first of its FIFO group, and the cursor passed it before it was due | mark, group, ready | - |
-//! | leased, or returned after a lease | held | yes |
-//! | on its way to another queue | mark, outbox | - |
-//! | on its way to one that doesn't take it | mark, parked (one for each such queue) | - |
-//! | settled, and the cursor is not there yet | mark | - |
+//! | in offset order, without attributes | none (at or after the cursor) | - |
+//! | in offset order, with attributes | message | - |
+//! | in offset order and scheduled, in a FIFO queue | message, due | - |
+//! | scheduled, or now due and without a priority | message, due | - |
+//! | available out of offset order (priority) | message, ready | - |
+//! | head of a FIFO group, skipped by the cursor before it was due | message, group, ready | - |
+//! | leased, or awaiting redelivery | delivery | yes |
+//! | in transit to another queue | message, outbox | - |
+//! | parked: the target queue does not accept it | message, parked (one per target) | - |
+//! | settled ahead of the cursor | message | - |
 //!
-//! A message of which a delivery failed has a history besides, if the queue has a dead-letter
-//! queue. In a queue with fair groups, a message with a group has a mark and a row under its group;
-//! groups that the cursor has passed over, for others with fewer in flight, are in memory by their
-//! next message (`fair`).
+//! If the queue has a dead-letter queue, a message with a failed delivery also has a history row.
+//! With fair groups, a message in a group has a message row and a group row. Groups that the cursor
+//! skipped, in favor of groups with fewer messages in flight, are tracked in memory by their next
+//! message (see the `fair` module).
 //!
-//! An operator's wish to move messages elsewhere is a task with a row of its own: what is to be
-//! moved, how far it is, how it ended. Each of its steps moves messages and says so in one command.
+//! A redrive is a task with its own row, which holds its specification, progress and outcome. Each
+//! step moves messages and records its progress in the same command.
 //!
-//! [`Acquire`](Command::Acquire) takes what was returned first, then what waits out of order, then
-//! what the cursor meets; with weighted priorities, the classes have turns (`shares`). A record
-//! batch leaves the log when all of its messages are settled, whatever becomes of those before it.
+//! [`Acquire`](Command::Acquire) takes redeliveries first, then messages that are available out of
+//! order, then the messages at the cursor. With weighted priorities, the priority classes take
+//! turns (see [`QueueState::leads`]). A record batch is removed from the log once all its messages
+//! are settled, regardless of earlier batches.
 
 mod apply;
 mod batches;

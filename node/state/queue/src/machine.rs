@@ -1,8 +1,8 @@
-//! The queues of a shard, in memory.
+//! The in-memory state of a shard's queues.
 //!
-//! Memory: some 600 bytes for each queue, and some 200 for each message that is in flight. A group
-//! that was passed over for fair shares has some 150, one of which it is known where to look some
-//! 40, and there are at most 1,024 of each in a queue.
+//! Memory: about 600 bytes per queue and 200 per in-flight message. A group skipped for fair
+//! delivery takes about 150 bytes, and a group's scan bound about 40; a queue has at most 1,024 of
+//! each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::level::FeatureLevel;
 use crate::partition::Partitions;
 use crate::stamp::Stamp;
 
-/// Rows read in one step while a shard is loaded.
+/// Rows per scan while loading a shard.
 const LOAD_ROWS: usize = 4_096;
 
 /// The queues of one shard.
@@ -39,49 +39,49 @@ pub(crate) struct Machine<'a> {
     pub queues: &'a mut Queues,
 }
 
-/// What the batch has that the engine hasn't.
+/// The changes in the write batch that are not yet in the engine.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PendingRows(pub(super) Pending);
 
-/// One queue.
+/// The in-memory state of one queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Queue {
     pub state: QueueState,
     pub held: BTreeMap<Offset, Held>,
-    /// When something happens to held messages by itself.
+    /// The next timer of each in-flight message, by time.
     pub deadlines: BTreeSet<(i64, Offset)>,
-    /// Messages to be delivered again now, by class.
+    /// Messages that can be redelivered now, by priority class.
     pub returned: BTreeSet<(u8, Offset)>,
-    /// Messages to be delivered again later, by that time.
+    /// Messages awaiting a delayed redelivery, by due time.
     pub paused: BTreeSet<(i64, Offset)>,
-    /// Leased messages by the id of their receive, where it had one.
+    /// Leased messages by receive attempt id, for receives that had one.
     pub attempts: BTreeSet<(u64, Offset)>,
-    /// Held messages by FIFO group: as long as there are any, no later one is delivered.
+    /// In-flight messages by group. In a FIFO queue, they block the group's later messages.
     pub groups: BTreeMap<u64, BTreeSet<Offset>>,
-    /// Of each group the first held message, where it is to be delivered again now.
+    /// The first in-flight message of each group, if it can be redelivered now.
     pub turns: BTreeSet<Offset>,
-    /// Groups that wait before the cursor and may go on, by their next message.
+    /// Groups that can resume before the cursor, by the offset of their next message.
     pub free: BTreeMap<Offset, u64>,
-    /// The same by group.
+    /// The offset at which each group can resume before the cursor.
     pub free_groups: BTreeMap<u64, Offset>,
-    /// In a queue with fair groups: those that were passed over, by how many of them are in flight
-    /// and the next message.
+    /// With fair groups: the skipped groups, by in-flight count and next message.
     pub shares: BTreeSet<(usize, Offset)>,
-    /// Where to look for rows.
+    /// Hints for where to start row scans.
     pub begins: Begins,
-    /// Tasks that move messages, by number: some may be forgotten.
+    /// The numbers of the stored redrive tasks. Old tasks are evicted.
     pub redrives: BTreeSet<u64>,
-    /// The one that is under way.
+    /// The number of the active redrive task.
     pub redriving: Option<u64>,
 }
 
-/// What a command looks at and adds to.
+/// The context of one queue command: its stamp (log index, term and time), feature level, row
+/// access and effects.
 pub(super) struct Work<'a> {
     pub space: Space,
     pub id: PartitionId,
     pub view: &'a dyn View,
     pub stamp: Stamp,
-    /// The shard's.
+    /// The shard's feature level.
     pub level: FeatureLevel,
     pub batch: &'a mut WriteBatch,
     pub pending: &'a mut Pending,
@@ -89,8 +89,8 @@ pub(super) struct Work<'a> {
 }
 
 impl Work<'_> {
-    /// Whether the command is applied as releases did that didn't know
-    /// [`FeatureLevel::QUEUE_SETTINGS`]: replicas of such a release may apply it too.
+    /// Whether the command must be applied as by releases before
+    /// [`FeatureLevel::QUEUE_SETTINGS`], because replicas of such a release may apply it too.
     pub(super) fn is_old(&self) -> bool {
         self.level < FeatureLevel::QUEUE_SETTINGS
     }
@@ -133,7 +133,7 @@ impl Work<'_> {
 }
 
 impl Queue {
-    /// Takes a held message, or one that changes its place, into memory and its row.
+    /// Stores an in-flight message in memory and writes its row.
     pub(super) fn hold(&mut self, work: &mut Work<'_>, offset: Offset, held: Held) {
         self.index(offset, held);
         work.put(keys::held(work.space, work.id, offset), held.encode());
@@ -145,7 +145,7 @@ impl Queue {
 
     fn put_in(&mut self, offset: Offset, held: Held) {
         let known = self.held.insert(offset, held);
-        assert!(known.is_none(), "message {offset} is held twice");
+        assert!(known.is_none(), "message {offset} is already in flight");
         self.attempts.extend(held.attempt.map(|(attempt, _)| (attempt, offset)));
         if let Some(deadline) = held.deadline_ms() {
             self.deadlines.insert((deadline, offset));
@@ -166,14 +166,14 @@ impl Queue {
         }
     }
 
-    /// Takes a held message out of memory; its row is to be deleted or put again by the caller.
+    /// Removes an in-flight message from memory. The caller deletes or rewrites its row.
     pub(super) fn let_go(&mut self, offset: Offset) -> Held {
         let group = self.held.get(&offset).and_then(|held| held.message.group);
         self.in_group(group, |queue| queue.take_out(offset))
     }
 
     fn take_out(&mut self, offset: Offset) -> Held {
-        let held = self.held.remove(&offset).expect("the caller has found it");
+        let held = self.held.remove(&offset).expect("the caller checked that it is in flight");
         if let Some((attempt, _)) = held.attempt {
             self.attempts.remove(&(attempt, offset));
         }
@@ -201,7 +201,7 @@ impl Queue {
         held
     }
 
-    /// Lets a FIFO group go on at a message before the cursor.
+    /// Records that a group can resume at `offset`, before the cursor.
     pub(super) fn free(&mut self, work: &mut Work<'_>, group: u64, offset: Offset) {
         self.free.insert(offset, group);
         self.free_groups.insert(group, offset);
@@ -209,9 +209,10 @@ impl Queue {
         work.put(row, Bytes::copy_from_slice(&group.to_be_bytes()));
     }
 
-    /// The group doesn't go on at that message any more.
+    /// Removes the resume point of the group at `offset`.
     pub(super) fn unfree(&mut self, work: &mut Work<'_>, offset: Offset) {
-        let group = self.free.remove(&offset).expect("the caller has found it");
+        let group =
+            self.free.remove(&offset).expect("the caller checked that a group resumes here");
         self.free_groups.remove(&group);
         work.delete(keys::free_group(work.space, work.id, offset));
     }
@@ -222,18 +223,18 @@ impl Queue {
         assert_eq!(
             state.leased + self.returned_all(),
             self.held.len() as u64,
-            "a queue miscounts what it holds"
+            "the queue's counters do not match its in-flight messages"
         );
         work.batch.put(Family::State, keys::queue(work.space, work.id), state.encode());
     }
 
-    /// Where to look for what waits for a time that has not come.
+    /// Returns the key at which a scan for messages that are not yet due starts.
     pub(super) fn scheduled_from(&self) -> (i64, Offset) {
         let behind = self.state.due_through.map(|(ms, offset)| (ms, Offset(offset + 1)));
         behind.map_or(self.begins.dues.get(), |behind| behind.max(self.begins.dues.get()))
     }
 
-    /// It was looked: nothing waits for a time before this one.
+    /// Records that a scan found no scheduled message before `due`.
     pub(super) fn scheduled_begins_at(&mut self, due: (i64, Offset)) {
         if self.state.overdue == 0 {
             self.begins.dues.begin_at(due);
@@ -246,10 +247,10 @@ impl Queue {
 }
 
 impl Queues {
-    /// Reads all queues of a shard from their rows.
+    /// Loads all queues of a shard from their rows.
     ///
     /// # Errors
-    /// Of storage.
+    /// Fails on a storage error.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut queues: BTreeMap<PartitionId, Box<Queue>> = BTreeMap::new();
         let short = || Error::corrupt_row(space.shard, "queue", "its key is too short");
@@ -293,7 +294,7 @@ impl Queues {
         Ok(Self { space, queues, pending: PendingRows::default() })
     }
 
-    /// Whether a row could be loaded, if it is one of a queue.
+    /// Checks that a queue row decodes. Other rows always pass.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
         let shard = space.shard;
         if keys::queues(space).contains(row_key) {
@@ -303,13 +304,13 @@ impl Queues {
         } else if keys::all_redrives(space).contains(row_key) {
             RedriveTask::decode(shard, value).map(drop)
         } else if keys::all_free_groups(space).contains(row_key) && value.len() != 8 {
-            Err(Error::corrupt_row(shard, "group", "its length"))
+            Err(Error::corrupt_row(shard, "group", "invalid length"))
         } else {
             Ok(())
         }
     }
 
-    /// To be called before a command.
+    /// Must be called before each command.
     pub fn begin(&mut self, batch: &WriteBatch) {
         self.pending.0.begin(batch);
     }
@@ -319,17 +320,17 @@ impl Queues {
         self.queues.get(&queue).map(|queue| &queue.state)
     }
 
-    /// The task of a queue that moves messages, if one is under way.
+    /// Returns the number of a queue's active redrive task, if any.
     pub fn redriving(&self, queue: PartitionId) -> Option<u64> {
         self.queues.get(&queue).and_then(|queue| queue.redriving)
     }
 
-    /// All queues, by id.
+    /// Returns all queues in id order.
     pub fn iter(&self) -> impl Iterator<Item = (PartitionId, &QueueState)> {
         self.queues.iter().map(|(id, queue)| (*id, &queue.state))
     }
 
-    /// How many queues there are.
+    /// Returns the number of queues.
     pub fn count(&self) -> usize {
         self.queues.len()
     }
@@ -339,7 +340,7 @@ impl Queues {
         Some((queues.get_mut(&queue)?, &mut pending.0))
     }
 
-    /// Whether both are the same state.
+    /// Whether both state machines hold the same state, ignoring caches.
     pub fn same(&self, other: &Self) -> bool {
         self.queues == other.queues
     }

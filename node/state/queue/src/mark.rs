@@ -1,4 +1,4 @@
-//! What is known of one message beyond its place in the order.
+//! The stored state of individual messages: message rows, outbox rows and parked rows.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -10,31 +10,32 @@ use crate::codec;
 
 const VERSION: u8 = 1;
 
-/// What a message carries with it through its deliveries.
+/// The metadata that a message keeps across deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Message {
-    /// How often it was delivered.
+    /// Number of deliveries.
     #[n(0)]
     pub acquired: u32,
-    /// How many deliveries failed.
+    /// Number of failed deliveries.
     #[n(1)]
     pub failed: u32,
-    /// 255 less its priority: class 0 is delivered first.
+    /// The priority class: 255 minus the priority. Class 0 is delivered first.
     #[n(2)]
     pub class: u8,
-    /// Its group, in a FIFO queue or one with fair groups.
+    /// The message's group, in a FIFO queue or one with fair groups.
     #[n(3)]
     pub group: Option<u64>,
-    /// Not to be delivered from then on, in milliseconds since 1970.
+    /// Expiry time, in milliseconds since 1970.
     #[n(4)]
     pub expires_ms: Option<i64>,
-    /// Whether there is a row about how its deliveries failed.
+    /// Whether the message has a failure history row.
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub history: bool,
-    /// When it was first delivered, in milliseconds since 1970.
+    /// Time of the first delivery, in milliseconds since 1970.
     #[n(6)]
     pub first_acquired_ms: Option<i64>,
-    /// Its time to live is 0: only a consumer that waits for messages gets it, and only once.
+    /// Whether the time to live is 0. Such a message is offered once, and only to a waiting
+    /// consumer.
     #[cbor(n(7), with = "crate::codec::unset", has_nil)]
     pub immediate: bool,
 }
@@ -43,7 +44,7 @@ pub struct Message {
 pub(super) const LAST_CLASS: u8 = 255;
 
 impl Message {
-    /// One that has nothing special.
+    /// Returns the metadata of a new message without attributes.
     pub(super) fn plain() -> Self {
         Self {
             acquired: 0,
@@ -58,46 +59,48 @@ impl Message {
     }
 }
 
-/// Where a marked message is.
+/// The location of a message that has a message row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(super) enum Waiting {
-    /// Where its offset says: the cursor will come to it, or its group will.
+    /// In offset order: the message is found by the cursor or through its group.
     #[n(0)]
     InOrder {
-        /// Not before then, in a FIFO queue with a delay. Then it has a row under its time too.
+        /// Earliest delivery time, in a FIFO queue with a delay. If set, the message is also in the
+        /// due-time index.
         #[n(0)]
         due_ms: Option<i64>,
     },
-    /// It has a row under its time.
+    /// In the due-time index.
     #[n(1)]
     Due {
-        /// In milliseconds since 1970.
+        /// Due time, in milliseconds since 1970.
         #[n(0)]
         due_ms: i64,
     },
-    /// It has a row under its class.
+    /// In the ready index of its priority class.
     #[n(2)]
     Ready,
-    /// It is settled; the cursor has yet to pass it.
+    /// Settled, but the cursor has not passed it yet.
     #[n(3)]
     Gone,
-    /// It is on its way to another queue.
+    /// In transit to another queue.
     #[n(4)]
     Outbox {
-        /// Its row there, until it is parked.
+        /// The message's outbox sequence, valid until it is parked (set aside for its target).
         #[n(0)]
         sequence: u64,
-        /// Parked for several queues, how many are to have it besides one. It leaves with the last.
+        /// For a message parked for several queues, the number of pending targets beyond the first.
+        /// The message is removed after the last transfer.
         #[n(1)]
         further: Option<u32>,
     },
-    /// In a FIFO queue, the first one of its group, where the cursor passed over it before it was
-    /// due. It has a row under its class besides.
+    /// The first message of a FIFO group, skipped by the cursor before it was due. It is also in
+    /// the ready index of its priority class.
     #[n(5)]
     Head,
 }
 
-/// The row of a message that waits.
+/// The row of an unleased message that has attributes or is out of offset order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Mark {
     #[n(0)]
@@ -117,34 +120,34 @@ impl Mark {
     }
 }
 
-/// The row of a message in the outbox.
+/// The row of a message in the outbox, in transit to another queue.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Outgoing {
     /// The message's offset.
     #[cbor(n(0), with = "crate::codec::id")]
     pub offset: kontiki_storage::id::Offset,
-    /// Why it goes.
+    /// The reason for the transfer.
     #[n(1)]
     pub transfer: Transfer,
-    /// What it carries.
+    /// The message's metadata.
     #[n(2)]
     pub message: Message,
-    /// Since when, in milliseconds since 1970.
+    /// Time at which the message entered the outbox, in milliseconds since 1970.
     #[n(3)]
     pub since_ms: i64,
 }
 
-/// The row of a message that is parked: its target doesn't take it.
+/// The row of a parked message: one set aside because its target queue does not accept it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Parked {
-    /// As it was in the outbox.
+    /// The message's former outbox row.
     #[n(0)]
     pub outgoing: Outgoing,
-    /// Its sequence there, under which its target may have it already. `None`: it was parked for
-    /// another queue before, and is known by its present number.
+    /// The message's outbox sequence, by which the target detects a duplicate. `None` if it was
+    /// first parked for another queue; its parking number is used instead.
     #[n(1)]
     pub sequence: Option<u64>,
-    /// Set where other queues get it too.
+    /// Set if other queues also receive the message.
     #[n(2)]
     pub shared: Option<Shared>,
 }

@@ -1,6 +1,6 @@
-//! Rows as they will be once the batch is in the engine, for commands that look at many of them.
+//! Reads rows through the unwritten changes of a write batch, for commands that read many rows.
 //!
-//! Like `overlay`, but what the batch has is sorted once and not at each question.
+//! Unlike `overlay`, this module sorts the batch's changes once instead of on every lookup.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use kontiki_storage::batch::Op;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-/// Most bytes that one step of a scan brings into memory. One row is read whatever its size.
+/// Maximum bytes of rows per scan. A scan always returns at least one row.
 const STEP_BYTES: usize = 1 << 20;
 
-/// The changes of a batch, sorted. Memory: what the batch has.
+/// A sorted index of a write batch's changes. Its memory use is proportional to the batch.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pending {
-    /// How many changes of the batch are in here.
+    /// Number of the batch's operations that are already indexed.
     ops: usize,
     changed: BTreeMap<Bytes, Option<Bytes>>,
     removed: Vec<KeyRange>,
@@ -26,7 +26,7 @@ fn contains(range: &KeyRange, key: &[u8]) -> bool {
 }
 
 impl Pending {
-    /// To be called before a command: what earlier ones left in `batch` may have been written.
+    /// Must be called before each command, because `batch` may have been written and cleared.
     pub(super) fn begin(&mut self, batch: &WriteBatch) {
         if batch.is_empty() {
             *self = Self::default();
@@ -35,7 +35,7 @@ impl Pending {
 
     fn catch_up(&mut self, batch: &WriteBatch) {
         let ops = batch.ops();
-        assert!(self.ops <= ops.len(), "another batch than before");
+        assert!(self.ops <= ops.len(), "the write batch changed without a call to begin");
         for op in &ops[self.ops..] {
             match op {
                 Op::Put { family: Family::State, key, value } => {
@@ -62,7 +62,7 @@ impl Pending {
         self.removed.iter().any(|range| contains(range, key))
     }
 
-    /// The value of a row.
+    /// Returns the value of a row.
     pub(super) fn get(
         &mut self,
         view: &dyn View,
@@ -79,7 +79,7 @@ impl Pending {
         view.get(Family::State, key)
     }
 
-    /// The first rows of a range, at most `rows`; fewer than that only at its end.
+    /// Returns the first `rows` rows of a range, or fewer if the range ends.
     pub(super) fn scan(
         &mut self,
         view: &dyn View,
@@ -87,11 +87,11 @@ impl Pending {
         range: KeyRange,
         rows: usize,
     ) -> Result<Vec<Row>, Error> {
-        assert!(rows > 0, "a scan of no rows would never end");
+        assert!(rows > 0, "a scan with a limit of 0 rows would never end");
         self.catch_up(batch);
         let mut found = Vec::new();
         let mut rest = range.clone();
-        // Where the changes that are not merged yet begin.
+        // The first key whose changes are not merged yet.
         let mut from = range.start.clone();
         loop {
             let limit = ScanLimit { rows, bytes: STEP_BYTES };
@@ -123,7 +123,7 @@ impl Pending {
         }
     }
 
-    /// The last row of a range.
+    /// Returns the last row of a range.
     pub(super) fn last(
         &mut self,
         view: &dyn View,
@@ -133,9 +133,10 @@ impl Pending {
         self.catch_up(batch);
         let newest = self.changed.range(range.start.clone()..range.end.clone()).rev();
         let newest = newest.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).next();
-        // Stored rows below it don't matter, and may all be tombstones.
+        // Skip stored rows below the last changed key: they are irrelevant and may all be
+        // tombstones.
         let mut rest = newest.as_ref().map_or_else(|| range.clone(), |(key, _)| range.after(key));
-        // One row first: behind it there may be many that were removed, which cost as much as rows.
+        // Read a single row first: many tombstones may precede it, and each costs as much as a row.
         let mut rows = 1;
         loop {
             let limit = ScanLimit { rows, bytes: STEP_BYTES };

@@ -1,4 +1,5 @@
-//! What waits out of order, read ahead in pages for one command: nothing else takes it meanwhile.
+//! Prefetches pages of the ready and due-time indexes. They stay valid for one command, during
+//! which nothing else removes those messages.
 
 use std::collections::VecDeque;
 
@@ -11,21 +12,22 @@ use super::machine::{Queue, Work};
 use super::mark::Mark;
 use super::ready::mark_in;
 
-/// Rows that are read in one step.
+/// Maximum number of rows per scan.
 const RANKED_PAGE: usize = 256;
 
-/// Rows that were read ahead.
+/// Prefetched index rows.
 #[derive(Default)]
 pub(super) struct Ranked {
     pub(super) rows: VecDeque<(Offset, Mark)>,
-    /// Where to go on.
+    /// The range that remains to be read.
     rest: Option<KeyRange>,
-    /// How many were read at once: a command that takes few reads few.
+    /// Size of the last page. Pages start small, so a command that takes few messages reads few
+    /// rows.
     step: usize,
 }
 
 impl Ranked {
-    /// The next rows of `all`, and whether they are the first ones.
+    /// Returns the next rows of `all`, and whether they are the first ones.
     fn read(&mut self, work: &mut Work<'_>, all: &KeyRange) -> Result<(Vec<Row>, bool), Error> {
         self.step = (self.step * 4).clamp(1, RANKED_PAGE);
         let mut rows = Vec::new();
@@ -34,7 +36,7 @@ impl Ranked {
             rows = work.scan(rest.clone(), self.step)?;
         }
         if rows.is_empty() {
-            // Where something was read before, something else has come below it.
+            // Rescan from the start: a row may have been inserted below the previous page.
             first = self.rest.is_none();
             rows = work.scan(all.clone(), self.step)?;
         }

@@ -1,5 +1,5 @@
-//! What a broker needs to know of queues, from their rows alone: use it with an engine or a
-//! snapshot, concurrently with the machine.
+//! Reads queues directly from rows, through an engine or a snapshot, concurrently with the state
+//! machine.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -13,13 +13,14 @@ use super::state::QueueState;
 use crate::partition::decode_batch;
 use crate::partition::read::Batch;
 
-/// The target of parked dead letters while their queue or exchange doesn't exist.
+/// The placeholder target of dead letters that are parked (set aside) because their queue or
+/// exchange does not exist.
 pub const NOWHERE: PartitionId = PartitionId(0);
 
-/// The state of a queue.
+/// Returns the state of a queue.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn queue(
     view: &dyn View,
     space: Space,
@@ -29,10 +30,10 @@ pub fn queue(
     row.map(|row| QueueState::decode(space.shard, &row)).transpose()
 }
 
-/// The queues with ids after `after`, at most `limit`.
+/// Returns at most `limit` queues with ids after `after`.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn queues(
     view: &dyn View,
     space: Space,
@@ -53,10 +54,10 @@ pub fn queues(
         .collect()
 }
 
-/// The batch that has a message; `None`: it is settled, and its batch is gone.
+/// Returns the batch that contains `offset`, or `None` if the batch was settled and removed.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn batch_of(
     view: &dyn View,
     space: Space,
@@ -69,10 +70,10 @@ pub fn batch_of(
     Ok(batch.filter(|batch| batch.next_offset() > offset))
 }
 
-/// The oldest batches from an offset on, at most `rows`.
+/// Returns at most `rows` batches that begin at or after `from`.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn batches(
     view: &dyn View,
     space: Space,
@@ -85,10 +86,11 @@ pub fn batches(
     rows.iter().map(|row| decode_batch(space.shard, row)).collect()
 }
 
-/// What is in a queue's outbox, oldest first, at most `limit`, with the sequences.
+/// Returns the oldest `limit` messages in a queue's outbox (its messages in transit), with their
+/// sequences.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn outbox(
     view: &dyn View,
     space: Space,
@@ -107,10 +109,11 @@ pub fn outbox(
         .collect()
 }
 
-/// Messages that are parked for one queue, from a number on, at most `limit`, with their numbers.
+/// Returns at most `limit` messages parked for `target`, with their parking numbers, starting at
+/// number `from`.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn parked(
     view: &dyn View,
     space: Space,
@@ -129,11 +132,10 @@ pub fn parked(
         .collect()
 }
 
-/// The queues behind one for which messages are parked, at most `limit`. The first look is from
-/// `None` on.
+/// Returns at most `limit` queues for which messages are parked, starting after `after`.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn parked_targets(
     view: &dyn View,
     space: Space,
@@ -157,10 +159,10 @@ pub fn parked_targets(
     Ok(found)
 }
 
-/// How the deliveries of a message failed, where that was written down.
+/// Returns a message's failure history, if one was recorded.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn history(
     view: &dyn View,
     space: Space,
@@ -171,10 +173,10 @@ pub fn history(
     row.map(|row| super::History::decode(space.shard, &row)).transpose()
 }
 
-/// The lease that a message is held under, if it is leased.
+/// Returns a message's lease number, if it is leased.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn lease(
     view: &dyn View,
     space: Space,
@@ -190,23 +192,23 @@ pub fn lease(
     }
 }
 
-/// How a message stands that is not settled.
+/// The state of an unsettled message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It can be delivered, now or as soon as its group is free.
+    /// Deliverable now, or as soon as its FIFO group is unblocked.
     Available,
-    /// It is leased until then, in milliseconds since 1970.
+    /// Leased until this time, in milliseconds since 1970.
     Leased(i64),
-    /// It waits until then, in milliseconds since 1970.
+    /// Scheduled for delivery at this time, in milliseconds since 1970.
     Scheduled(i64),
-    /// It is on its way to another queue.
+    /// In transit to another queue.
     Moving,
 }
 
-/// How a message stands; `None`: it is settled.
+/// Returns a message's state and metadata, or `None` if it is settled.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn standing(
     view: &dyn View,
     space: Space,
@@ -243,10 +245,10 @@ pub fn standing(
     Ok(waits.then(|| (Standing::Available, super::Message::plain())))
 }
 
-/// One task of a queue that moves messages.
+/// Returns one redrive task of a queue.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn redrive(
     view: &dyn View,
     space: Space,
@@ -257,10 +259,10 @@ pub fn redrive(
     row.map(|row| RedriveTask::decode(space.shard, &row)).transpose()
 }
 
-/// The tasks of a queue that move messages, oldest first.
+/// Returns a queue's redrive tasks, oldest first.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn redrives(
     view: &dyn View,
     space: Space,

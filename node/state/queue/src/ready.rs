@@ -1,4 +1,7 @@
-//! Which message comes next, and how it leaves its place.
+//! Finds the next message to deliver, and maintains message rows and their indexes.
+//!
+//! To detach a message is to remove it from its rows and indexes. The caller then leases, requeues
+//! or settles it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,45 +17,46 @@ use super::mark::{LAST_CLASS, Mark, Waiting};
 use super::ranked::Ranked;
 use super::{Message, PriorityOrder, QueueSettings, shares};
 
-/// Marks read in one step.
+/// Message rows per scan.
 const PAGE: u64 = 256;
 
-/// Looks for messages that can be delivered, through one command.
+/// A search for deliverable messages, which lasts for one command.
 pub(super) struct Search {
-    /// The log's end.
+    /// The offset at which the search stops, normally the log end.
     end: Offset,
     fifo: bool,
-    /// Whether groups have fair shares.
+    /// Whether groups are served fairly.
     fair: bool,
-    /// Whether priorities have shares.
+    /// Whether priorities are weighted rather than strict.
     weighted: bool,
-    /// Messages that were passed over for the sake of fair shares.
+    /// Number of messages skipped for fair delivery.
     pub(super) looked_ahead: u32,
-    /// Whether a message is taken before its time.
+    /// Whether messages are taken even if they are not due.
     early: bool,
-    /// How many messages may still be passed over, or be found in vain.
+    /// Number of messages that may still be skipped or found undeliverable.
     patience: u32,
-    /// The marks of what the cursor meets next, up to `ahead_to`.
+    /// Prefetched message rows from the cursor up to `ahead_to`.
     ahead: BTreeMap<Offset, Mark>,
     ahead_to: Offset,
-    /// What waits out of order and was read ahead, by class: nothing else takes it in the meantime.
+    /// Prefetched rows of the ready index, by priority class.
     ranked: BTreeMap<u8, Ranked>,
-    /// The same of what waited for a time that has come.
+    /// Prefetched rows of scheduled messages that are now due.
     overdue: Ranked,
-    /// What the present consumer has been given: it doesn't block its groups for the same one.
+    /// Messages leased to the current consumer. They do not block their groups for that consumer.
     pub(super) given: BTreeSet<Offset>,
-    /// FIFO groups of which the present consumer was given something: it may have more of them.
+    /// FIFO groups from which the current consumer received a message, and may receive more.
     pub(super) groups: BTreeSet<u64>,
-    /// What comes again right behind what the present consumer has been given, in FIFO groups.
+    /// Messages awaiting redelivery that directly follow the current consumer's messages in their
+    /// FIFO groups.
     pub(super) following: BTreeSet<Offset>,
 }
 
-/// A message that has left its place.
+/// A message that was removed from its rows and indexes, to be leased, requeued or settled.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Next {
     pub offset: Offset,
     pub message: Message,
-    /// The first offset of its batch, where that is known.
+    /// The base offset of the message's batch, if known.
     pub base: Option<Offset>,
 }
 
@@ -76,7 +80,7 @@ impl Search {
         }
     }
 
-    /// For consumers: with the shares that groups and priorities have.
+    /// Creates a search for consumers, which respects fair groups and weighted priorities.
     pub(super) fn fair_shares(end: Offset, settings: &QueueSettings, patience: u32) -> Self {
         let weighted = match settings.priority_order {
             PriorityOrder::Weighted => !settings.fifo,
@@ -85,35 +89,36 @@ impl Search {
         Self { fair: settings.fair_groups, weighted, ..Self::new(end, settings.fifo, patience) }
     }
 
-    /// All that the cursor meets, whether its turn has come or not: for what is removed.
+    /// Creates a search for removal, which takes every message at the cursor, even if it is blocked
+    /// or not due.
     pub(super) fn everything(end: Offset, patience: u32) -> Self {
         Self { early: true, ..Self::new(end, false, patience) }
     }
 
-    /// Another consumer's turn.
+    /// Resets the per-consumer state for the next consumer.
     pub(super) fn begin_consumer(&mut self) {
         self.given.clear();
         self.groups.clear();
         self.following.clear();
     }
 
-    /// A message was found that can't be delivered: that counts as one that is passed over.
+    /// Counts an undeliverable message against the skip budget.
     pub(super) fn found_in_vain(&mut self) {
         self.patience = self.patience.saturating_sub(1);
     }
 
-    /// Allows this many more messages to be passed over.
+    /// Sets the number of messages that may still be skipped.
     pub(super) fn set_patience(&mut self, patience: u32) {
         self.patience = patience;
     }
 
-    /// As many were passed over, or found in vain, as may be in one command.
+    /// Whether the command has used up its budget of skipped and undeliverable messages.
     pub(super) fn is_out_of_patience(&self) -> bool {
         self.patience == 0
     }
 
-    /// Takes the next message out of its place. `None`: there is none, or too many had to be passed
-    /// over (the cursor has moved on, and the next command goes on there).
+    /// Detaches the next deliverable message. Returns `None` if there is none or the skip budget is
+    /// exhausted; the next command then resumes at the cursor.
     pub(super) fn next(
         &mut self,
         queue: &mut Queue,
@@ -124,7 +129,7 @@ impl Search {
         Ok(next)
     }
 
-    /// The same, of messages only that come again.
+    /// Detaches the next message that awaits redelivery.
     pub(super) fn next_returned(&mut self, queue: &mut Queue, work: &mut Work<'_>) -> Option<Next> {
         let (_, offset) = if self.weighted {
             let class = shares::next(&queue.state.leads, returned_classes(queue).into_iter())?;
@@ -164,7 +169,8 @@ impl Search {
         self.unranked(queue, work)
     }
 
-    /// The next message of those that the cursor meets, or met when it wasn't their turn.
+    /// Detaches the next message without a priority: a previously skipped one, or the one at the
+    /// cursor.
     fn unranked(&mut self, queue: &mut Queue, work: &mut Work<'_>) -> Result<Option<Next>, Error> {
         if self.fifo {
             if let Some(next) = self.free_group(queue, work)? {
@@ -173,13 +179,13 @@ impl Search {
         } else if self.fair {
             return self.fair(queue, work);
         } else if let Some(offset) = queue.free.keys().next().copied() {
-            // They were passed over while the queue's groups had fair shares.
+            // These messages were skipped while the queue had fair groups enabled.
             return take_passed(queue, work, offset).map(Some);
         }
         self.in_order(queue, work)
     }
 
-    /// The next message of the class whose turn it is.
+    /// Detaches the next message of the priority class that is next by weight.
     fn weighted(&mut self, queue: &mut Queue, work: &mut Work<'_>) -> Result<Option<Next>, Error> {
         let returned = returned_classes(queue);
         let mut unranked = Some(LAST_CLASS);
@@ -199,7 +205,7 @@ impl Search {
                 shares::charge(&mut queue.state.leads, class);
                 return Ok(next);
             }
-            // Only the last class can turn out to have nothing.
+            // Only the lowest class can turn out to be empty.
             unranked = None;
         }
     }
@@ -227,21 +233,22 @@ impl Search {
             &mut self.overdue
         };
         let next = ranked.rows.pop_front();
-        let next = next.ok_or_else(|| work.corrupt("queue", "a class lacks its messages"));
+        let next = next
+            .ok_or_else(|| work.corrupt("queue", "a priority class has fewer rows than counted"));
         let (offset, mark) = next?;
         self.look_again(queue, offset);
         leave(queue, work, offset, &mark);
         Ok(Some(Next { offset, message: mark.message, base: None }))
     }
 
-    /// What was read of the marks ahead may be wrong after a message there was taken.
+    /// Invalidates the prefetched message rows if the message taken at `offset` may be among them.
     pub(super) fn look_again(&mut self, queue: &Queue, offset: Offset) {
         if offset >= queue.state.cursor {
             self.ahead_to = Offset(0);
         }
     }
 
-    /// The next message that the cursor meets before an offset.
+    /// Detaches the next message at the cursor, if its offset is below `before`.
     pub(super) fn in_order_before(
         &mut self,
         queue: &mut Queue,
@@ -252,7 +259,7 @@ impl Search {
         self.in_order(queue, work)
     }
 
-    /// The next message that the cursor meets.
+    /// Detaches the next message at the cursor.
     pub(super) fn in_order(
         &mut self,
         queue: &mut Queue,
@@ -277,7 +284,7 @@ impl Search {
                     if work.is_old() || !queue.state.passes_over(offset) {
                         return Ok(None);
                     }
-                    // What is behind it may be due before it.
+                    // The delay was shortened, so later messages may be due earlier.
                     queue.state.cursor.0 += 1;
                 }
                 Waiting::InOrder { .. } => {
@@ -327,7 +334,7 @@ impl Search {
             self.ahead.clear();
             self.ahead_to = Offset(self.end.0.min(offset.0 + PAGE));
             let range = keys::marks(work.space, work.id, offset, self.ahead_to);
-            let page = usize::try_from(PAGE).expect("small");
+            let page = usize::try_from(PAGE).expect("the page size fits in usize");
             for (row_key, value) in work.scan(range, page)? {
                 let at = keys::offset_of(&row_key);
                 let at = at.ok_or_else(|| work.corrupt("message", "its key is too short"))?;
@@ -338,7 +345,7 @@ impl Search {
     }
 }
 
-/// The classes of what comes again, without repetitions.
+/// Returns the distinct priority classes of the messages that can be redelivered now.
 pub(super) fn returned_classes(queue: &Queue) -> Vec<u8> {
     let mut classes = Vec::new();
     let mut from = Some(0_u8);
@@ -351,7 +358,7 @@ pub(super) fn returned_classes(queue: &Queue) -> Vec<u8> {
     classes
 }
 
-/// The first of a class that comes again.
+/// Returns the first message of a priority class that can be redelivered now.
 pub(super) fn returned_of(queue: &Queue, class: u8) -> Option<(u8, Offset)> {
     queue.returned.range((class, Offset(0))..=(class, Offset(u64::MAX))).next().copied()
 }
@@ -360,29 +367,29 @@ fn take_held(queue: &mut Queue, work: &mut Work<'_>, offset: Offset) -> Next {
     let held = queue.let_go(offset);
     match held.place {
         Place::Returned { .. } => queue.state.returned -= 1,
-        Place::Leased { .. } => panic!("message {offset} is leased and counts as returned"),
+        Place::Leased { .. } => panic!("message {offset} is leased but indexed for redelivery"),
     }
     work.delete(keys::held(work.space, work.id, offset));
     Next { offset, message: held.message, base: Some(held.base) }
 }
 
-/// The mark of a message.
+/// Reads the message row at `offset`.
 pub(super) fn mark_of(work: &mut Work<'_>, offset: Offset) -> Result<Option<Mark>, Error> {
     let row = work.get(&keys::mark(work.space, work.id, offset))?;
     row.map(|row| Mark::decode(work.space.shard, &row)).transpose()
 }
 
-/// The mark of a message, as a row of its class or its time has it. Those of earlier releases have
-/// nothing there.
+/// Decodes the copy of a message row in a ready or due-time index entry. Entries of earlier
+/// releases are empty, so the row itself is read for them.
 pub(super) fn mark_in(work: &mut Work<'_>, offset: Offset, row: &[u8]) -> Result<Mark, Error> {
     if !row.is_empty() {
         return Mark::decode(work.space.shard, row);
     }
     let mark = mark_of(work, offset)?;
-    mark.ok_or_else(|| work.corrupt("message", "it has a class or a time, and no mark"))
+    mark.ok_or_else(|| work.corrupt("message", "an index entry has no message row"))
 }
 
-/// Gives a message a mark, and the rows that belong to it.
+/// Writes a message row and its index entries.
 pub(super) fn wait(queue: &mut Queue, work: &mut Work<'_>, offset: Offset, mark: &Mark) {
     let (space, id) = (work.space, work.id);
     let row = mark.encode();
@@ -443,7 +450,7 @@ fn unschedule(queue: &mut Queue, work: &mut Work<'_>, due_ms: i64, offset: Offse
     }
 }
 
-/// Takes the mark of a message away, and the rows that belong to it.
+/// Deletes a message row and its index entries.
 pub(super) fn leave(queue: &mut Queue, work: &mut Work<'_>, offset: Offset, mark: &Mark) {
     let (space, id) = (work.space, work.id);
     work.delete(keys::mark(space, id, offset));
@@ -464,7 +471,8 @@ pub(super) fn leave(queue: &mut Queue, work: &mut Work<'_>, offset: Offset, mark
                 work.delete(keys::group(space, id, group, offset));
             }
             work.delete(keys::ready(space, id, class, offset));
-            let left = queue.state.ready.get_mut(&class).expect("the message was counted");
+            let left =
+                queue.state.ready.get_mut(&class).expect("the message was counted in its class");
             *left -= 1;
             if *left == 0 {
                 queue.state.ready.remove(&class);

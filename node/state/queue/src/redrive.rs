@@ -1,5 +1,5 @@
-//! Tasks that move waiting messages of a queue to other queues, because an operator wants so: what
-//! they are to do, how far they are, and the row that says both.
+//! Redrive tasks, which move a queue's messages to other queues at an operator's request: their
+//! specification, progress and stored row.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -13,67 +13,67 @@ use crate::rejection::Rejection;
 
 const VERSION: u8 = 1;
 
-/// What a task may be told, and how many of them are remembered.
+/// Limits of redrive tasks.
 pub mod limits {
-    /// Headers that one task sets, and that it removes.
+    /// Maximum number of headers that one task sets, and of headers that it removes.
     pub const HEADERS_MAX: usize = 64;
-    /// Their names and values together, in bytes.
+    /// Maximum total size of header names and values, in bytes.
     pub const HEADER_BYTES_MAX: usize = 16_384;
-    /// Tasks that have ended and are remembered.
+    /// Number of finished tasks that a queue keeps.
     pub const ENDED_MAX: usize = 10;
-    /// Longest reason for a failure, in bytes.
+    /// Maximum length of a failure reason, in bytes.
     pub const FAILURE_BYTES_MAX: usize = 1_024;
 }
 
-/// What is to be moved, and how.
+/// The specification of a redrive task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveSpec {
-    /// The name of the queue to move to; `None`: to the one that each message came from.
+    /// The target queue's name; `None` returns each message to its original queue.
     #[n(0)]
     pub target: Option<String>,
-    /// Only messages that match; `None`: all.
+    /// Moves only matching messages; `None` moves all.
     #[n(1)]
     pub filter: Option<FilterText>,
-    /// Messages in a second at most; 0: as many as go.
+    /// Rate limit in messages per second; 0: unlimited.
     #[n(2)]
     pub per_second: u32,
-    /// Messages at most; 0: any number.
+    /// Maximum number of messages to move; 0: unlimited.
     #[n(3)]
     pub max: u64,
-    /// Only count.
+    /// Whether to count messages without moving them.
     #[n(4)]
     pub dry_run: bool,
-    /// Headers that messages get on their way, in place of those of the same names.
+    /// Headers to set on moved messages, replacing those with the same names.
     #[n(5)]
     pub set_headers: Vec<(String, minicbor::bytes::ByteVec)>,
-    /// Names of headers that messages lose on their way.
+    /// Names of headers to remove from moved messages.
     #[n(6)]
     pub remove_headers: Vec<String>,
 }
 
-/// What a task is doing.
+/// The status of a redrive task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum RedriveStatus {
-    /// It goes on.
+    /// The task is running.
     #[n(0)]
     Running,
-    /// It has looked at all messages that waited when it began, or moved as many as it may.
+    /// The task has examined all messages stored at its start, or reached its message limit.
     #[n(1)]
     Completed,
-    /// It was cancelled, and is about to end.
+    /// The task was canceled and stops at its next step.
     #[n(2)]
     Cancelling,
-    /// It was cancelled, and moves nothing any more.
+    /// The task was canceled and has stopped.
     #[n(3)]
     Cancelled,
-    /// It can't go on.
+    /// The task stopped with an error.
     #[n(4)]
     Failed,
 }
 
 impl RedriveStatus {
-    /// Whether the task has not ended.
+    /// Whether the task is running or being canceled.
     #[must_use]
     pub fn is_under_way(self) -> bool {
         match self {
@@ -83,97 +83,98 @@ impl RedriveStatus {
     }
 }
 
-/// How far a task is.
+/// The progress counters of a redrive task.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveProgress {
-    /// Messages that were looked at.
+    /// Number of messages examined.
     #[n(0)]
     pub examined: u64,
-    /// Those of them that were put on their way; with `dry_run`: that would be.
+    /// Number of messages handed to the transfer, or that would be with `dry_run`.
     #[n(1)]
     pub moved: u64,
-    /// Those of them that can't be moved: nobody knows where to.
+    /// Number of messages that were not moved because they have no valid target or are expired
+    /// requests.
     #[n(2)]
     pub stranded: u64,
-    /// Those of them on which the filter could not be evaluated.
+    /// Number of messages for which the filter could not be evaluated.
     #[n(3)]
     pub filter_errors: u64,
 }
 
-/// One step of a task.
+/// One step of a redrive task.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveStep {
-    /// The task.
+    /// The task's number.
     #[n(0)]
     pub redrive: u64,
-    /// Where the task is.
+    /// The task's expected position before the step.
     #[cbor(n(1), with = "crate::codec::id")]
     pub from: Offset,
-    /// Where it is afterwards: further on.
+    /// The task's position after the step, greater than `from`.
     #[cbor(n(2), with = "crate::codec::id")]
     pub to: Offset,
-    /// What was counted on the way; `moved` counts with `dry_run` only.
+    /// The counters of this step. `moved` is used only with `dry_run`.
     #[n(3)]
     pub counted: RedriveProgress,
-    /// What is moved.
+    /// The messages to move, by target.
     #[n(4)]
     pub moves: Vec<RedriveMove>,
-    /// Why the task can't go on: then nothing else of the step counts.
+    /// The reason why the task failed. If set, the rest of the step is ignored.
     #[n(5)]
     pub failure: Option<String>,
 }
 
-/// Messages that go to one queue. Those that don't wait any more are left out.
+/// Messages to move to one queue. Those that are no longer available or scheduled are skipped.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveMove {
-    /// The queue's name.
+    /// The target queue's name.
     #[n(0)]
     pub target: String,
-    /// The messages.
+    /// The messages' offsets.
     #[cbor(n(1), with = "crate::codec::id")]
     pub offsets: Vec<Offset>,
 }
 
-/// The row of a task.
+/// The row of a redrive task.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveTask {
-    /// What it is to do.
+    /// The task's specification.
     #[n(0)]
     pub spec: RedriveSpec,
-    /// What it is doing.
+    /// The task's status.
     #[n(1)]
     pub status: RedriveStatus,
-    /// All messages before are done with.
+    /// All messages below this offset have been processed.
     #[cbor(n(2), with = "crate::codec::id")]
     pub position: Offset,
-    /// It ends here: what was sent later is not its concern.
+    /// The log end offset when the task started. Later messages are not moved.
     #[cbor(n(3), with = "crate::codec::id")]
     pub end: Offset,
-    /// How far it is.
+    /// The task's progress counters.
     #[n(4)]
     pub progress: RedriveProgress,
-    /// When it began, in milliseconds since 1970.
+    /// Start time, in milliseconds since 1970.
     #[n(5)]
     pub started_ms: i64,
-    /// When it last changed, in milliseconds since 1970.
+    /// Time of the last change, in milliseconds since 1970.
     #[n(6)]
     pub changed_ms: i64,
-    /// Not to go on before, in milliseconds since 1970: it keeps its rate.
+    /// Earliest time of the next step under the rate limit, in milliseconds since 1970.
     #[n(7)]
     pub not_before_ms: i64,
-    /// The outbox had all that it moved when it was so long.
+    /// Every message that the task has moved has an outbox (transfer) sequence below this one.
     #[n(8)]
     pub outbox_end: u64,
-    /// Why it failed.
+    /// The reason why the task failed.
     #[n(9)]
     pub failure: Option<String>,
-    /// How many messages waited when it began, where that was noted.
+    /// Number of available and scheduled messages at the start, if recorded.
     #[n(10)]
     pub total: Option<u64>,
 }
 
 impl RedriveSpec {
-    /// Whether messages have other headers afterwards.
+    /// Whether the task sets or removes headers.
     #[must_use]
     pub fn edits(&self) -> bool {
         !self.set_headers.is_empty() || !self.remove_headers.is_empty()
@@ -189,12 +190,12 @@ impl RedriveSpec {
             if count <= limit { Ok(()) } else { Err(Rejection::invalid(field, count, &expected)) }
         };
         let text = filter.as_ref().map_or(0, |filter| filter.text.len());
-        at_most("the bytes of the filter", text, FILTER_BYTES_MAX)?;
+        at_most("the filter size in bytes", text, FILTER_BYTES_MAX)?;
         at_most("the number of headers to set", set_headers.len(), limits::HEADERS_MAX)?;
         at_most("the number of headers to remove", remove_headers.len(), limits::HEADERS_MAX)?;
         let set = set_headers.iter().map(|(name, value)| name.len() + value.len());
         let bytes = set.chain(remove_headers.iter().map(String::len)).sum();
-        at_most("the bytes of the headers", bytes, limits::HEADER_BYTES_MAX)
+        at_most("the total header size in bytes", bytes, limits::HEADER_BYTES_MAX)
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a queue answers when it did what it was asked.
+//! Replies to successful queue commands.
 
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
@@ -6,131 +6,130 @@ use minicbor::{Decode, Encode};
 use super::redrive::{RedriveProgress, RedriveStatus};
 use crate::restore::QueueEnds;
 
-/// The answer to a command for a queue.
+/// The reply to a queue command.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Reply {
     /// The messages are stored.
     #[n(0)]
     Enqueued(#[n(0)] Enqueued),
-    /// Messages are leased: one list for each consumer that asked, in their order.
+    /// The granted leases: one list per request, in request order.
     #[n(1)]
     Acquired(#[n(0)] Vec<Vec<Grant>>),
-    /// What became of each settlement, in their order.
+    /// The outcome of each settlement, in request order.
     #[n(2)]
     Settled(#[n(0)] Vec<Settled>),
-    /// What was due is done.
+    /// Due timers were processed.
     #[n(3)]
     Ticked {
-        /// How many things were done.
+        /// Number of items processed.
         #[n(0)]
         done: u32,
-        /// Whether there is more to do already.
+        /// Whether more work is already due.
         #[n(1)]
         more: bool,
     },
     /// Messages were removed.
     #[n(4)]
     Purged {
-        /// How many.
+        /// Number of messages removed.
         #[n(0)]
         removed: u64,
         /// Whether there is more to remove.
         #[n(1)]
         more: bool,
     },
-    /// What has arrived in the other queue has left this one.
+    /// Transferred messages were removed from the source queue.
     #[n(5)]
     Transferred {
-        /// How many messages left now.
+        /// Number of messages removed by this command.
         #[n(0)]
         removed: u64,
     },
-    /// Messages are in the outbox.
+    /// Messages were queued for transfer to another queue.
     #[n(6)]
     Diverted {
-        /// How many.
+        /// Number of messages affected.
         #[n(0)]
         messages: u64,
     },
-    /// How a task that moves messages stands.
+    /// The state of a redrive task.
     #[n(7)]
     Redriving {
-        /// Its number.
+        /// The task's number.
         #[n(0)]
         redrive: u64,
-        /// What it is doing.
+        /// The task's status.
         #[n(1)]
         status: RedriveStatus,
-        /// How far it is.
+        /// The task's progress counters.
         #[n(2)]
         progress: RedriveProgress,
     },
     /// Whether a purge may begin.
     #[n(8)]
     PurgeTurn {
-        /// How long until one may, in milliseconds; 0: this one does.
+        /// Milliseconds until the next purge is allowed; 0 if this one may start.
         #[n(0)]
         wait_ms: i64,
     },
     /// The demand of consumers is recorded.
     #[n(9)]
     DemandSet,
-    /// Answers [`Restore::QueueEnds`](crate::restore::Restore::QueueEnds).
+    /// The reply to [`Restore::QueueEnds`](crate::restore::Restore::QueueEnds).
     #[n(12)]
     Ends(#[cbor(n(0), with = "crate::codec::id")] QueueEnds),
 }
 
-/// Where messages are.
+/// The offset and time at which messages were enqueued.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Enqueued {
-    /// The offset of the first one. Where all of them had been sent before, it means nothing.
+    /// The first message's offset. Meaningless if all messages were duplicates.
     #[cbor(n(0), with = "crate::codec::id")]
     pub base_offset: Offset,
-    /// When they were stored, in milliseconds since 1970.
+    /// Append time, in milliseconds since 1970.
     #[n(1)]
     pub append_time_ms: i64,
-    /// Messages that had been sent before: their number in the batch, and the offset that the first
-    /// send got.
+    /// For each duplicate, its index in the batch and the offset of the original message.
     #[n(2)]
     pub duplicates: Vec<(u32, u64)>,
 }
 
-/// A lease.
+/// A granted lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Grant {
-    /// The message.
+    /// The message's offset.
     #[cbor(n(0), with = "crate::codec::id")]
     pub offset: Offset,
-    /// The lease.
+    /// The lease number.
     #[n(1)]
     pub lease: u64,
-    /// Until when it lasts, in milliseconds since 1970, by the shard's time.
+    /// Lease expiry by the shard's clock, in milliseconds since 1970.
     #[n(2)]
     pub until_ms: i64,
-    /// How often the message was delivered, this time included.
+    /// Number of deliveries, including this one.
     #[n(3)]
     pub acquired: u32,
-    /// How many of the deliveries failed.
+    /// Number of failed deliveries.
     #[n(4)]
     pub failed: u32,
-    /// When it was first delivered, in milliseconds since 1970, where that was noted.
+    /// Time of the first delivery, if recorded, in milliseconds since 1970.
     #[n(5)]
     pub first_ms: Option<i64>,
 }
 
-/// What became of a settlement.
+/// The outcome of a settlement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Settled {
-    /// It is done.
+    /// The settlement was applied.
     #[n(0)]
     Done,
-    /// The message is not held under that lease any more: the lease ended, or was settled.
+    /// The lease is no longer valid: it expired or was already settled.
     #[n(1)]
     LeaseEnded,
-    /// The lease is now until then, in milliseconds since 1970.
+    /// The lease was extended.
     #[n(2)]
     Extended {
-        /// By the shard's time.
+        /// The new expiry by the shard's clock, in milliseconds since 1970.
         #[n(0)]
         until_ms: i64,
     },

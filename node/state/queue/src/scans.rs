@@ -1,4 +1,4 @@
-//! Scans of a queue's batches, marks and expiries that skip known [gaps](super::gaps).
+//! Scans of a queue's batches, message rows and expiry rows that skip known [gaps](super::gaps).
 
 use std::ops::Range;
 
@@ -23,11 +23,11 @@ fn offset(key: u128) -> Offset {
 }
 
 fn time(key: u128) -> i64 {
-    i64::try_from(key >> 64).expect("made from an i64")
+    i64::try_from(key >> 64).expect("the upper half holds a non-negative i64")
 }
 
 impl Queue {
-    /// The first batches that begin at `from` or later, at most `limit`.
+    /// Returns at most `limit` batches that begin at or after `from`.
     pub(super) fn scan_batches(
         &mut self,
         work: &mut Work<'_>,
@@ -48,7 +48,7 @@ impl Queue {
         })
     }
 
-    /// The first marks in a range of offsets, at most `limit`, not yet decoded.
+    /// Returns the first `limit` message rows in a range of offsets, undecoded.
     pub(super) fn scan_marks(
         &mut self,
         work: &mut Work<'_>,
@@ -68,7 +68,7 @@ impl Queue {
         })
     }
 
-    /// The earliest time at which a waiting message expires by its own time to live.
+    /// Returns the earliest time at which an unleased message expires by its own time to live.
     pub(super) fn first_expiry(&mut self, work: &mut Work<'_>) -> Result<Option<i64>, Error> {
         let (space, id, never) = (work.space, work.id, (i64::MAX, Offset(0)));
         let all = time_key(self.begins.expiries.get())..time_key(never);

@@ -1,29 +1,27 @@
-//! Shares of the deliveries: how they are divided between priorities where the queue's order is
-//! weighted.
+//! Divides deliveries among priority classes in a queue with weighted priority order.
 //!
-//! Stride scheduling. A class that was given something has a lead of one turn, divided by its
-//! shares (a priority p has p + 1). The class with the smallest lead is next, the higher one of
-//! two that are equal, and all leads become smaller by the lead that it had. A class without a
-//! lead is not in the map: there are as many numbers as classes that were given something lately,
-//! and one that was empty for long has nothing saved up. Over n deliveries, with something waiting
-//! in each class all the time, a class gets its part of n, give or take one for each class.
+//! This is stride scheduling. Priority p has weight p + 1. After a delivery, a class has a lead of
+//! one stride divided by its weight. The class with the smallest lead is next (on a tie, the higher
+//! priority), and its lead is subtracted from all leads. Classes without a lead are not stored, so
+//! the map holds only recently served classes, and an idle class accumulates no credit. If every
+//! class always has messages, each gets its share of n deliveries, within one delivery per class.
 
 use std::collections::BTreeMap;
 
 use super::mark::LAST_CLASS;
 
-/// A turn of a class with one share.
+/// The stride of a class with weight 1.
 const TURN: u32 = 1 << 20;
 
-/// The leads by class.
+/// The lead of each priority class: how far it is ahead of its share.
 pub(super) type Leads = BTreeMap<u8, u32>;
 
-/// Whose turn it is.
+/// Returns the class to serve next.
 pub(super) fn next(leads: &Leads, classes: impl Iterator<Item = u8>) -> Option<u8> {
     classes.min_by_key(|class| (leads.get(class).copied().unwrap_or(0), *class))
 }
 
-/// A class was given something in its turn.
+/// Charges a class for one delivery.
 pub(super) fn charge(leads: &mut Leads, class: u8) {
     let least = leads.get(&class).copied().unwrap_or(0);
     leads.retain(|_, lead| {
@@ -50,12 +48,12 @@ mod tests {
     #[test]
     fn each_class_gets_its_part() {
         let mut leads = Leads::new();
-        // Priorities 9, 3 and 0: ten, four and one of fifteen.
+        // Priorities 9, 3 and 0 have weights 10, 4 and 1, of 15 in total.
         let got = turns(&mut leads, &[246, 252, 255], 1_500);
         let near = |class, expected: usize| got[&class].abs_diff(expected) <= 3;
         assert!(near(246, 1_000) && near(252, 400) && near(255, 100), "{got:?}");
         assert!(leads.len() <= 3, "{leads:?}");
-        // All 256 of them.
+        // All 256 priorities.
         let all: Vec<u8> = (0..=255).collect();
         let got = turns(&mut Leads::new(), &all, 32_896);
         let off = |class: &u8| got[class].abs_diff(256 - usize::from(*class));
@@ -66,10 +64,10 @@ mod tests {
     fn nothing_is_saved_up_by_waiting() {
         let mut leads = Leads::new();
         turns(&mut leads, &[250], 1_000);
-        // The other class comes: it has its share from now on, and not 200 turns in advance.
+        // A newly active class gets its share from now on, not 200 deliveries of saved credit.
         let got = turns(&mut leads, &[250, 255], 7);
         assert_eq!(got, BTreeMap::from([(250, 6), (255, 1)]));
-        // A class that comes and goes doesn't get more than it would if it stayed.
+        // An intermittently active class gets no more than a continuously active one.
         let mut got = 0;
         for turn in 0..700 {
             let both: &[u8] = if turn % 2 == 0 { &[250, 255] } else { &[250] };

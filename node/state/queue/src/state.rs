@@ -1,4 +1,4 @@
-//! The row of a queue: where its cursor is, and how many messages are where.
+//! The row of a queue: its cursor and message counters.
 
 use std::collections::BTreeMap;
 
@@ -15,166 +15,171 @@ const VERSION: u8 = 1;
 /// The state of a queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct QueueState {
-    /// From here on, messages are taken in order. All before it are settled, held, or have a mark.
+    /// The next offset to deliver in order. Each earlier message is settled, in flight, or has a
+    /// message row.
     #[cbor(n(0), with = "crate::codec::id")]
     pub cursor: Offset,
-    /// Messages that are not settled.
+    /// Number of unsettled messages.
     #[n(1)]
     pub unsettled: u64,
-    /// How many of them are leased.
+    /// Number of leased messages.
     #[n(2)]
     pub leased: u64,
-    /// How many of them were leased and are to be delivered again, and are held until then.
+    /// Number of messages that are held in memory for redelivery after a lease.
     #[n(3)]
     pub returned: u64,
-    /// How many of them wait for a time, those left out that are held.
+    /// Number of scheduled messages, excluding those counted in `returned`.
     #[n(4)]
     pub scheduled: u64,
-    /// How many of them wait out of order, by class.
+    /// Number of messages that are available out of offset order, by priority class.
     #[n(5)]
     pub ready: BTreeMap<u8, u64>,
-    /// How many messages have a mark, settled ones included.
+    /// Number of message rows, including those of settled messages.
     #[n(6)]
     pub marks: u64,
     /// The number of the next lease.
     #[n(7)]
     pub next_lease: u64,
-    /// The oldest sequence in the outbox.
+    /// The oldest sequence in the outbox (the messages in transit to other queues).
     #[n(8)]
     pub outbox_first: u64,
-    /// The sequence that comes next in the outbox.
+    /// The next outbox sequence to assign.
     #[n(9)]
     pub outbox_next: u64,
-    /// How many deduplication ids are remembered.
+    /// Number of stored deduplication ids.
     #[n(10)]
     pub seen: u64,
-    /// Before this time, in milliseconds since 1970, a tick would find nothing to do.
+    /// Earliest time at which a tick may have work, in milliseconds since 1970.
     #[n(11)]
     pub due_ms: Option<i64>,
-    /// How many messages came and went since the queue was made.
+    /// Cumulative counters since the queue was created.
     #[n(12)]
     pub totals: Totals,
-    /// Before this offset, everything was too old for the queue's retention: what is left of it is
-    /// with consumers, or has come back since a longer one was set (from the feature level
+    /// All messages below this offset exceeded the queue's retention. Any that remain are leased,
+    /// or were released after the retention was raised (from the feature level
     /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) on).
     #[cbor(n(15), with = "crate::codec::unset", has_nil)]
     pub retained_to: u64,
-    /// With weighted priorities: how far classes are ahead of their shares.
+    /// With weighted priorities: how far each class is ahead of its share.
     #[cbor(n(16), with = "crate::codec::unset", has_nil)]
     pub leads: BTreeMap<u8, u32>,
-    /// How many groups the cursor has passed over, in a queue with fair groups.
+    /// With fair groups: the number of groups that the cursor has skipped.
     #[cbor(n(17), with = "crate::codec::unset", has_nil)]
     pub passed: u64,
-    /// How many of those that are to be delivered again wait for a time: in a FIFO queue, where
-    /// they are held and block their groups.
+    /// Number of messages awaiting a delayed redelivery. Used only in a FIFO queue, where they stay
+    /// in flight and block their groups.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
     pub paused: u64,
-    /// How many whose time has come are still where they waited for it: those that have no
-    /// priority, and no group that counts.
+    /// Number of messages that are due but remain in the due-time index: those without a priority
+    /// or a relevant group.
     #[cbor(n(19), with = "crate::codec::unset", has_nil)]
     pub overdue: u64,
-    /// Up to which time and offset that is so of them.
+    /// The due time and offset up to which entries of the due-time index are counted in `overdue`.
     #[n(20)]
     pub due_through: Option<(i64, u64)>,
-    /// Before this offset, nothing waits that has outlived the queue's time to live.
+    /// All unleased messages below this offset that exceeded the queue's time to live have been
+    /// removed.
     #[cbor(n(21), with = "crate::codec::unset", has_nil)]
     pub outlived_to: u64,
-    /// Before this offset, messages may carry a copy of what the queue's time to live was, in
-    /// milliseconds, as if it were their own: earlier releases gave it to them.
+    /// An offset and a time to live in milliseconds. Earlier releases may have copied this queue
+    /// setting into messages below the offset, as if it were their own.
     #[n(22)]
     pub copied: Option<(u64, i64)>,
-    /// In a FIFO queue whose delay was made shorter: before this offset, messages may be due later
-    /// than those behind them, until this time.
+    /// An offset and a time, set after a FIFO queue's delay was shortened. Until that time,
+    /// messages below the offset may be due after newer ones.
     #[n(23)]
     pub unordered: Option<(u64, i64)>,
-    /// How many messages are parked: each waits until another queue takes it.
+    /// Number of parked messages: those set aside until their target queue accepts them.
     #[cbor(n(24), with = "crate::codec::unset", has_nil)]
     pub parked: u64,
-    /// The number of the next one.
+    /// The next parking number to assign.
     #[cbor(n(25), with = "crate::codec::unset", has_nil)]
     pub parked_next: u64,
-    /// When the last purge began, where the queue has a least time between two.
+    /// Start time of the last purge, if the queue has a minimum interval between purges.
     #[n(26)]
     pub purged_ms: Option<i64>,
-    /// Deduplication ids of messages before this offset don't count: they were purged.
+    /// Deduplication ids of messages below this offset are ignored, because they were purged.
     #[cbor(n(27), with = "crate::codec::unset", has_nil)]
     pub seen_from: u64,
-    /// The sizes of all unsettled messages that are not on their way to another queue. This and
-    /// the following: from [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
+    /// Total size of the unsettled messages that are not in transit. This and the following fields
+    /// are used from [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
     #[cbor(n(28), with = "crate::codec::unset", has_nil)]
     pub bytes: u64,
     /// The part of `bytes` that is leased.
     #[cbor(n(29), with = "crate::codec::unset", has_nil)]
     pub leased_bytes: u64,
-    /// The size of each message that was stored before that level, without one.
+    /// The size assumed for each message stored before the feature level `MESSAGE_LIMITS`.
     #[cbor(n(30), with = "crate::codec::unset", has_nil)]
     pub estimated_size: u64,
-    /// Set while consumers wait, in a queue whose limits exempt the messages that they can take.
+    /// The demand of waiting consumers, in a queue whose limits exempt the messages that they can
+    /// accept.
     #[n(31)]
     pub demand: Option<Demand>,
 }
 
-/// How many messages consumers can take at once. The leader reports it and leases reduce it, so a
-/// burst for a waiting consumer doesn't overflow the queue between its storage and its lease.
+/// The number of messages that waiting consumers can accept immediately. The leader reports it and
+/// leases reduce it, so a burst for a waiting consumer does not overflow the queue between being
+/// stored and being leased.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Demand {
-    /// At least 1.
+    /// Number of messages, at least 1.
     #[n(0)]
     pub messages: u64,
-    /// The sizes of the messages that were admitted for these consumers and are not leased yet.
+    /// Total size of the messages that were admitted for these consumers and are not leased yet.
     #[n(1)]
     pub bytes: u64,
-    /// The term of the leader that reported it: the next one knows of no consumers.
+    /// The term of the reporting leader. The demand is void in later terms, because a new leader
+    /// has no waiting consumers.
     #[n(2)]
     pub term: u64,
-    /// It is void from then on, in milliseconds since 1970: a restored cluster repeats terms.
+    /// Expiry time, in milliseconds since 1970. Needed because a restored cluster reuses terms.
     #[n(3)]
     pub until_ms: i64,
 }
 
 impl Demand {
-    /// How long a report counts, in milliseconds.
+    /// Lifetime of a reported demand, in milliseconds.
     pub const VALID_MS: i64 = 180_000;
 
-    /// Whether it counts in this term, at this time.
+    /// Whether the demand applies in `term` at `time_ms`.
     pub fn is_valid(&self, term: u64, time_ms: i64) -> bool {
         self.term == term && time_ms < self.until_ms
     }
 }
 
-/// How many messages came and went.
+/// The cumulative message counters of a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Totals {
-    /// Stored, duplicates not included.
+    /// Messages stored, excluding duplicates.
     #[n(0)]
     pub enqueued: u64,
-    /// Deliveries; what is given back because nobody got it is taken off again.
+    /// Deliveries, excluding leases that were returned without reaching a consumer.
     #[n(1)]
     pub acquired: u64,
-    /// Acknowledged.
+    /// Messages acknowledged.
     #[n(2)]
     pub acknowledged: u64,
-    /// Leases that ended by themselves.
+    /// Leases that expired.
     #[n(3)]
     pub leases_ended: u64,
-    /// Dropped: rejected, expired, overflown or without attempts left, and no dead-letter queue;
-    /// or too old for the queue's retention.
+    /// Messages dropped for exceeding the queue's retention or, without a dead-letter queue, for
+    /// rejection, expiry, overflow or exhausted attempts.
     #[n(4)]
     pub dropped: u64,
-    /// Moved to another queue.
+    /// Messages moved to another queue.
     #[n(5)]
     pub moved: u64,
-    /// Purged.
+    /// Messages purged.
     #[n(6)]
     pub purged: u64,
-    /// Sends that were noticed to be repetitions.
+    /// Messages recognized as duplicates.
     #[n(7)]
     pub duplicates: u64,
-    /// Deliveries that failed: released as failed, rejected, or ended with their lease. Missing
-    /// before the first one, and in rows of earlier releases.
+    /// Failed deliveries: released as failed, rejected, or ended by lease expiry. Omitted from the
+    /// row while 0, and in rows of earlier releases.
     #[cbor(n(8), skip_if = "is_zero")]
     pub failed: u64,
-    /// Deliveries that were released without having failed.
+    /// Deliveries that were released without a failure.
     #[cbor(n(9), skip_if = "is_zero")]
     pub released: u64,
 }
@@ -183,71 +188,71 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-/// How many messages are where, at a moment.
+/// The current number of messages in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Could be delivered now (in a FIFO queue: as soon as their groups are free).
+    /// Messages that are deliverable now (in a FIFO queue, once their groups are unblocked).
     pub available: u64,
-    /// Are leased.
+    /// Messages leased to consumers.
     pub leased: u64,
-    /// Wait for a time.
+    /// Messages scheduled for later delivery.
     pub scheduled: u64,
-    /// Are on their way to another queue.
+    /// Messages in transit to another queue.
     pub moving: u64,
 }
 
 impl QueueState {
-    /// Whether there is nothing in it that has a time.
+    /// Whether the queue has no messages and no deduplication ids, and therefore no timers.
     pub(super) fn is_idle(&self) -> bool {
         self.unsettled == 0 && self.seen == 0
     }
 
-    /// How many messages are where.
+    /// Returns the number of messages in each state.
     pub fn counts(&self) -> Counts {
         let (scheduled, moving) = (self.scheduled + self.paused, self.moving());
         let elsewhere = self.leased + scheduled + moving;
-        assert!(elsewhere <= self.unsettled, "a queue counts too many: {self:?}");
+        assert!(elsewhere <= self.unsettled, "queue counters exceed the unsettled count: {self:?}");
         let available = self.unsettled - elsewhere;
         Counts { available, leased: self.leased, scheduled, moving }
     }
 
-    /// Whether a message that waits under its time has been found to be due.
+    /// Whether a tick has already marked this entry of the due-time index as due.
     pub fn is_overdue(&self, due_ms: i64, offset: Offset) -> bool {
         self.due_through.is_some_and(|through| (due_ms, offset.0) <= through)
     }
 
-    /// Whether messages of a FIFO queue are looked for behind one that isn't due yet.
+    /// Whether the cursor of a FIFO queue skips the message at `offset` if it is not due yet.
     pub(super) fn passes_over(&self, offset: Offset) -> bool {
         self.unordered.is_some_and(|(before, _)| offset.0 < before)
     }
 
-    /// Whether the cursor may have passed over a message of a FIFO group of which nothing is held.
+    /// Whether the cursor may have skipped a message of a FIFO group that has nothing in flight.
     pub(super) fn is_unordered(&self) -> bool {
         self.unordered.is_some() || !self.ready.is_empty()
     }
 
-    /// The highest class of which something waits out of order.
+    /// Returns the highest-priority class with messages available out of offset order.
     pub(super) fn first_class(&self) -> Option<u8> {
         let overdue = (self.overdue > 0).then_some(LAST_CLASS);
         self.ready.keys().next().copied().or(overdue)
     }
 
-    /// Whether something of a class waits out of order.
+    /// Whether a priority class has messages available out of offset order.
     pub(super) fn has_class(&self, class: u8) -> bool {
         self.ready.contains_key(&class) || class == LAST_CLASS && self.overdue > 0
     }
 
-    /// How many are on their way to another queue.
+    /// Returns the number of messages in transit to another queue, including parked ones.
     pub fn moving(&self) -> u64 {
         self.in_outbox() + self.parked
     }
 
-    /// How many of those wait for their turn, and not for a queue that doesn't take them.
+    /// Returns the number of messages in transit that are not parked.
     pub fn in_outbox(&self) -> u64 {
         self.outbox_next - self.outbox_first
     }
 
-    /// A tick has something to do at `time_ms`.
+    /// Schedules a tick no later than `time_ms`.
     pub(super) fn wake_at(&mut self, time_ms: i64) {
         self.due_ms = Some(self.due_ms.map_or(time_ms, |known| known.min(time_ms)));
     }
@@ -265,6 +270,10 @@ impl QueueState {
             && state.paused <= state.returned
             && state.leased + state.returned + state.scheduled + state.overdue <= state.unsettled
             && (state.overdue == 0 || state.due_through.is_some());
-        if sound { Ok(state) } else { Err(Error::corrupt_row(shard, "queue", "it miscounts")) }
+        if sound {
+            Ok(state)
+        } else {
+            Err(Error::corrupt_row(shard, "queue", "inconsistent counters"))
+        }
     }
 }

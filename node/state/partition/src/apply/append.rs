@@ -1,4 +1,4 @@
-//! Stores a record batch at the end of a partition, once.
+//! Appends a record batch to a partition and deduplicates retries of idempotent producers.
 
 use kontiki_storage::Family;
 use kontiki_storage::id::{Offset, PartitionId};
@@ -15,11 +15,11 @@ use crate::settings::{CompressionPolicy, MOVED_BYTES_MAX, TimestampType, UNLIMIT
 use crate::stamp::Stamp;
 use crate::{Append, Appended, BatchHeader, PartitionState, Partitions, ProducerStamp, Reply};
 
-/// Kafka's offsets are signed.
+/// The highest offset. Kafka's offsets are signed 64-bit integers.
 const OFFSET_MAX: u64 = i64::MAX.cast_unsigned();
 
-/// How many producers one append forgets at most: after `producers_max` was lowered, one append
-/// must not pay for all of them.
+/// Maximum number of producers that one append evicts. This bounds the cost of an append after
+/// `producers_max` was lowered.
 const FORGOTTEN_PER_APPEND_MAX: usize = 8;
 
 pub(super) fn apply(
@@ -43,39 +43,39 @@ pub(super) fn apply(
     Ok(Reply::Appended(reply))
 }
 
-/// Who appends.
+/// The source of an append, which determines how the batch is validated.
 #[derive(Debug, Clone, Copy)]
 pub enum Giver {
-    /// Whoever sent it first: the settings of the partition hold.
+    /// A producer: the partition's settings apply.
     Sender,
-    /// The same, at this wall time.
+    /// A producer, with the wall time of the append in milliseconds since 1970.
     SenderAt(i64),
-    /// A queue that took it before, and hands it over. It can't be sent again in another way, so
-    /// nothing but its size is looked at.
+    /// A transfer from a queue that already accepted the messages. The original producer cannot
+    /// correct and resend them, so only a fixed size limit replaces the partition's settings.
     Queue,
 }
 
-/// What an append turned out to be.
+/// The result of validating an append.
 pub enum Checked<'a> {
-    /// It can be done.
+    /// The batch is valid and has not been stored yet.
     New(New<'a>),
-    /// It was done before.
+    /// The batch is a retry of a stored batch.
     Duplicate(Remembered),
 }
 
-/// An append that can be done.
+/// A validated append, ready to be stored.
 pub struct New<'a> {
     payload: &'a PayloadRef,
     next_offset: Offset,
     producer: Option<ProducerState>,
-    /// The append time that clients see. It is never before the stamp: retention would take the
-    /// batch for older than it is.
+    /// The append time that clients see. It is never before the command's time, or retention would
+    /// overestimate the batch's age.
     timestamp_ms: i64,
-    /// Set by queues.
+    /// The size of each message. Only queues set it.
     pub sizes: Sizes,
 }
 
-/// Whether an append can be done. Changes nothing.
+/// Validates an append and detects duplicates, without changing any state.
 pub fn check<'a>(
     machine: &mut Partitions,
     context: &mut Context<'a>,
@@ -99,7 +99,8 @@ pub fn check<'a>(
     let mut known = None;
     if let Some(producer) = header.producer {
         known = machine.producers.get(context.view, context.batch, partition, producer.id)?;
-        // Before the settings are looked at: they may have changed since the original.
+        // Detect duplicates before checking the settings, which may have changed since the original
+        // append.
         match sequence::judge(partition, known.as_ref(), producer, header.record_count)? {
             Verdict::First | Verdict::Next => {}
             Verdict::Duplicate(original) => return Ok(Checked::Duplicate(original)),
@@ -118,7 +119,7 @@ pub fn check<'a>(
     Ok(Checked::New(New { payload, next_offset, producer: known, timestamp_ms, sizes }))
 }
 
-/// Stores a batch that has been checked. The caller puts the partition's row.
+/// Stores a validated batch. The caller writes the partition's row.
 pub fn perform(
     machine: &mut Partitions,
     mut context: Context<'_>,
@@ -158,7 +159,7 @@ fn check_header(header: &BatchHeader) -> Result<(), BatchFault> {
     if last_offset_delta != record_count - 1 {
         return Err(BatchFault::CountMismatch { record_count, last_offset_delta });
     }
-    // More records than sequences could not be told apart, and Kafka counts in i32.
+    // Kafka counts records in an i32, and a larger batch would repeat sequence numbers.
     if record_count > i32::MAX.cast_unsigned() {
         return Err(BatchFault::CountMismatch { record_count, last_offset_delta });
     }

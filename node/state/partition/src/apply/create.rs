@@ -1,4 +1,4 @@
-//! Makes a partition.
+//! Creates a partition.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::rejection::Rejection;
 use crate::settings::Settings;
 use crate::{PartitionKind, PartitionState, Partitions, Phase, QueueHooks, Reply};
 
-/// What is made.
+/// The properties of the partition to create.
 pub(super) struct New<'a> {
     pub topic: TopicId,
     pub settings: &'a Settings,

@@ -1,4 +1,4 @@
-//! Deletes a partition: gone for clients at once, its rows leave over several commands.
+//! Deletes a partition. Clients lose access at once; the rows are removed over several commands.
 
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::{Family, key};
@@ -7,7 +7,8 @@ use super::{Context, Stop, at_least_one};
 use crate::effect::Effect;
 use crate::{Partitions, Phase, QueueHooks, Reply, retention};
 
-/// Deletes a partition, unless it is a queue with messages in transit: that is only closed.
+/// Deletes a partition. A queue with messages in transit to other queues is only closed and starts
+/// draining.
 pub(super) fn drain(
     machine: &mut Partitions,
     queues: &mut dyn QueueHooks,
@@ -46,7 +47,8 @@ pub(super) fn apply(
     let Context { view, stamp, batch, effects, .. } = context;
     let now_ms = stamp.time_ms;
     let Some(state) = machine.rows.get_mut(&partition) else {
-        // A command to create it may still be under way: the floor or this marker refuses it.
+        // A create command may still be in flight. The creation floor or this deletion marker
+        // rejects it.
         if partition >= machine.floor {
             machine.rows.insert(partition, Box::new(Partitions::never_created(now_ms)));
             machine.put(partition, batch);
@@ -75,7 +77,7 @@ pub(super) fn apply(
         left -= 1;
     }
     let producers = u64::try_from(machine.producers.count_in(partition));
-    let remaining = state.batches + producers.expect("a count in memory fits 64 bits");
+    let remaining = state.batches + producers.expect("a usize fits in u64");
     if remaining == 0 {
         state.phase = Phase::Deleted { since_ms: now_ms };
         state.epochs.clear();

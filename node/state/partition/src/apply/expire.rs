@@ -1,4 +1,4 @@
-//! Forgets idle producers, and the last traces of partitions deleted long ago.
+//! Expires idle producers and old deletion markers of partitions.
 
 use kontiki_storage::Family;
 use kontiki_storage::id::PartitionId;
@@ -34,7 +34,11 @@ pub(super) fn apply(
                 machine.producers.remove_oldest(context.batch, id);
                 producers += 1;
             } else {
-                assert_eq!(machine.producers.count_in(id), 0, "{id} is gone but has producers");
+                assert_eq!(
+                    machine.producers.count_in(id),
+                    0,
+                    "deleted partition {id} still has producers"
+                );
                 machine.rows.remove(&id);
                 context.batch.delete(Family::State, key::partition(machine.space, id));
                 partitions += 1;

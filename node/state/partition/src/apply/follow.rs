@@ -1,4 +1,4 @@
-//! Brings a shard to the feature level of its cluster.
+//! Raises a shard's feature level to that of the cluster.
 
 use kontiki_storage::Family;
 use kontiki_storage::key;

@@ -7,8 +7,8 @@ use super::{Context, at_least_one};
 use crate::rejection::Rejection;
 use crate::{OriginRow, Partitions, Phase, Reply, read};
 
-/// Replaces markers by the creation floor. No marker is ever left below the floor, so the next
-/// search begins there.
+/// Raises the creation floor and removes the deletion markers below it. No marker remains below the
+/// floor, so the next scan starts there.
 pub(super) fn deleted(
     machine: &mut Partitions,
     context: Context<'_>,

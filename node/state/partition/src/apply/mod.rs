@@ -1,5 +1,5 @@
-//! One file per command or pair of commands. Each looks first and refuses, then writes: a refused
-//! command leaves no trace.
+//! Applies partition commands, one file per command or pair of commands. Each command is validated
+//! before it writes, so a rejected command changes nothing.
 
 pub mod append;
 mod create;
@@ -18,13 +18,13 @@ use super::{Command, Partitions, QueueHooks, Reply};
 use crate::rejection::Rejection;
 
 impl Partitions {
-    /// Applies one committed command: changes the state, adds the changed rows to `batch` and
-    /// what a broker may want to act on to `effects`. `view` and `batch` together must show all
+    /// Applies one committed command: updates the state, adds the changed rows to `batch`, and adds
+    /// notifications for the broker to `effects`. `view` and `batch` together must reflect all
     /// earlier commands.
     ///
     /// # Errors
-    /// Of storage, after which this machine must not be used again. A [`Rejection`] is as
-    /// committed as a reply.
+    /// Fails on a storage error, after which this state machine must not be used again. A
+    /// [`Rejection`] is a committed result, like a reply.
     pub fn apply(
         &mut self,
         queues: &mut dyn QueueHooks,
@@ -34,7 +34,7 @@ impl Partitions {
         outcome(self.dispatch(queues, context, command))
     }
 
-    /// To be called before each command of the shard, including those for queues and groups.
+    /// Must be called before each command of the shard, including queue and group commands.
     pub fn begin(&mut self, batch: &WriteBatch) {
         self.producers.begin(batch);
     }

@@ -1,4 +1,4 @@
-//! Notes and forgets how far durable subscriptions have come.
+//! Commits and deletes the positions of durable subscriptions.
 
 use kontiki_storage::{Family, key};
 
@@ -6,8 +6,8 @@ use super::{Context, Stop};
 use crate::rejection::Rejection;
 use crate::{CommitPosition, POSITIONS_MAX, Partitions, Position, PositionOf, Reply, overlay};
 
-/// A position goes back only where that is asked for: what is noted twice, or late, changes
-/// nothing. Nor does what a consumer says that was there before the one that has reset it.
+/// Commits positions. Only a reset moves a position backward, so repeated or late commits have no
+/// effect. Commits from consumers older than the last reset are ignored.
 pub(super) fn commit(
     machine: &Partitions,
     context: Context<'_>,
@@ -30,7 +30,7 @@ pub(super) fn commit(
         if commit.generation < generation {
             continue;
         }
-        // What comes again of a reset doesn't undo what its consumer has noted since.
+        // A retried reset must not undo what the same consumer has committed since.
         let reset = commit.reset && (commit.generation > generation || generation == 0);
         let generation = if reset { commit.generation } else { generation };
         let moves = |former: Position| match reset {

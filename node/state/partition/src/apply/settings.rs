@@ -1,4 +1,4 @@
-//! Brings a topic's changed settings to one of its partitions.
+//! Applies a topic's changed settings to one of its partitions.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(super) fn apply(
 ) -> Result<Reply, Rejection> {
     let known = machine.live(partition)?;
     if settings_version <= known.settings_version {
-        // Two changes may overtake each other on their way here.
+        // Updates can arrive out of order: ignore an older version.
         return Ok(Reply::SettingsUpdated { settings_version: known.settings_version });
     }
     settings.validate()?;
@@ -33,7 +33,7 @@ pub(super) fn apply(
         (_, None) => {}
     }
     let now_ms = context.stamp.time_ms;
-    // A FIFO queue's delay is shorter than it was.
+    // If a FIFO queue's delay was shortened, stored messages may be due after newer ones.
     let late = known.kind.queue().zip(queue).filter(|(known, queue)| {
         let follows = machine.level >= FeatureLevel::QUEUE_SETTINGS;
         follows && queue.fifo && queue.delay_ms < known.delay_ms
@@ -48,7 +48,7 @@ pub(super) fn apply(
     state.settings_version = settings_version;
     machine.put(partition, context.batch);
     if queue.is_some() {
-        // A shorter time, or no dead-letter queue any more, may concern what is there.
+        // A shorter time limit or a removed dead-letter queue may affect stored messages.
         queues.wake(partition, now_ms, late, context.batch);
         context.effects.push(Effect::QueueChanged { queue: partition });
     }

@@ -1,4 +1,4 @@
-//! Removes records from the head of a log: by retention, or because a client asked.
+//! Removes records from the start of a log, for retention or at a client's request.
 
 use kontiki_storage::id::{Offset, PartitionId};
 
@@ -55,7 +55,7 @@ pub(super) fn delete_records(
     Ok(Reply::RecordsDeleted(finish(machine, context.effects, partition, start, removed)))
 }
 
-/// The messages of a queue leave when they are settled, and not otherwise.
+/// Returns a live partition, or rejects a queue, whose messages are only removed by settling.
 fn not_a_queue(machine: &Partitions, partition: PartitionId) -> Result<&PartitionState, Rejection> {
     let state = machine.live(partition)?;
     if state.kind.is_queue() { Err(Rejection::IsAQueue(partition)) } else { Ok(state) }
@@ -68,9 +68,9 @@ fn finish(
     former_start: Offset,
     removed: Removed,
 ) -> Trimmed {
-    let state = machine.get(partition).expect("looked up by the command");
+    let state = machine.get(partition).expect("the command checked that the partition exists");
     let log_start_offset = state.log_start_offset;
-    assert!(log_start_offset >= former_start, "a log start went back");
+    assert!(log_start_offset >= former_start, "the log start offset moved backward");
     if log_start_offset != former_start {
         effects.push(Effect::LogStartMoved { partition, log_start_offset });
     }

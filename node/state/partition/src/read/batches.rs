@@ -1,4 +1,4 @@
-//! Batches from an offset on, as a fetch wants them.
+//! Selects the batches for a fetch, starting at an offset.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -9,22 +9,22 @@ use super::{Batch, batch_before, partition};
 use crate::retention;
 use crate::state::PartitionState;
 
-/// Most bytes of rows that one step brings into memory. One row is read whatever its size.
+/// Maximum bytes of rows per scan. A scan always returns at least one row.
 const STEP_BYTES: usize = 1 << 20;
 
-/// How much a fetch wants.
+/// The size limits of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
-    /// Sum of the payloads. The first batch is returned whatever its size.
+    /// Maximum total payload size. The first batch is returned even if it is larger.
     pub bytes_max: u64,
-    /// Batches; at least one is returned.
+    /// Maximum number of batches. At least one is returned.
     pub rows_max: usize,
 }
 
-/// What there is from an offset on.
+/// The batches that a fetch returns, or the reason why its offset is out of range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Plan {
-    /// These batches, the first of which contains the offset. None: the offset is the log's end.
+    /// The selected batches; the first contains the offset. Empty if the offset is the log end.
     Batches(Vec<Batch>),
     /// The offset is below the log start.
     BelowStart,
@@ -32,12 +32,12 @@ pub enum Plan {
     AboveEnd,
 }
 
-/// Batches from `from` on. `state` must not be newer than what `view` shows; nothing at or after
-/// its log end is returned. Where retention has removed batches since `state` was read, the answer
-/// is that of the newer state.
+/// Returns the batches from offset `from` up to the log end in `state`, which must not be newer
+/// than `view`. If retention has removed batches since `state` was read, the result reflects the
+/// newer state.
 ///
 /// # Errors
-/// Of storage; a batch that is missing from the middle of the log is corruption.
+/// Fails on a storage error. A batch missing from the middle of the log is reported as corruption.
 pub fn batches_from(
     view: &dyn View,
     space: Space,
@@ -63,7 +63,7 @@ pub fn batches_from(
         let step = ScanLimit { rows: step, bytes: STEP_BYTES };
         let rows = view.scan(Family::State, range, Order::Forward, step)?;
         let mut found = rows.iter().map(|row| retention::decode(space.shard, row)).peekable();
-        // A reader that goes through the log stands at the beginning of a batch. Others don't.
+        // A sequential reader starts at a batch boundary. Other readers may start inside a batch.
         let begins = matches!(found.peek(), Some(Ok(batch)) if batch.base_offset == next);
         if !begins {
             let containing = (taken.batches.is_empty())
@@ -105,7 +105,7 @@ struct Taken {
 }
 
 impl Taken {
-    /// Takes a batch if there is room; returns whether there may be room for another one.
+    /// Adds a batch if it is within the limits. Returns whether another batch may fit.
     fn take(&mut self, batch: Batch) -> bool {
         let bytes = self.bytes + retention::length(&batch.row);
         if !self.batches.is_empty() && bytes > self.limit.bytes_max {
@@ -117,7 +117,7 @@ impl Taken {
     }
 }
 
-/// How many rows to read next: as many as probably fit.
+/// Estimates how many more rows fit within the limits.
 fn step_rows(state: &PartitionState, taken: &Taken) -> usize {
     let average = (state.bytes / state.batches.max(1)).max(1);
     let room = taken.limit.bytes_max.saturating_sub(taken.bytes) / average;
@@ -125,12 +125,13 @@ fn step_rows(state: &PartitionState, taken: &Taken) -> usize {
     usize::try_from(room.saturating_add(2)).unwrap_or(usize::MAX).min(rows_left)
 }
 
-/// No batch has `offset`: it was removed since the state was read, or it is lost.
+/// Handles an offset that no batch contains: it was either removed after the state was read, or
+/// lost.
 fn missing(view: &dyn View, space: Space, id: PartitionId, offset: Offset) -> Result<Plan, Error> {
     let now = partition(view, space, id)?;
     match now {
         Some(state) if offset >= state.log_start_offset && state.is_live() => {
-            let why = format!("partition {id} lacks the one with offset {offset}");
+            let why = format!("partition {id} has no batch containing offset {offset}");
             Err(Error::corrupt_row(space.shard, "batch", why))
         }
         Some(_) | None => Ok(Plan::BelowStart),

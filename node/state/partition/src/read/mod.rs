@@ -1,5 +1,5 @@
-//! What readers need of a partition, from its rows alone: use it with an engine or a snapshot,
-//! concurrently with the machine. What is in the rows is applied, hence committed.
+//! Reads partitions directly from rows, through an engine or a snapshot, concurrently with the
+//! state machine. Rows hold only applied, and therefore committed, data.
 
 mod batches;
 mod timestamp;
@@ -29,7 +29,7 @@ const FLOOR_VERSION: u8 = 1;
 pub struct Batch {
     /// The offset of its first record.
     pub base_offset: Offset,
-    /// Its row.
+    /// The batch's stored row.
     pub row: BatchRow,
 }
 
@@ -45,10 +45,10 @@ impl Batch {
     }
 }
 
-/// The feature level at which a data shard applies its commands.
+/// Returns the feature level at which a data shard applies commands.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn level(view: &dyn View, space: Space) -> Result<FeatureLevel, Error> {
     let row = view.get(Family::State, &key::level(space))?;
     let Some(row) = row else { return Ok(FeatureLevel::OLDEST) };
@@ -64,10 +64,11 @@ pub(super) fn encode_level(level: FeatureLevel) -> Bytes {
     codec::encode(LEVEL_VERSION, &level)
 }
 
-/// The id below which no partition can be created, and below which none has a marker.
+/// Returns the creation floor: partitions with lower ids cannot be created and have no deletion
+/// marker.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn floor(view: &dyn View, space: Space) -> Result<PartitionId, Error> {
     let row = view.get(Family::State, &key::floor::row(space))?;
     let Some(row) = row else { return Ok(PartitionId(0)) };
@@ -80,10 +81,10 @@ pub(super) fn encode_floor(floor: PartitionId) -> Bytes {
     codec::encode(FLOOR_VERSION, &floor.0)
 }
 
-/// A shard's origin rows of one kind after `after`, at most `limit`.
+/// Returns at most `limit` of a shard's origin rows of one kind, starting after `after`.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn origins(
     view: &dyn View,
     space: Space,
@@ -105,10 +106,10 @@ pub fn origins(
     rows.iter().map(decode).collect()
 }
 
-/// The state of a partition, in any phase.
+/// Returns the state of a partition in any phase.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn partition(
     view: &dyn View,
     space: Space,
@@ -118,11 +119,11 @@ pub fn partition(
     row.map(|row| PartitionState::decode(space.shard, &row)).transpose()
 }
 
-/// The partitions with ids after `after`, at most `limit`, deleted ones included: look at the
-/// phase.
+/// Returns at most `limit` partitions with ids after `after`. Deleted partitions are included, so
+/// check the phase.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn partitions(
     view: &dyn View,
     space: Space,
@@ -142,10 +143,10 @@ pub fn partitions(
     rows.iter().map(decode).collect()
 }
 
-/// The producers that a partition remembers, by id, at most `limit`.
+/// Returns at most `limit` of a partition's producers, in id order.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn producers(
     view: &dyn View,
     space: Space,
@@ -162,10 +163,10 @@ pub fn producers(
     rows.iter().map(decode).collect()
 }
 
-/// How far a durable subscription has come in a partition; `None`: nothing is noted.
+/// Returns a durable subscription's committed position in a partition, if any.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn position(
     view: &dyn View,
     space: Space,
@@ -176,10 +177,10 @@ pub fn position(
     row.map(|row| Position::decode(space.shard, &row)).transpose()
 }
 
-/// Which positions a shard has after `after`, at most `limit`.
+/// Returns the keys of at most `limit` of a shard's positions, starting after `after`.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn positions(
     view: &dyn View,
     space: Space,
@@ -190,10 +191,10 @@ pub fn positions(
     Ok(noted.into_iter().map(|(of, _)| of).collect())
 }
 
-/// The same with what they are.
+/// Returns at most `limit` of a shard's positions with their keys, starting after `after`.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn noted_positions(
     view: &dyn View,
     space: Space,
@@ -214,10 +215,10 @@ pub fn noted_positions(
     rows.iter().map(decode).collect()
 }
 
-/// Whether a command to retain would remove anything at `now_ms`.
+/// Whether a `Retain` command would remove anything at `now_ms`.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn retention_due(
     view: &dyn View,
     space: Space,
@@ -233,10 +234,10 @@ pub fn retention_due(
     Ok(oldest.is_some_and(|oldest| retention::expendable(state, &oldest, now_ms)))
 }
 
-/// The first offset that retention keeps at `now_ms`, looking at `limit` batches at most.
+/// Returns the first offset that retention keeps at `now_ms`, examining at most `limit` batches.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn retained_from(
     view: &dyn View,
     space: Space,
@@ -245,7 +246,7 @@ pub fn retained_from(
     now_ms: i64,
     limit: u32,
 ) -> Result<Offset, Error> {
-    // As the command does it, and then it is forgotten.
+    // Run the command's logic on a copy and discard its writes.
     let (mut state, mut forgotten) = (state.clone(), WriteBatch::new());
     let at = (space, partition);
     retention::remove_head(view, &mut forgotten, at, &mut state, limit, |state, oldest| {
@@ -254,7 +255,7 @@ pub fn retained_from(
     Ok(state.first_base_offset)
 }
 
-/// The first batch that begins at `from` or later, but below `to`.
+/// Returns the first batch whose base offset is in `from..to`.
 fn first_batch(
     view: &dyn View,
     space: Space,
@@ -267,7 +268,7 @@ fn first_batch(
     rows.first().map(|row| retention::decode(space.shard, row)).transpose()
 }
 
-/// The last batch that begins at or before `offset`.
+/// Returns the last batch that begins at or before `offset`.
 fn batch_before(
     view: &dyn View,
     space: Space,

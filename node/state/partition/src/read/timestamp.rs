@@ -1,7 +1,7 @@
-//! The batch that a timestamp leads to.
+//! Finds batches by timestamp.
 //!
-//! The newest timestamp up to each batch never falls along the log, so it can be bisected. It may
-//! stem from a batch that was removed, hence the steps from there on.
+//! The running maximum timestamp never decreases along the log, which allows a binary search. The
+//! maximum may come from a removed batch, so a linear scan follows the search.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -12,25 +12,25 @@ use super::{Batch, batch_before};
 use crate::retention;
 use crate::state::PartitionState;
 
-/// Rows read in one step, and the most bytes of them.
+/// Row and byte limits of one scan.
 const STEP: ScanLimit = ScanLimit { rows: 256, bytes: 1 << 20 };
 
-/// Where a search by timestamp has come to.
+/// The result of a search by timestamp.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Search {
-    /// This batch has a record that is new enough. Which one, only its payload tells.
+    /// This batch has a record at or after the timestamp. Finding the record requires the payload.
     Found(Batch),
-    /// No record is that new.
+    /// No record is at or after the timestamp.
     None,
     /// Not found within the limit: call again with this offset as `from`.
     Continue(Offset),
 }
 
-/// The first batch, at `from` or later, whose own newest timestamp is at least `timestamp`. Looks
-/// at `rows_max` batches (at least one) and some 40 more to find where to begin.
+/// Finds the first batch at or after `from` whose maximum timestamp is at least `timestamp`.
+/// Examines up to `rows_max` batches (at least one), plus about 40 for the binary search.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn batch_at_timestamp(
     view: &dyn View,
     space: Space,
@@ -71,12 +71,12 @@ pub fn batch_at_timestamp(
     Ok(Search::None)
 }
 
-/// The batch with the newest timestamp, the first if there are several. When the newest ever was
-/// in a batch that is removed: the best among the last `rows_max` batches (at least one). `None`
+/// Returns the first batch with the highest timestamp. If the highest timestamp ever written was in
+/// a removed batch, only the last `rows_max` batches (at least one) are compared. Returns `None`
 /// for a log without timestamps.
 ///
 /// # Errors
-/// Of storage.
+/// Fails on a storage error.
 pub fn batch_of_max_timestamp(
     view: &dyn View,
     space: Space,
@@ -115,7 +115,8 @@ pub fn batch_of_max_timestamp(
     Ok(best)
 }
 
-/// An offset in the first readable batch up to which the newest timestamp is at least `timestamp`.
+/// Returns an offset in the first readable batch whose running maximum timestamp is at least
+/// `timestamp`.
 fn bisect(
     view: &dyn View,
     space: Space,
@@ -123,7 +124,8 @@ fn bisect(
     state: &PartitionState,
     timestamp: i64,
 ) -> Result<Offset, Error> {
-    // In a batch that ends below `low` it is too old; in the one that contains `high` it isn't.
+    // Invariant: the running maximum is too low in batches that end below `low`, and high enough in
+    // the batch that contains `high`.
     let (mut low, mut high) = (state.log_start_offset.0, state.log_end_offset.0 - 1);
     while low < high {
         let middle = low + (high - low) / 2;
@@ -138,7 +140,7 @@ fn bisect(
     Ok(Offset(high))
 }
 
-/// Where the batch that contains an offset begins; the offset itself, where none does.
+/// Returns the base offset of the batch that contains `offset`, or `offset` if there is none.
 fn containing(
     view: &dyn View,
     space: Space,

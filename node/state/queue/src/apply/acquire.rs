@@ -14,12 +14,12 @@ use crate::rejection::Rejection;
 use crate::settings::UNLIMITED;
 use crate::{Acquire, Counter, Grant, Message, PriorityOrder, Reply, Transfer};
 
-/// How many messages one command passes over or disposes of at most.
+/// Maximum number of messages that one command skips, drops or dead-letters.
 const PATIENCE: u32 = 4_096;
-/// How long a receive with an id can be repeated: 5 minutes, as in SQS.
+/// How long a receive with an attempt id can be retried: 5 minutes, as in SQS.
 const ATTEMPT_MS: i64 = 300_000;
 
-/// The batch of the last message: the next one is likely in it.
+/// The batch of the previous message, cached because it probably holds the next one too.
 #[derive(Default)]
 struct Current {
     base: Offset,
@@ -41,7 +41,7 @@ pub(super) fn apply(
     let mut parts = Parts::of(machine, context, id)?;
     let end = parts.partition.log_end_offset;
     if parts.settings.priority_order == PriorityOrder::Strict {
-        // Of a time when it was another.
+        // Discard state left over from weighted priority order.
         parts.queue.state.leads.clear();
     }
     let mut search = Search::fair_shares(end, &parts.settings, PATIENCE);
@@ -69,14 +69,14 @@ pub(super) fn apply(
     }
     limits::trim_ready(&mut parts, &mut { limits::DROPPED_MAX })?;
     if search.is_out_of_patience() {
-        // There may be more: whoever waits is to ask again, and a tick tells them.
+        // More messages may be available. Schedule a tick, which makes waiting consumers retry.
         parts.queue.state.wake_at(parts.work.stamp.time_ms);
     }
     parts.finish();
     Ok(Reply::Acquired(granted))
 }
 
-/// How many messages a consumer gets at most.
+/// Returns the maximum number of messages to lease to one consumer.
 fn share(parts: &Parts<'_>, request: &Acquire) -> u64 {
     if request.peers == 0 || parts.work.level < FeatureLevel::SQS_AMQP {
         return request.max.into();
@@ -85,7 +85,8 @@ fn share(parts: &Parts<'_>, request: &Acquire) -> u64 {
     available.div_ceil(u64::from(request.peers) + 1).min(request.max.into())
 }
 
-/// The next message that may be delivered. Those that may not any more are disposed of.
+/// Returns the next deliverable message. Expired messages and those without attempts left are
+/// dead-lettered or dropped on the way.
 fn next(
     parts: &mut Parts<'_>,
     search: &mut Search,
@@ -93,7 +94,7 @@ fn next(
 ) -> Result<Option<Next>, Error> {
     let in_flight_max = parts.settings.in_flight_max as usize;
     while !search.is_out_of_patience() {
-        // What comes again is in flight already.
+        // Messages awaiting redelivery already count toward `in_flight_max`.
         let found = if parts.queue.held.len() < in_flight_max {
             search.next(parts.queue, &mut parts.work)?
         } else {
@@ -164,7 +165,7 @@ fn lease(parts: &mut Parts<'_>, current: &Current, next: Next, request: &Acquire
     grant(parts, next.offset, lease, request.lease_ms, held)
 }
 
-/// Holds a message under a lease that begins now.
+/// Leases a message, starting now.
 fn grant(
     parts: &mut Parts<'_>,
     offset: Offset,
@@ -182,7 +183,8 @@ fn grant(
     Grant { offset, lease, until_ms, acquired, failed, first_ms }
 }
 
-/// Grants the leases of an attempt again that nobody has touched since. They begin anew.
+/// Renews and returns the leases of an earlier receive attempt that have not been settled or
+/// extended since.
 pub(super) fn again(
     machine: &mut Machine<'_>,
     context: Context<'_>,

@@ -1,9 +1,9 @@
-//! What is too old is removed, by what the queue is set to at the moment: a message has its own
-//! time to live, and never a copy of the queue's.
+//! Expires messages according to the queue's current settings. A message stores only its own time
+//! to live, never a copy of the queue's.
 //!
-//! Batches are stored in the order of their age, so a queue knows up to where it has removed what
-//! waited, for its retention and for its time to live. What comes back below that is looked at
-//! again, so a longer time that is set meanwhile counts for it too.
+//! Batches are stored oldest first, so a queue tracks up to which offset it has expired messages,
+//! separately for retention and for time to live. A message that is released below that offset is
+//! checked again, so a limit that was raised in the meantime applies to it too.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -15,19 +15,19 @@ use crate::mark::Mark;
 use crate::ready::{self, Next};
 use crate::settings::UNLIMITED;
 
-/// Batches whose age is looked at in one step.
+/// Batches per scan when checking ages.
 const BATCHES_AT_ONCE: usize = 64;
 
-/// How long a message with a time to live of 0 is there for consumers that wait: one that has just
-/// been served needs a moment to ask again.
+/// How long a message with a time to live of 0 stays available to waiting consumers. A consumer
+/// that was just served needs a moment to send its next receive.
 const HAND_OVER_MS: i64 = 100;
 
-/// How long a message with this time to live is kept.
+/// Returns how long a message with this time to live is kept.
 pub(super) fn lifetime_ms(time_to_live_ms: i64) -> i64 {
     if time_to_live_ms == 0 { HAND_OVER_MS } else { time_to_live_ms }
 }
 
-/// Which time is over.
+/// The time limit that a message has exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Over {
     /// The queue's retention.
@@ -36,23 +36,23 @@ pub(super) enum Over {
     TimeToLive,
 }
 
-/// One of the two times of a queue.
+/// One of a queue's two age limits: retention or time to live.
 #[derive(Clone, Copy)]
 struct Limit {
     over: Over,
     span_ms: i64,
-    /// Before this offset, nothing waits for which it is over.
+    /// All unleased messages below this offset that exceed the limit have been removed.
     done_to: u64,
 }
 
 impl Parts<'_> {
-    /// Whether a message has a time to live of 0, its own or that of the queue.
+    /// Whether a message or its queue has a time to live of 0.
     pub(super) fn is_immediate(&self, next: &Next) -> bool {
         next.message.immediate || self.settings.time_to_live_ms == 0
     }
 
-    /// Which of a message's times was over first, if any is. `stored_ms`: when it was stored, where
-    /// that is known.
+    /// Returns the time limit that a message exceeded first, if any. `stored_ms` is the message's
+    /// append time, if known.
     pub(super) fn over(
         &mut self,
         next: &mut Next,
@@ -87,21 +87,22 @@ impl Parts<'_> {
         Ok(first.filter(|(at, _)| *at <= self.work.stamp.time_ms).map(|(_, over)| over))
     }
 
-    /// A message that was held goes on waiting: it is to be found when it is too old.
+    /// Moves the expiry scan back to a message that returns from a lease, so that the message still
+    /// expires.
     pub(super) fn look_at_age_again(&mut self, next: &Next) {
-        let base = next.base.expect("it was held").0;
+        let base = next.base.expect("a leased message has a base offset").0;
         let state = &mut self.queue.state;
         let passed = base < state.retained_to || base < state.outlived_to;
         if passed {
             state.retained_to = state.retained_to.min(base);
             state.outlived_to = state.outlived_to.min(base);
-            // The tick finds out when it is.
+            // The tick computes the actual expiry time.
             state.wake_at(self.work.stamp.time_ms);
         }
     }
 
-    /// Whether a message that has a time of its own which is over lives on, since it was only a
-    /// copy of what the queue's was. Then it has lost it.
+    /// Clears a message's elapsed expiry time if it was only a copy of the queue's former time to
+    /// live. Returns whether the message is kept for that reason.
     pub(super) fn was_copied(&mut self, offset: Offset, mark: &Mark) -> Result<bool, Error> {
         let mut next = Next { offset, message: mark.message, base: None };
         if self.queue.state.copied.is_none() || self.over(&mut next, None)?.is_some() {
@@ -130,7 +131,7 @@ impl Parts<'_> {
     }
 }
 
-/// Removes what waits and is too old.
+/// Removes unleased messages that exceed the queue's time to live or retention.
 pub(super) fn apply(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
     for limit in parts.limits() {
         if limit.span_ms == UNLIMITED {
@@ -145,7 +146,7 @@ pub(super) fn apply(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> 
     Ok(())
 }
 
-/// Returns up to where it is done.
+/// Removes messages that exceed one limit. Returns the offset up to which it finished.
 fn remove(parts: &mut Parts<'_>, left: &mut u32, limit: Limit) -> Result<u64, Error> {
     let newest_ms = parts.work.stamp.time_ms.saturating_sub(limit.span_ms);
     let mut from = Offset(limit.done_to);
@@ -169,7 +170,7 @@ fn remove(parts: &mut Parts<'_>, left: &mut u32, limit: Limit) -> Result<u64, Er
     Ok(from.0)
 }
 
-/// When the oldest batch that was not looked at yet is too old.
+/// Returns the time at which the oldest unchecked batch expires.
 pub(super) fn next_due(parts: &mut Parts<'_>) -> Result<Option<i64>, Error> {
     let mut due: Option<i64> = None;
     for Limit { span_ms, done_to, .. } in parts.limits() {

@@ -1,9 +1,9 @@
-//! Room in bytes, in a queue that drops messages for what is sent: only before the feature
+//! Enforces `bytes_max` in a queue that drops messages on overflow. Used only before the feature
 //! level [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
 //!
-//! A record batch has its bytes until the last of its messages is settled. So single messages make
-//! no room: whole batches do, and those that a consumer has something of don't. Of them, the lowest
-//! priority goes first, what waits before what is scheduled, and then the oldest.
+//! A record batch occupies its bytes until its last message is settled, so only dropping whole
+//! batches frees space. Batches with leased messages are never dropped. The others are dropped
+//! lowest priority first, then available before scheduled, then oldest first.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,46 +21,46 @@ use crate::mark::{LAST_CLASS, Mark, Waiting};
 use crate::partition::read::Batch;
 use crate::rejection::{QueueBytes, Rejection};
 
-/// Batches that one command looks at, at most, to find those to drop: as many of the oldest ones,
-/// and again as many of those that no consumer has had yet.
+/// Maximum number of batches that one command examines for dropping. The limit applies once to the
+/// oldest batches, and once more to those not yet delivered.
 const LOOKED_AT_MAX: usize = 1_024;
-/// How many of them are compared by priority and time, where that matters.
+/// Number of batches that are compared by priority and due time, if the queue uses either.
 const COMPARED: usize = 256;
-/// Batches read in one step.
+/// Batches per scan.
 const BATCHES_AT_ONCE: usize = 32;
-/// Messages after which one command drops no further batch: after `bytes_max` was lowered, one send
-/// must not pay for all of them.
+/// A command drops no further batch after this many messages. This bounds the cost of a send after
+/// `bytes_max` was lowered.
 const DROPPED_MAX: u64 = 4_096;
 
-/// A batch of which nothing is leased.
+/// A batch that can be dropped, because none of its messages is leased.
 struct Candidate {
     offsets: Range<Offset>,
     bytes: u64,
-    /// The highest priority of what waits in it; 255 is the lowest.
+    /// The class of the batch's highest-priority message; class 255 is the lowest priority.
     class: u8,
     scheduled: bool,
 }
 
-/// What becomes of a batch's bytes.
+/// Whether and how a batch's bytes can be freed.
 enum Found {
-    /// A consumer has some of its messages.
+    /// Some of the batch's messages are leased.
     Leased,
-    /// All that is left of it is on its way to another queue.
+    /// All remaining messages of the batch are in transit to another queue.
     Leaving,
     Waits(Candidate),
 }
 
-/// Batches that are to be dropped.
+/// The batches selected for dropping.
 pub(super) struct Plan {
     batches: Vec<Candidate>,
-    /// There is more to be dropped, by another command.
+    /// Whether a later command must drop more.
     pub more: bool,
 }
 
-/// Finds room for `more` bytes.
+/// Selects batches to drop so that `more` additional bytes fit.
 ///
 /// # Errors
-/// [`Rejection::QueueBytes`], within: there is not enough that can be dropped.
+/// The inner result is [`Rejection::QueueBytes`] if not enough can be dropped.
 pub(super) fn plan(parts: &mut Parts<'_>, more: u32) -> Result<Result<Plan, Rejection>, Error> {
     let bytes = parts.partition.bytes;
     let none = Plan { batches: Vec::new(), more: false };
@@ -76,11 +76,11 @@ pub(super) fn plan(parts: &mut Parts<'_>, more: u32) -> Result<Result<Plan, Reje
     }
     let more = u64::from(more);
     let Candidates { mut found, leaving, all_leaving } = candidates(parts, needed, more)?;
-    // What is on its way to other queues doesn't count. Where not all of that was seen, it isn't
-    // known how much is too much: then as much goes as comes.
+    // Bytes in transit to other queues do not count. If the scan missed some of them, the excess is
+    // unknown, so drop as many bytes as arrive.
     let needed = if all_leaving { needed } else { needed.min(leaving + more) };
     if more == 0 {
-        // The newest stays, also where it is larger than all that there may be.
+        // Keep the newest batch, even if it exceeds the limit by itself.
         let end = parts.partition.log_end_offset;
         found.retain(|one| one.offsets.end < end);
     }
@@ -103,24 +103,24 @@ pub(super) fn plan(parts: &mut Parts<'_>, more: u32) -> Result<Result<Plan, Reje
     Ok(Ok(Plan { batches, more }))
 }
 
-/// What may make room.
+/// The result of a scan for batches to drop.
 #[derive(Default)]
 struct Candidates {
     found: Vec<Candidate>,
-    /// Bytes that are free as soon as what is on its way to other queues is there.
+    /// Bytes that are freed once the transfers to other queues complete.
     leaving: u64,
-    /// All of those were seen.
+    /// Whether the scan saw every message in transit.
     all_leaving: bool,
 }
 
-/// The oldest batches that can be dropped, until they are enough.
+/// Collects the oldest droppable batches until they free enough bytes.
 fn candidates(parts: &mut Parts<'_>, needed: u64, more: u64) -> Result<Candidates, Error> {
     let (mut from, end) = (parts.partition.first_base_offset, parts.partition.log_end_offset);
     let state = &parts.queue.state;
     let (met, moving) = (state.cursor, state.moving());
     let compare = parts.settings.priority_max > 0 || state.scheduled + state.paused > 0;
     let mut all = Candidates::default();
-    // What is free by the batches that were seen, and by those that nothing else goes before.
+    // `free` counts the bytes of all scanned batches, `free_first` of those dropped first.
     let (mut free, mut free_first, mut seen_moving, mut looked_at) = (0, 0, 0, 0);
     while from < end {
         let rows = parts.batches_from(from, BATCHES_AT_ONCE)?;
@@ -138,13 +138,13 @@ fn candidates(parts: &mut Parts<'_>, needed: u64, more: u64) -> Result<Candidate
                 if from >= met || !all.all_leaving && freed >= more && freed > 0 {
                     return Ok(all);
                 }
-                // However much of the oldest is leased or on its way, what follows may wait.
+                // The oldest batches may all be leased or in transit: resume at the cursor.
                 (from, looked_at) = (met, 0);
                 break;
             }
             from = batch.next_offset();
             looked_at += 1;
-            let bytes = u64::try_from(batch.row.payload.len()).expect("it fits 64 bits");
+            let bytes = u64::try_from(batch.row.payload.len()).expect("a usize fits in u64");
             let (what, on_their_way) = look(parts, &batch, bytes, compare)?;
             seen_moving += on_their_way;
             match what {
@@ -168,7 +168,7 @@ fn candidates(parts: &mut Parts<'_>, needed: u64, more: u64) -> Result<Candidate
     Ok(all)
 }
 
-/// What becomes of a batch's bytes, and how many of its messages are on their way to other queues.
+/// Classifies a batch, and counts its messages that are in transit to other queues.
 fn look(
     parts: &mut Parts<'_>,
     batch: &Batch,
@@ -190,7 +190,7 @@ fn look(
     let (mut moving, any_move) = (0, parts.queue.state.moving() > 0);
     if parts.queue.state.marks > 0 && (compare && !leased || any_move) {
         let range = keys::marks(parts.work.space, parts.work.id, offsets.start, offsets.end);
-        let count = usize::try_from(batch.row.record_count).expect("it fits 64 bits");
+        let count = usize::try_from(batch.row.record_count).expect("a u32 fits in usize");
         for (_, value) in parts.work.scan(range, count)? {
             let mark = Mark::decode(parts.work.space.shard, &value)?;
             match mark.waiting {
@@ -218,9 +218,9 @@ fn look(
     Ok((Found::Waits(Candidate { offsets, bytes, class, scheduled }), moving))
 }
 
-/// Drops batches, or moves them to the dead-letter queue.
+/// Drops or dead-letters the selected batches.
 pub(super) fn carry_out(parts: &mut Parts<'_>, plan: Plan) -> Result<(), Error> {
-    assert!(parts.gathered.is_none(), "somebody else counts what is settled");
+    assert!(parts.gathered.is_none(), "settlements are already being buffered");
     parts.gathered = Some(BTreeMap::new());
     for Candidate { offsets, .. } in plan.batches {
         if parts.queue.state.cursor >= offsets.start {
@@ -228,7 +228,7 @@ pub(super) fn carry_out(parts: &mut Parts<'_>, plan: Plan) -> Result<(), Error> 
             sweep(parts, offsets, &mut left, Why::Full)?;
             continue;
         }
-        // What is before it in the order stays.
+        // The batch is ahead of the cursor: keep the messages before it.
         for offset in offsets.start.0..offsets.end.0 {
             if let Some(next) = divert::take(parts, Offset(offset))? {
                 parts.make_room(next)?;

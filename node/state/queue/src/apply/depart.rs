@@ -1,4 +1,6 @@
-//! How messages leave a queue, or come back into it after a lease.
+//! Message transitions: settling, dropping, dead-lettering and requeueing after a lease.
+//!
+//! Most functions take a detached message: one that was removed from its rows and indexes.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -17,13 +19,14 @@ use crate::{Counter, Retry, Transfer, batches};
 use crate::{fair, groups};
 
 impl Parts<'_> {
-    /// The message is done with. It has left its place already.
+    /// Settles a detached message and releases its bytes.
     pub(super) fn settle(&mut self, next: &Next) -> Result<(), Error> {
         self.release_bytes(next)?;
         self.settle_moved(next)
     }
 
-    /// The same for a message from the outbox, whose bytes were released when it went there.
+    /// Settles a message whose bytes are already released, such as one from the outbox (the
+    /// messages in transit to other queues).
     pub(super) fn settle_moved(&mut self, next: &Next) -> Result<(), Error> {
         let offset = next.offset;
         if next.message.history {
@@ -38,8 +41,7 @@ impl Parts<'_> {
         Ok(())
     }
 
-    /// The message can't be delivered here: it goes to another queue, or is dropped. It has left
-    /// its place already.
+    /// Transfers a detached message to another queue, or drops it if there is no target.
     pub(super) fn dispose(&mut self, next: Next, transfer: Transfer) -> Result<(), Error> {
         let exhausted = matches!(transfer, Transfer::AttemptsExhausted);
         let moves = transfer.wanted().is_some()
@@ -53,15 +55,15 @@ impl Parts<'_> {
         }
     }
 
-    /// The message is dropped. It has left its place already.
+    /// Drops a detached message.
     pub(super) fn discard(&mut self, next: Next) -> Result<(), Error> {
         self.settle(&next)?;
         self.queue.state.totals.dropped += 1;
         self.unblock(next.message.group)
     }
 
-    /// The message is too old. What the queue's retention has come to before its time to live is
-    /// dropped.
+    /// Expires a detached message. If retention ended before its time to live, the message is
+    /// dropped rather than dead-lettered.
     pub(super) fn expire(&mut self, mut next: Next) -> Result<(), Error> {
         let retention_ms = self.settings.retention_ms;
         if !self.work.is_old() {
@@ -87,7 +89,7 @@ impl Parts<'_> {
         self.dispose(next, Transfer::Expired)
     }
 
-    /// A time of the message is over. It has left its place already.
+    /// Drops or dead-letters a detached message, depending on which time limit it exceeded.
     pub(super) fn end(&mut self, next: Next, over: Over) -> Result<(), Error> {
         match over {
             Over::Retention => self.discard(next),
@@ -95,7 +97,7 @@ impl Parts<'_> {
         }
     }
 
-    /// After a message has left a FIFO group.
+    /// Resumes a FIFO group after one of its messages was removed.
     pub(super) fn unblock(&mut self, group: Option<u64>) -> Result<(), Error> {
         if self.settings.fifo {
             groups::unblock(self.queue, &mut self.work, group)?;
@@ -115,7 +117,7 @@ impl Parts<'_> {
         ready::wait(self.queue, &mut self.work, offset, &mark);
     }
 
-    /// Takes a waiting message out of its place, for another reason than that it is its turn.
+    /// Detaches an unleased message out of delivery order.
     pub(super) fn withdraw(&mut self, offset: Offset, mark: &Mark) -> Result<Next, Error> {
         let group = mark.message.group;
         let was_next = self.queue.free.contains_key(&offset);
@@ -132,7 +134,7 @@ impl Parts<'_> {
         Ok(Next { offset, message: mark.message, base: None })
     }
 
-    /// Takes a held message out of its place.
+    /// Detaches a message that is leased or awaiting redelivery.
     pub(super) fn let_go(&mut self, offset: Offset) -> Result<Next, Error> {
         let held = self.queue.let_go(offset);
         let next = Next { offset, message: held.message, base: Some(held.base) };
@@ -149,7 +151,7 @@ impl Parts<'_> {
         Ok(next)
     }
 
-    /// A delivery ended without success. `next` has left its place already.
+    /// Requeues, dead-letters or drops a detached message after an unsuccessful delivery.
     pub(super) fn return_or_dispose(
         &mut self,
         mut next: Next,
@@ -208,7 +210,7 @@ impl Parts<'_> {
                 ready::wait(self.queue, &mut self.work, next.offset, &mark);
             }
             due_ms => {
-                let base = next.base.expect("it was held");
+                let base = next.base.expect("a leased message has a base offset");
                 let place = Place::Returned { due_ms };
                 self.queue.state.returned += 1;
                 let held = Held { message: next.message, base, place, attempt: None };
@@ -218,8 +220,8 @@ impl Parts<'_> {
         Ok(())
     }
 
-    /// Whether a message has had all of its attempts. It is known when one of them ends: what waits
-    /// can be received.
+    /// Whether a message has used all its attempts. This is checked when a delivery ends, so that
+    /// every queued message is deliverable.
     fn was_last(&self, next: &Next, ended: Ended<'_>) -> bool {
         let is_old = self.work.is_old();
         let (attempts, counts) = match (self.settings.attempts_counted, ended) {
@@ -231,8 +233,8 @@ impl Parts<'_> {
         counts && self.settings.attempts_max > 0 && attempts >= self.settings.attempts_max
     }
 
-    /// Counts a failure, and writes it down if dead letters go anywhere, where readers may want
-    /// to know.
+    /// Counts a failed delivery. If the queue has a dead-letter target, also records the failure in
+    /// the message's history.
     pub(super) fn note_failure(
         &mut self,
         next: &mut Next,

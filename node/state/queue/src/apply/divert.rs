@@ -1,4 +1,5 @@
-//! Puts waiting messages into the outbox, because an operator wants them in another queue.
+//! Moves messages to another queue at an operator's request, by adding them to the outbox (the
+//! messages in transit).
 
 use kontiki_state_core::apply::{Context, Stop};
 use kontiki_storage::Error;
@@ -32,7 +33,7 @@ pub(super) fn apply(
     Ok(Reply::Diverted { messages })
 }
 
-/// Takes a message out of its place, if it waits.
+/// Detaches a message if it is available or scheduled.
 pub(super) fn take(parts: &mut Parts<'_>, offset: Offset) -> Result<Option<Next>, Error> {
     if let Some(held) = parts.queue.held.get(&offset) {
         return Ok(match held.place {

@@ -1,4 +1,4 @@
-//! Stores messages.
+//! Validates and stores messages that are sent or transferred to a queue.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ pub(super) fn apply(
     let id = enqueue.queue;
     let state = machine.partitions.live(id)?;
     let settings = state.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
-    // What was sent once is taken, however late it comes: elsewhere it would wait for ever.
+    // Accept a transferred message even if it would expire before delivery. Rejecting it would
+    // block it in its source queue forever.
     let may_be_late =
         enqueue.origin.is_some() && machine.partitions.level() >= FeatureLevel::QUEUE_SETTINGS;
     check_attributes(&settings, enqueue, context.stamp.time_ms, may_be_late)?;
@@ -53,7 +54,8 @@ pub(super) fn apply(
     let mut duplicates = duplicates(machine, &mut context, enqueue)?;
     let new = match checked {
         Checked::Duplicate(original) => {
-            // Those that were duplicates then; the others found themselves.
+            // Keep only the duplicates of the original send. The other ids matched their own
+            // message.
             duplicates
                 .retain(|number, offset| offset.0 != original.base_offset.0 + u64::from(*number));
             return Ok(stored(original.base_offset, original.append_time_ms, &duplicates));
@@ -63,7 +65,7 @@ pub(super) fn apply(
     store(machine, context, enqueue, (&append, new), &duplicates)
 }
 
-/// Stores a batch that is valid and new, if there is room for it.
+/// Stores a validated new batch if the queue's limits allow it.
 fn store(
     machine: &mut Machine<'_>,
     mut context: Context<'_>,
@@ -78,7 +80,7 @@ fn store(
     let fresh = u64::from(enqueue.header.record_count) - duplicates.len() as u64;
     let alone = enqueue.origin.is_some() && enqueue.header.record_count == 1;
     let load = Load { messages: fresh, bytes: enqueue.header.bytes, alone };
-    // What comes back from its own outbox never left.
+    // Messages that a queue transfers to itself never left it, so they are not rejected.
     let comes_back = enqueue.origin.is_some_and(|origin| origin.queue == id);
     let has_sizes = machine.partitions.level() >= FeatureLevel::MESSAGE_LIMITS;
     let mut dropped_left = room::dropped_max(load);
@@ -139,12 +141,12 @@ fn check_attributes(
             }
         }
         if let Some(delay) = attributes.delay_ms.filter(|_| settings.fifo) {
-            let allowed = "nothing: in a FIFO queue only the whole queue can have a delay";
+            let allowed = "no value: FIFO queues support only a queue-wide delay";
             return Err(Rejection::invalid("delay_ms", delay, allowed));
         }
         if let Some(at) = attributes.deliver_at_ms {
             if settings.fifo {
-                let allowed = "nothing: in a FIFO queue only the whole queue can have a delay";
+                let allowed = "no value: FIFO queues support only a queue-wide delay";
                 return Err(Rejection::invalid("deliver_at_ms", at, allowed));
             }
             if at > now_ms.saturating_add(HORIZON_MS_MAX) {
@@ -158,7 +160,8 @@ fn check_attributes(
     Ok(())
 }
 
-/// Whether a message lives for longer than it waits. What the queue says counts as well.
+/// Rejects a message that would expire before its delay ends, considering both its own attributes
+/// and the queue's settings.
 fn check_delay(
     settings: &QueueSettings,
     attributes: &Attributes,
@@ -186,7 +189,7 @@ fn check_delay(
     Ok(())
 }
 
-/// Whether what another queue hands over is here already.
+/// Whether the messages of a transfer from another queue are already stored.
 fn arrived(
     machine: &mut Machine<'_>,
     context: &mut Context<'_>,
@@ -197,7 +200,7 @@ fn arrived(
     let row_key = known_from(&parts, origin);
     let Some(row) = parts.work.get(&row_key)? else { return Ok(false) };
     let next = <[u8; 8]>::try_from(row.as_ref());
-    let next = next.map_err(|_| parts.work.corrupt("origin", "its length"))?;
+    let next = next.map_err(|_| parts.work.corrupt("origin", "invalid length"))?;
     let next = u64::from_be_bytes(next);
     let first = origin.first_sequence;
     if first >= next {
@@ -210,7 +213,7 @@ fn arrived(
     Err(Rejection::TransferOverlaps(TransferOverlap { queue, from, first, next }).into())
 }
 
-/// The row that says what is known of the queue that messages come from.
+/// Returns the key of the row that holds the next sequence expected from a source queue.
 fn known_from(parts: &Parts<'_>, origin: Origin) -> Bytes {
     let (space, id) = (parts.work.space, parts.work.id);
     match origin.gapped {
@@ -219,7 +222,8 @@ fn known_from(parts: &Parts<'_>, origin: Origin) -> Bytes {
     }
 }
 
-/// Where the other queue is on the same shard, it lets go of what has arrived in the same command.
+/// Removes transferred messages from the source queue in the same command, if that queue is on this
+/// shard.
 fn depart_here(
     machine: &mut Machine<'_>,
     context: Context<'_>,
@@ -239,7 +243,8 @@ fn depart_here(
     Ok(())
 }
 
-/// Messages that were sent before, by their number, and the offset of the first send.
+/// Finds duplicates by deduplication id. Maps each one's index in the batch to the offset of the
+/// original.
 fn duplicates(
     machine: &mut Machine<'_>,
     context: &mut Context<'_>,
@@ -273,7 +278,7 @@ fn duplicates(
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Arrival {
     pub attributes: Attributes,
-    /// The bytes that it counts for in `bytes_max`.
+    /// The message's size as counted toward `bytes_max`.
     pub size: u64,
     pub is_duplicate: bool,
 }
@@ -293,7 +298,7 @@ fn arrivals<'a>(
     })
 }
 
-/// Takes the messages of a stored batch into the queue, one after the other.
+/// Adds the messages of a stored batch to the queue, one at a time.
 fn admit(
     parts: &mut Parts<'_>,
     arrivals: impl Iterator<Item = Arrival>,
@@ -311,8 +316,8 @@ fn admit(
             parts.settle_in_batch(base, 1)?;
             continue;
         }
-        // The log ends where it would if this message came alone, so that the search for one to
-        // drop doesn't see those that follow.
+        // Move the log end back as if this message arrived alone, so that the search for a message
+        // to drop does not see later ones.
         parts.partition.log_end_offset = offset;
         if let Some(admission) = &mut admission {
             admission.before(parts, &arrival)?;
@@ -332,7 +337,7 @@ fn admit(
     parts.count_gathered()
 }
 
-/// Counts a new message, and gives it a mark if it needs one.
+/// Counts a new message, and writes a message row if it has special attributes.
 fn place(parts: &mut Parts<'_>, arrival: &Arrival, offset: Offset) -> Result<(), Error> {
     if let Some(id) = arrival.attributes.deduplication {
         seen::note(parts, offset, id)?;
@@ -349,7 +354,7 @@ fn place(parts: &mut Parts<'_>, arrival: &Arrival, offset: Offset) -> Result<(),
     Ok(())
 }
 
-/// When a message can be delivered; `None`: at once.
+/// Returns the time at which a message becomes deliverable; `None` means immediately.
 pub(super) fn due_ms(parts: &Parts<'_>, own: &Attributes) -> Option<i64> {
     let now_ms = parts.work.stamp.time_ms;
     let delay_ms = own.delay_ms.unwrap_or(parts.settings.delay_ms);

@@ -1,9 +1,9 @@
-//! Queues of earlier releases come to follow their settings.
+//! Migrates queues of earlier releases, so that their current settings apply to stored messages.
 //!
-//! Messages have had copies of the time to live that their queue had when they were sent, or first
-//! delivered, and nothing tells them from times of their own. So what the queue's time is now is
-//! remembered: a message that expires just so long after it was stored has it from there. A copy of
-//! what the time was before that counts as the message's own.
+//! Earlier releases copied the queue's time to live into a message when it was sent or first
+//! delivered, and such a copy looks like the message's own value. The migration therefore records
+//! the queue's current time to live: an expiry exactly that long after the append time is treated
+//! as a copy. Copies of older settings are treated as the message's own.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::Error;
@@ -15,13 +15,13 @@ use crate::machine::Machine;
 use crate::settings::UNLIMITED;
 
 impl Machine<'_> {
-    /// To be called once, when the shard has reached
+    /// Migrates all non-empty queues. Must be called once, when the shard reaches
     /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS).
     pub(crate) fn follow_queue_settings(&mut self, mut context: Context<'_>) -> Result<(), Error> {
         let in_use = self.queues.iter().filter(|(_, state)| state.unsettled > 0);
         let in_use: Vec<PartitionId> = in_use.map(|(id, _)| id).collect();
         for id in in_use {
-            // Those that are being deleted need nothing any more.
+            // Skip queues that are being deleted.
             if let Ok(mut parts) = Parts::of(self, context.again(), id) {
                 follow(&mut parts)?;
                 parts.finish();
@@ -38,7 +38,7 @@ fn follow(parts: &mut Parts<'_>) -> Result<(), Error> {
         parts.queue.state.copied = Some((end, time_to_live_ms));
     }
     if parts.settings.fifo && parts.queue.state.scheduled > 0 {
-        // Its delay may have been made shorter.
+        // The queue's delay may have been shortened in the past.
         let all = keys::dues(parts.work.space, parts.work.id, (0, Offset(0)), i64::MAX - 1);
         let last = parts.work.last(&all)?.and_then(|(row_key, _)| keys::time_of(&row_key));
         parts.queue.state.unordered = last.map(|(due_ms, _)| (end, due_ms));

@@ -1,12 +1,13 @@
-//! `length_max` and `bytes_max`, applied to one message after the other, so that batching changes
-//! no result. From [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
+//! Enforces `length_max` and `bytes_max` one message at a time, so that batching does not change
+//! the result. Used from the feature level
+//! [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
 //!
-//! A batch is refused if one of its messages would be refused when sent in turn. Its proposer then
-//! sends the parts that may succeed independently. Leased messages are never dropped, and those on
-//! their way to another queue don't count.
+//! A batch is rejected if any of its messages would be rejected when sent individually. The
+//! proposer then sends separately the parts that may succeed. Leased messages are never dropped,
+//! and messages in transit to another queue do not count.
 //!
-//! With [`LimitScope::Ready`], messages that meet a [`Demand`] don't count either. They are at the
-//! head of the queue, so dropping is deferred until they are leased or the demand is withdrawn.
+//! With [`LimitScope::Ready`], messages covered by a [`Demand`] do not count either. They are at
+//! the head of the queue, so dropping is deferred until they are leased or the demand is withdrawn.
 
 use kontiki_state_core::apply::{Context, Stop};
 use kontiki_storage::Error;
@@ -21,12 +22,13 @@ use crate::ready::Next;
 use crate::rejection::{QueueBytes, QueueFull, Rejection};
 use crate::{Demand, LengthCounted, LimitScope, QueueState, Reply};
 
-/// Messages that one command drops, beyond as many as it brings. Ticks drop the rest.
+/// Maximum number of messages that one command drops in addition to the number it adds. Ticks drop
+/// the rest.
 pub(super) const DROPPED_MAX: u32 = 4_096;
-/// How soon a tick checks a queue that is over its limit while consumers take messages.
+/// Interval at which a tick rechecks a queue that is over its limit while consumers receive.
 const RECHECK_MS: i64 = 1_000;
 
-/// An amount that counts for the limits.
+/// The messages and bytes that count toward a queue's limits.
 #[derive(Debug, Clone, Copy)]
 struct Usage {
     messages: u64,
@@ -46,7 +48,7 @@ impl Usage {
         usage
     }
 
-    /// With one more message.
+    /// Returns the usage with one more message of `size` bytes.
     fn plus(self, size: u64) -> Self {
         Self { messages: self.messages + 1, bytes: self.bytes + size }
     }
@@ -64,7 +66,7 @@ fn is_ready_scope(parts: &Parts<'_>) -> bool {
     parts.settings.limit_scope == LimitScope::Ready
 }
 
-/// The demand that can be met now, and the number of messages that are available for it.
+/// Returns the consumer demand that can be met now, and the number of available messages.
 fn demand(parts: &Parts<'_>) -> Option<(Demand, u64)> {
     let (stamp, settings) = (parts.work.stamp, &parts.settings);
     let demand = parts.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms))?;
@@ -72,10 +74,10 @@ fn demand(parts: &Parts<'_>) -> Option<(Demand, u64)> {
     (settings.exempts_demand() && can_lease).then(|| (demand, parts.queue.state.counts().available))
 }
 
-/// Checks that each message of a batch is accepted in its turn.
+/// Checks that each message of a batch would be accepted if sent individually, in order.
 ///
-/// `is_moved_alone`: the batch is one message from another queue. That is accepted even if it is
-/// larger than `bytes_max`, or it would wait forever and hold up those behind it.
+/// `is_moved_alone` means that the batch is a single message from another queue. Such a message is
+/// accepted even if it exceeds `bytes_max`, or it would block later transfers forever.
 pub(super) fn check(
     parts: &Parts<'_>,
     arrivals: impl Iterator<Item = Arrival> + Clone,
@@ -87,7 +89,7 @@ pub(super) fn check(
     let (state, settings, queue) = (&parts.queue.state, &parts.settings, parts.work.id);
     let makes_room = settings.overflow.makes_room();
     let before = Usage::of(parts);
-    // Only the part that can't be dropped or delivered stands in the way.
+    // Only messages that can be neither dropped nor delivered can cause a rejection.
     let (mut usage, mut credit) = (before, 0);
     if makes_room {
         let counts_leased = settings.length_counted == LengthCounted::All;
@@ -123,21 +125,21 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Keeps a queue within its limits while the messages of one batch are placed.
+/// Keeps a queue within its limits while the messages of one batch are added.
 pub(super) struct Admission {
     head: Head,
     dropped_left: u32,
 }
 
 impl Admission {
-    /// `None`: there are no limits to apply.
+    /// Returns `None` if no limits apply.
     pub(super) fn begin(parts: &Parts<'_>, messages: u64) -> Option<Self> {
         let dropped_left = u32::try_from(messages).unwrap_or(u32::MAX).saturating_add(DROPPED_MAX);
         let applies = parts.work.has_sizes() && parts.settings.is_limited();
         applies.then(|| Self { head: Head::of(parts), dropped_left })
     }
 
-    /// Makes room for a message among the earlier ones.
+    /// Drops earlier messages until a new message fits.
     pub(super) fn before(&mut self, parts: &mut Parts<'_>, arrival: &Arrival) -> Result<(), Error> {
         if let Some((mut demand, available)) = demand(parts) {
             let is_due = due_ms(parts, &arrival.attributes).is_none();
@@ -152,7 +154,7 @@ impl Admission {
                 return Ok(());
             }
         }
-        // Dropping can't make room for a message that exceeds the limit by itself.
+        // Dropping cannot free enough space for a message that exceeds the limit by itself.
         let can_fit = !over(arrival.size, parts.settings.bytes_max);
         let size = arrival.size * if mutant::is(Mutant::LimitDropsTooMany) { 2 } else { 1 };
         self.drop_while(parts, |parts| {
@@ -203,15 +205,15 @@ fn drop_while(
     Ok(false)
 }
 
-/// Whether consumers are about to take the head of the queue.
+/// Whether dropping is deferred because consumers are about to lease the head of the queue.
 fn is_deferred(parts: &Parts<'_>) -> bool {
     demand(parts).is_some_and(|(_, available)| available > 0)
 }
 
-/// Whether messages have to be dropped although none arrives.
+/// Whether the queue already exceeds its limits and must drop messages.
 fn has_excess(parts: &Parts<'_>) -> bool {
     let (usage, state) = (Usage::of(parts), &parts.queue.state);
-    // The last one stays: it may be a moved message that exceeds `bytes_max` by itself.
+    // Keep the last message: it may be a transferred one that exceeds `bytes_max` by itself.
     let keeps_last = !is_ready_scope(parts) && state.unsettled - state.moving() - state.leased <= 1;
     parts.settings.overflow.makes_room()
         && (usage.is_too_long(parts) || usage.is_too_large(parts) && !keeps_last)
@@ -223,7 +225,8 @@ fn recheck_later(parts: &mut Parts<'_>) {
     }
 }
 
-/// Drops the excess of a queue. Returns when a tick has to continue.
+/// Drops the messages that exceed a queue's limits. Returns the time at which a tick must continue,
+/// if any.
 pub(super) fn trim(parts: &mut Parts<'_>, left: &mut u32) -> Result<Option<i64>, Error> {
     let now_ms = parts.work.stamp.time_ms;
     if !has_excess(parts) {
@@ -236,7 +239,7 @@ pub(super) fn trim(parts: &mut Parts<'_>, left: &mut u32) -> Result<Option<i64>,
     Ok(drop_while(parts, &mut head, left, has_excess)?.then_some(now_ms))
 }
 
-/// Trims a queue that limits its ready messages: those also change without a send.
+/// Trims a queue with `limit_scope=ready`, whose usage can also grow without a send.
 pub(super) fn trim_ready(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
     if parts.work.has_sizes()
         && is_ready_scope(parts)
@@ -247,14 +250,14 @@ pub(super) fn trim_ready(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Er
     Ok(())
 }
 
-/// A lease that didn't fit into its response has come back. Its consumer still has the credit,
-/// and is about to ask again.
+/// Restores the demand for a leased message that was returned because it did not fit into the
+/// response. The consumer still has the credit and is about to receive again.
 pub(super) fn restore_demand(parts: &mut Parts<'_>, next: &Next) -> Result<(), Error> {
     if !parts.work.has_sizes() || !parts.settings.exempts_demand() {
         return Ok(());
     }
     let (size, stamp) = (parts.size(next)?, parts.work.stamp);
-    // Short-lived, for there may be no dispatcher left to withdraw it.
+    // Expire soon, because there may be no dispatcher left to withdraw the demand.
     let until_ms = stamp.time_ms.saturating_add(RECHECK_MS);
     let known = parts.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms));
     let mut demand = known.unwrap_or(Demand { messages: 0, bytes: 0, term: stamp.term, until_ms });
@@ -264,7 +267,7 @@ pub(super) fn restore_demand(parts: &mut Parts<'_>, next: &Next) -> Result<(), E
     Ok(())
 }
 
-/// A waiting consumer has leased a message of this size.
+/// Reduces the demand after a waiting consumer has leased a message of `size` bytes.
 pub(super) fn meet_demand(state: &mut QueueState, size: u64) {
     state.demand = state.demand.filter(|demand| demand.messages > 1).map(|demand| Demand {
         messages: demand.messages - 1,
@@ -293,7 +296,8 @@ pub(super) fn set_demand(
 }
 
 impl Machine<'_> {
-    /// A queue is being deleted: the excess that waited for consumers overflows after all.
+    /// Applies the overflow policy to excess messages that a queue being deleted had reserved for
+    /// consumers.
     pub(crate) fn overflow_deferred(
         &mut self,
         context: Context<'_>,

@@ -1,5 +1,5 @@
-//! One file per command. Each looks first and refuses, then writes: a refused command leaves no
-//! trace.
+//! Applies queue commands, one file per command. Each command is validated before it writes, so a
+//! rejected command changes nothing.
 
 mod acquire;
 mod age;
@@ -37,14 +37,14 @@ use crate::partition::read::Batch;
 use crate::partition::{PartitionState, Partitions};
 use crate::rejection::Rejection;
 
-/// Longest list in one command: what it costs has a limit.
+/// Maximum length of a list in one command, which bounds the command's cost.
 pub const LIST_MAX: usize = 10_000;
 
 impl Queues {
     /// Applies one committed command for a queue, like [`Partitions::apply`].
     ///
     /// # Errors
-    /// Of storage, after which this machine must not be used again.
+    /// Fails on a storage error, after which this state machine must not be used again.
     pub fn apply(
         &mut self,
         partitions: &mut Partitions,
@@ -61,11 +61,11 @@ impl Machine<'_> {
             Command::Enqueue(enqueue) => enqueue::apply(self, context, enqueue),
             Command::Acquire { queue, wanted } => {
                 let messages = wanted.iter().map(|request| u64::from(request.max)).sum();
-                in_list("the messages wanted", messages)?;
+                in_list("the number of requested messages", messages)?;
                 acquire::apply(self, context, *queue, wanted)
             }
             Command::Settle { queue, settlements, reasons } => {
-                in_list("the settlements", settlements.len() as u64)?;
+                in_list("the number of settlements", settlements.len() as u64)?;
                 settle::apply(self, context, *queue, settlements, reasons)
             }
             Command::Tick { queue, limit } => tick::apply(self, context, *queue, *limit),
@@ -76,7 +76,7 @@ impl Machine<'_> {
                 transferred::apply(self, context, *queue, *through, *dropped, *parked)
             }
             Command::Divert { queue, offsets, target } => {
-                in_list("the messages to move", offsets.len() as u64)?;
+                in_list("the number of messages to move", offsets.len() as u64)?;
                 divert::apply(self, context, *queue, offsets, target)
             }
             Command::StartRedrive { queue, spec } => redrive::start(self, context, *queue, spec),
@@ -91,7 +91,7 @@ impl Machine<'_> {
                 limits::set_demand(self, context, *queue, *messages)
             }
             Command::Park(park) => {
-                in_list("the queues to wait for", park.targets.len() as u64)?;
+                in_list("the number of target queues", park.targets.len() as u64)?;
                 park::apply(self, context, park)
             }
         }
@@ -106,22 +106,22 @@ fn in_list(field: &str, count: u64) -> Result<(), Rejection> {
     }
 }
 
-/// A queue, and what a command for it looks at and adds to.
+/// One command's update of a queue: the queue's state, its partition and access to its rows.
 struct Parts<'a> {
     queue: &'a mut Queue,
     partition: &'a mut PartitionState,
     settings: Arc<QueueSettings>,
     work: Work<'a>,
-    /// What was settled, by batch, where it is to be counted at the end: many of one command are
-    /// of one batch.
+    /// Buffered settlement counts by batch base offset, if buffering is on. One command often
+    /// settles many messages of the same batch.
     gathered: Option<BTreeMap<Offset, u32>>,
-    /// Batches that were read, by base offset: all of them while `gathered` is set, otherwise the
-    /// last one.
+    /// Cached batches by base offset: all that were read while settlements are buffered, otherwise
+    /// only the last one.
     loaded: BTreeMap<Offset, Batch>,
-    /// A batch was appended before.
+    /// Whether this command has appended a batch.
     appended: bool,
-    /// How many batches there were: all that is changed of the partition from here on is that
-    /// some of them leave.
+    /// The partition's batch count at the start of the update. From then on, the partition changes
+    /// only by losing batches.
     batches: u64,
 }
 
@@ -135,8 +135,8 @@ impl<'a> Parts<'a> {
         Self::of_source(machine, context, id)
     }
 
-    /// The same for a command that moves messages out, which a draining queue still takes. Its
-    /// clock stands at the deletion, so that nothing expires afterwards.
+    /// Starts an update for a command that moves messages out, which a draining queue also accepts.
+    /// A draining queue's clock stops at its deletion, so nothing expires afterward.
     fn of_source(
         machine: &'a mut Machine<'_>,
         mut context: Context<'a>,
@@ -152,7 +152,7 @@ impl<'a> Parts<'a> {
         let Machine { partitions, queues } = machine;
         let (space, level) = (partitions.space(), partitions.level());
         let partition = partitions.row_mut(id);
-        let (queue, pending) = queues.parts(id).expect("a partition with settings of a queue");
+        let (queue, pending) = queues.parts(id).expect("every queue partition has queue state");
         let Context { view, stamp, batch, effects, .. } = context;
         let work = Work { space, id, view, stamp, level, batch, pending, effects };
         let batches = partition.batches;
@@ -160,8 +160,8 @@ impl<'a> Parts<'a> {
         Ok(Self { queue, partition, settings, work, gathered, loaded, appended, batches })
     }
 
-    /// Counts what is settled from here on when [`count_gathered`](Self::count_gathered) is called.
-    /// Until then, batches that have nothing left are still there.
+    /// Buffers settlement counts until [`count_gathered`](Self::count_gathered) is called. Fully
+    /// settled batches are not removed before then.
     fn gather(mut self) -> Self {
         self.gathered = Some(BTreeMap::new());
         self
@@ -174,17 +174,17 @@ impl<'a> Parts<'a> {
         Ok(())
     }
 
-    /// The first batches that begin at `from` or later, at most `limit`.
+    /// Returns at most `limit` batches that begin at or after `from`.
     fn batches_from(&mut self, from: Offset, limit: usize) -> Result<Vec<Batch>, Error> {
         self.queue.scan_batches(&mut self.work, self.partition, from, limit)
     }
 
-    /// The first marks in a range of offsets, at most `limit`.
+    /// Returns the first `limit` message rows in a range of offsets.
     fn marks(&mut self, range: Range<Offset>, limit: usize) -> Result<Vec<(Offset, Bytes)>, Error> {
         self.queue.scan_marks(&mut self.work, range, limit)
     }
 
-    /// The batch that contains a message. Its base offset, if known, finds it faster.
+    /// Returns the batch that contains `offset`. The lookup is fastest for a base offset.
     fn batch(&mut self, offset: Offset) -> Result<&Batch, Error> {
         let known = self.loaded.range(..=offset).next_back();
         if let Some((&base, _)) = known.filter(|(_, batch)| offset < batch.next_offset()) {
@@ -211,7 +211,7 @@ impl<'a> Parts<'a> {
     fn finish(self) {
         let Self { queue, partition, mut work, appended, batches, .. } = self;
         if queue.state.is_idle() {
-            // Times of what isn't there any more: nobody needs a tick for them.
+            // The queue is empty, so any scheduled tick is obsolete.
             queue.state.due_ms = None;
         }
         if let Some(since_ms) = partition.draining_since_ms() {

@@ -1,5 +1,5 @@
-//! Messages on their way to a queue that doesn't take them wait beside the outbox, each queue's by
-//! themselves and in their order.
+//! Parks messages whose target queue does not accept them: moves them out of the outbox (the
+//! messages in transit) into a separate ordered list for each target.
 
 use kontiki_state_core::apply::{Context, Stop};
 use kontiki_storage::Error;
@@ -17,7 +17,7 @@ pub(super) fn apply(
     park: &Park,
 ) -> Result<Reply, Stop> {
     let mut parts = Parts::of_source(machine, context, park.queue)?;
-    // Each of them has a row for each target.
+    // Each message needs one row per target.
     let most = LIST_MAX / park.targets.len();
     let messages = match park.from {
         None => out_of_outbox(&mut parts, park, most)?,
@@ -28,7 +28,8 @@ pub(super) fn apply(
     Ok(Reply::Diverted { messages })
 }
 
-/// Whoever knows another beginning of the outbox is late.
+/// Parks messages from the front of the outbox. A stale command, which expects a different first
+/// sequence, has no effect.
 fn out_of_outbox(parts: &mut Parts<'_>, park: &Park, most: usize) -> Result<u64, Error> {
     let mut messages = 0;
     while messages < most as u64
@@ -79,14 +80,15 @@ fn put(
     }
     parts.queue.state.parked += 1;
     if targets.len() > 1 {
-        let further = u32::try_from(targets.len() - 1).expect("at most as long as a list");
+        let further =
+            u32::try_from(targets.len() - 1).expect("the target count is at most LIST_MAX");
         wait_for(parts, outgoing.offset, |_| further)?;
     }
     Ok(())
 }
 
-/// Changes how many queues are to have a message before it leaves, beside one. Returns how many
-/// that were.
+/// Updates how many targets, beyond the first, have yet to receive a parked message. Returns the
+/// previous count.
 fn wait_for(
     parts: &mut Parts<'_>,
     offset: Offset,
@@ -94,7 +96,7 @@ fn wait_for(
 ) -> Result<u32, Error> {
     let mark = ready::mark_of(&mut parts.work, offset)?;
     let Some(Mark { message, waiting: Waiting::Outbox { sequence, further } }) = mark else {
-        return Err(parts.work.corrupt("parked message", "it has no mark"));
+        return Err(parts.work.corrupt("parked message", "its message row is missing"));
     };
     let further = further.unwrap_or(0);
     let changed = change(further);
@@ -107,8 +109,8 @@ fn wait_for(
     Ok(further)
 }
 
-/// Lets messages go that have arrived in the queue that they were parked for. Returns how many have
-/// left: those that other queues are to have as well stay.
+/// Removes parked messages that reached their target. Returns how many left the queue; messages
+/// with other pending targets stay.
 pub(super) fn let_go(
     parts: &mut Parts<'_>,
     parked: ParkedFor,

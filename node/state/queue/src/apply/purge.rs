@@ -1,4 +1,4 @@
-//! Removes waiting messages.
+//! Removes messages in bulk, for a purge, expiry or overflow.
 
 use std::ops::Range;
 
@@ -50,17 +50,17 @@ pub(super) fn apply(
     Ok(Reply::Purged { removed, more: left == 0 })
 }
 
-/// Why messages are removed.
+/// The reason for removing messages.
 #[derive(Clone, Copy)]
 pub(super) enum Why {
     Purged,
     TooOld,
-    /// For what is sent.
+    /// Overflow: new messages need the space.
     Full,
 }
 
-/// Removes what waits in a range, in which the cursor is, or after which. When it is done, `left`
-/// is more than 0.
+/// Removes the unleased messages in a range that starts at or before the cursor. `left` is the
+/// remaining work budget; it stays above 0 if the sweep finished.
 pub(super) fn sweep(
     parts: &mut Parts<'_>,
     range: Range<Offset>,
@@ -127,7 +127,7 @@ fn in_order(parts: &mut Parts<'_>, before: Offset, left: &mut u32, why: Why) -> 
         removed += 1;
         *left -= 1;
     }
-    // What was passed over costs as well.
+    // Skipped messages also count against the budget.
     let passed = parts.queue.state.cursor.0 - from.0 - removed;
     *left = left.saturating_sub(u32::try_from(passed).unwrap_or(u32::MAX));
     if parts.queue.state.cursor < end {
@@ -136,7 +136,7 @@ fn in_order(parts: &mut Parts<'_>, before: Offset, left: &mut u32, why: Why) -> 
     Ok(removed)
 }
 
-/// Waiting messages that the cursor has passed.
+/// Removes unleased messages that the cursor has already passed.
 fn marked(
     parts: &mut Parts<'_>,
     range: Range<Offset>,
@@ -156,7 +156,7 @@ fn marked(
             from = Offset(offset.0 + 1);
             let mut mark = Mark::decode(parts.work.space.shard, &value)?;
             if parts.settings.fifo {
-                // A message that was removed may have left the next one of its group as its head.
+                // Reread the row: removing a message may have made this one the head of its group.
                 let Some(now) = ready::mark_of(&mut parts.work, offset)? else { continue };
                 mark = now;
             }

@@ -1,4 +1,4 @@
-//! Tasks that move messages to other queues: their begin, their steps, their end.
+//! Starts, advances and cancels redrive tasks, which move messages to other queues.
 
 use kontiki_state_core::apply::{Context, Stop};
 use kontiki_state_core::overlay;
@@ -33,9 +33,9 @@ pub(super) fn start(
     }
     let forgotten = forgettable(&mut parts)?;
     let left = parts.queue.redrives.len() - forgotten.len();
-    // More than are to be remembered: of those, the outbox still needs the headers.
+    // Too many old tasks are retained because messages in transit still need their header edits.
     if left >= 2 * limits::ENDED_MAX {
-        let redrive = *parts.queue.redrives.first().expect("there are some");
+        let redrive = *parts.queue.redrives.first().expect("the count checked above is not 0");
         return Err(Rejection::RedriveUnfinished(RedriveUnfinished { queue: id, redrive }).into());
     }
     for number in forgotten {
@@ -66,7 +66,8 @@ pub(super) fn start(
     Ok(keep(parts, number, &task))
 }
 
-/// Numbers start at the shard's era, so that a handle from before a restore names no later task.
+/// Returns the shard's era (the period since the last restore). Task numbers start there, so a
+/// handle from before a restore never matches a later task.
 fn era(parts: &mut Parts<'_>) -> Result<Era, Error> {
     let space = parts.work.space;
     let row = overlay::get(parts.work.view, parts.work.batch, &key::restore(space))?;
@@ -74,8 +75,8 @@ fn era(parts: &mut Parts<'_>) -> Result<Era, Error> {
     Ok(progress.and_then(|progress| progress.era).unwrap_or(Era::FIRST))
 }
 
-/// Ended tasks beyond those that are remembered, oldest first. One that the outbox still needs is
-/// not among them, nor are those after it.
+/// Returns the finished tasks beyond the retention limit, oldest first. Stops at the first task
+/// whose header edits are still needed by messages in transit.
 fn forgettable(parts: &mut Parts<'_>) -> Result<Vec<u64>, Error> {
     let too_many = (parts.queue.redrives.len() + 1).saturating_sub(limits::ENDED_MAX);
     let oldest: Vec<u64> = parts.queue.redrives.iter().take(too_many).copied().collect();
@@ -155,10 +156,10 @@ fn check_step(step: &RedriveStep) -> Result<(), Stop> {
     let offsets = moves.iter().map(|one| one.offsets.len()).sum::<usize>();
     if offsets > LIST_MAX {
         let expected = format!("at most {LIST_MAX} in one command");
-        return Err(Rejection::invalid("the messages to move", offsets, &expected).into());
+        return Err(Rejection::invalid("the number of messages to move", offsets, &expected).into());
     }
     if to <= from && failure.is_none() {
-        return Err(Rejection::invalid("to", to.0, "further on than from").into());
+        return Err(Rejection::invalid("to", to.0, "an offset greater than from").into());
     }
     if failure.as_ref().is_some_and(|why| why.len() > limits::FAILURE_BYTES_MAX) {
         let expected = format!("at most {} bytes", limits::FAILURE_BYTES_MAX);
@@ -188,7 +189,7 @@ pub(super) fn cancel(
 
 fn known(parts: &mut Parts<'_>, number: u64) -> Result<RedriveTask, Stop> {
     if !parts.queue.redrives.contains(&number) {
-        let expected = "the number of one that is remembered";
+        let expected = "the number of an existing redrive task";
         return Err(Rejection::invalid("redrive", number, expected).into());
     }
     Ok(read(parts, number)?)
@@ -197,11 +198,12 @@ fn known(parts: &mut Parts<'_>, number: u64) -> Result<RedriveTask, Stop> {
 fn read(parts: &mut Parts<'_>, number: u64) -> Result<RedriveTask, Error> {
     let (space, id) = (parts.work.space, parts.work.id);
     let row = parts.work.get(&keys::redrive(space, id, number))?;
-    let row = row.ok_or_else(|| parts.work.corrupt("redrive", format!("lacks {number}")))?;
+    let row =
+        row.ok_or_else(|| parts.work.corrupt("redrive", format!("task {number} is missing")))?;
     RedriveTask::decode(space.shard, &row)
 }
 
-/// Writes the task's row, and those of its queue.
+/// Writes the rows of the task and of its queue, and returns the reply.
 fn keep(mut parts: Parts<'_>, number: u64, task: &RedriveTask) -> Reply {
     parts.queue.redriving = task.status.is_under_way().then_some(number);
     let (space, id) = (parts.work.space, parts.work.id);

@@ -1,5 +1,5 @@
-//! Drops what is older than the queue's retention. Batches are stored in the order of their age, so
-//! it is enough to look at the oldest ones.
+//! Drops messages older than the queue's retention, before the feature level `QUEUE_SETTINGS`.
+//! Batches are stored oldest first, so only the first ones need checking.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -8,7 +8,7 @@ use super::Parts;
 use super::purge::{Why, sweep};
 use crate::settings::UNLIMITED;
 
-/// Batches whose age is looked at in one command.
+/// Maximum number of batches whose age one command checks.
 const BATCHES_AT_ONCE: usize = 64;
 
 pub(super) fn apply(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
@@ -34,7 +34,7 @@ pub(super) fn apply(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> 
     Ok(())
 }
 
-/// When the oldest batch that was not looked at yet is too old.
+/// Returns the time at which the oldest unchecked batch exceeds the retention.
 pub(super) fn next_due(parts: &mut Parts<'_>) -> Result<Option<i64>, Error> {
     let retention_ms = parts.settings.retention_ms;
     let from = Offset(parts.queue.state.retained_to);

@@ -1,9 +1,9 @@
-//! Room for what is sent: when a full queue refuses it, and what it drops for it.
+//! Overflow handling: when a full queue rejects new messages, and which messages it drops for them.
 //!
-//! What was there before makes room: of what waits, the oldest of the lowest priority, and where
-//! nothing waits, what is scheduled for the earliest time. What consumers have can't be dropped:
-//! where they have as much as there may be, what is sent is refused, whatever the queue's policy.
-//! What is on its way to another queue doesn't count, and its bytes are free when it is there.
+//! The queue drops the oldest available message of the lowest priority or, if none is available,
+//! the scheduled message that is due first. Leased messages cannot be dropped: if they alone reach
+//! the limit, new messages are rejected under any overflow policy. Messages in transit to another
+//! queue do not count, and their bytes are freed when the transfer completes.
 //!
 //! From [`FeatureLevel::MESSAGE_LIMITS`] on, [`super::limits`] decides how much is dropped, and
 //! only [`Head`] is used of this module.
@@ -24,28 +24,28 @@ use crate::ready::{self, Next, Search};
 use crate::rejection::{QueueBytes, QueueFull, Rejection};
 use crate::{LengthCounted, Overflow, QueueSettings, QueueState, Transfer};
 
-/// How many messages one send drops at most beyond its own number: after `length_max` was lowered,
-/// one send must not pay for all of them.
+/// Maximum number of messages that one send drops in addition to the number it adds. This bounds
+/// the cost of a send after `length_max` was lowered.
 const DROPPED_MORE_MAX: u64 = 64;
-/// How many messages one send passes over at most to find those to drop.
+/// Maximum number of messages that one send skips while searching for messages to drop.
 const PATIENCE: u32 = 1_024;
-/// Marks of a FIFO queue read in one step: the first one is nearly always the one.
+/// Message rows per scan in a FIFO queue. Small, because the first row nearly always matches.
 const PAGE: usize = 16;
 
-/// What a send brings.
+/// The size of a send.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Load {
-    /// Messages that had not been sent before.
+    /// Number of messages, excluding duplicates.
     pub messages: u64,
-    /// Of the record batch.
+    /// Size of the record batch.
     pub bytes: u32,
-    /// It is one message that another queue hands over.
+    /// Whether the send is a single message transferred from another queue.
     pub alone: bool,
 }
 
 impl Load {
-    /// Whether it is taken though it is larger than all that there may be: elsewhere it would wait
-    /// for ever, and everything behind it too.
+    /// Whether this is a single transferred message that exceeds `bytes_max` by itself. It is
+    /// accepted anyway, or it would block itself and later transfers forever.
     fn never_fits(self, settings: &QueueSettings) -> bool {
         self.alone && over(self.bytes.into(), settings.bytes_max)
     }
@@ -55,7 +55,7 @@ pub(super) fn over(count: u64, limit: i64) -> bool {
     u64::try_from(limit).is_ok_and(|limit| count > limit)
 }
 
-/// The messages that count for `length_max`.
+/// Returns the number of messages that count toward `length_max`.
 fn length(queue: &QueueState, settings: &QueueSettings) -> u64 {
     let here = queue.unsettled - queue.moving();
     match settings.length_counted {
@@ -64,7 +64,7 @@ fn length(queue: &QueueState, settings: &QueueSettings) -> u64 {
     }
 }
 
-/// Whether there is room, or can be made.
+/// Rejects a send unless it fits, or may fit after dropping messages.
 pub(super) fn check(
     machine: &Machine<'_>,
     id: PartitionId,
@@ -72,11 +72,11 @@ pub(super) fn check(
     load: Load,
 ) -> Result<(), Rejection> {
     let Load { messages: more, bytes: more_bytes, .. } = load;
-    // A repetition stores nothing, and is to be told that the first send did.
+    // A duplicate stores nothing, and must report the success of the original send.
     if more == 0 || mutant::is(Mutant::IgnoreLength) {
         return Ok(());
     }
-    let queue = machine.queues.get(id).expect("it has settings of a queue");
+    let queue = machine.queues.get(id).expect("every queue partition has queue state");
     let messages = length(queue, settings);
     let bytes = machine.partitions.get(id).map_or(0, |partition| partition.bytes);
     let is_old = machine.partitions.level() < FeatureLevel::QUEUE_SETTINGS;
@@ -86,7 +86,7 @@ pub(super) fn check(
         Overflow::Reject | Overflow::RejectDeadLetter => {
             (over(messages + more, settings.length_max), large)
         }
-        // How many bytes can be made free is found out when that is done.
+        // The number of bytes that can be freed is determined later, when dropping.
         Overflow::DropHead | Overflow::DeadLetterHead => {
             let stays = messages == queue.leased && queue.moving() == 0;
             let counted = settings.length_counted == LengthCounted::All;
@@ -105,13 +105,13 @@ pub(super) fn check(
     Ok(())
 }
 
-/// How many messages one send drops at most.
+/// Returns the maximum number of messages that one send drops.
 pub(super) fn dropped_max(load: Load) -> u64 {
     load.messages + DROPPED_MORE_MAX
 }
 
-/// Makes room for what is about to be stored, or refuses it. `comes_back`: it may not be refused.
-/// `left`: how many messages may be dropped for `length_max`.
+/// Drops messages so that a send fits, or rejects the send unless `comes_back` is set. `left` is
+/// the number of messages that may be dropped for `length_max`.
 pub(super) fn make(
     machine: &mut Machine<'_>,
     context: Context<'_>,
@@ -145,21 +145,21 @@ pub(super) fn make(
     Ok(())
 }
 
-/// Drops what is more than there may be since less was set. Returns whether there is more of it.
+/// Drops the excess after a limit was lowered. Returns whether more remains to be dropped.
 pub(super) fn shrink(parts: &mut Parts<'_>, left: &mut u32) -> Result<bool, Error> {
     if !parts.settings.overflow.makes_room() || *left == 0 {
         return Ok(false);
     }
     let mut dropped = u64::from(*left);
     cut(parts, &mut dropped)?;
-    *left = u32::try_from(dropped).expect("it was less");
+    *left = u32::try_from(dropped).expect("the u32 budget only decreased");
     let Ok(plan) = bytes::plan(parts, 0)? else { return Ok(false) };
     let more = plan.more;
     bytes::carry_out(parts, plan)?;
     Ok(more || *left == 0)
 }
 
-/// Where one batch has more messages than there may be: the first ones make room for the others.
+/// Drops the first messages of a batch that exceeds `length_max` by itself.
 pub(super) fn cut(parts: &mut Parts<'_>, left: &mut u64) -> Result<(), Error> {
     if !parts.settings.overflow.makes_room() {
         return Ok(());
@@ -171,7 +171,7 @@ fn is_longer(parts: &Parts<'_>, more: u64) -> bool {
     over(length(&parts.queue.state, &parts.settings) + more, parts.settings.length_max)
 }
 
-/// Drops messages, or moves them to the dead-letter queue.
+/// Drops or dead-letters messages while `full` returns true.
 fn drop_while(
     parts: &mut Parts<'_>,
     left: &mut u64,
@@ -187,7 +187,7 @@ fn drop_while(
 }
 
 impl Parts<'_> {
-    /// A message goes for others. It has left its place already.
+    /// Drops or dead-letters a detached message according to the overflow policy.
     pub(super) fn make_room(&mut self, next: Next) -> Result<(), Error> {
         match self.settings.overflow {
             Overflow::DeadLetterHead => self.dispose(next, Transfer::MaxLength),
@@ -198,12 +198,13 @@ impl Parts<'_> {
     }
 }
 
-/// Finds what makes room, through one command.
+/// Finds the messages to drop on overflow, during one command.
 pub(super) struct Head {
     search: Search,
-    /// Where marks of a FIFO queue begin: what this command has dropped lies before.
+    /// The offset at which the scan of a FIFO queue's message rows resumes. Messages that this
+    /// command has dropped lie before it.
     marks_from: Offset,
-    /// How many of those may still be looked at.
+    /// Number of message rows that may still be examined.
     marks_left: u32,
 }
 
@@ -216,8 +217,8 @@ impl Head {
         }
     }
 
-    /// Takes the next message out of its place. `None`: there is none, or too many had to be passed
-    /// over.
+    /// Detaches the next message to drop. Returns `None` if there is none or the skip budget is
+    /// exhausted.
     fn next(&mut self, parts: &mut Parts<'_>) -> Result<Option<Next>, Error> {
         let waiting =
             if parts.settings.fifo { self.in_fifo(parts)? } else { self.by_priority(parts)? };
@@ -227,8 +228,8 @@ impl Head {
         }
     }
 
-    /// Like [`next`](Self::next), but each call may pass over as much as a command of its own,
-    /// and nothing else is taken in place of a message that was not reached.
+    /// Like [`next`](Self::next), but each call gets a full skip budget, and an exhausted budget
+    /// never causes a different message to be dropped.
     pub(super) fn next_exact(&mut self, parts: &mut Parts<'_>) -> Result<Option<Next>, Error> {
         self.marks_left = PATIENCE;
         self.search.set_patience(PATIENCE);
@@ -237,20 +238,20 @@ impl Head {
         if waiting.is_none() && !self.gave_up() {
             return self.scheduled(parts);
         }
-        // Otherwise the cursor of a FIFO queue without consumers would leave a mark behind for
-        // each dropped message, and every search would read those.
+        // Advance the cursor. Otherwise a FIFO queue without consumers would keep a row for each
+        // dropped message, and every search would read them all.
         if waiting.is_some_and(|next| next.offset == parts.queue.state.cursor) {
             parts.queue.state.cursor.0 += 1;
         }
         Ok(waiting)
     }
 
-    /// Whether the last search ended before it had seen everything. The next one continues it.
+    /// Whether the last search exhausted its skip budget. The next search resumes from there.
     pub(super) fn gave_up(&self) -> bool {
         self.search.is_out_of_patience()
     }
 
-    /// The oldest of the lowest priority that waits.
+    /// Detaches the oldest available message of the lowest priority.
     fn by_priority(&mut self, parts: &mut Parts<'_>) -> Result<Option<Next>, Error> {
         let mut classes: BTreeSet<u8> = parts.queue.state.ready.keys().copied().collect();
         classes.extend(ready::returned_classes(parts.queue));
@@ -275,7 +276,7 @@ impl Head {
         Ok(None)
     }
 
-    /// The oldest of a class that waits out of order.
+    /// Returns the oldest message in the ready index of a priority class.
     fn ready(parts: &mut Parts<'_>, class: u8) -> Result<Option<Offset>, Error> {
         if !parts.queue.state.ready.contains_key(&class) {
             return Ok(None);
@@ -290,7 +291,7 @@ impl Head {
         Ok(offset)
     }
 
-    /// The one whose time came first of those that were found to be due.
+    /// Returns the message with the earliest due time among those already due.
     fn overdue(parts: &mut Parts<'_>) -> Result<Option<Offset>, Error> {
         if parts.queue.state.overdue == 0 {
             return Ok(None);
@@ -298,19 +299,20 @@ impl Head {
         let from = parts.queue.begins.dues.get();
         let range = keys::dues(parts.work.space, parts.work.id, from, i64::MAX - 1);
         let due = parts.work.first(range)?.and_then(|(row_key, _)| keys::time_of(&row_key));
-        let due = due.ok_or_else(|| parts.work.corrupt("queue", "it lacks its times"))?;
+        let due =
+            due.ok_or_else(|| parts.work.corrupt("queue", "its due-time rows are missing"))?;
         parts.queue.begins.dues.begin_at(due);
         Ok(Some(due.1))
     }
 
-    /// The oldest that waits in a FIFO queue, its group's turn or not.
+    /// Detaches the oldest available message of a FIFO queue, even if its group is blocked.
     fn in_fifo(&mut self, parts: &mut Parts<'_>) -> Result<Option<Next>, Error> {
         let returned = parts.queue.returned.first().map(|(_, offset)| *offset);
         let end = parts.partition.log_end_offset;
         let marked = self.marked(parts, returned.unwrap_or(end))?;
         match marked.or(returned) {
             Some(offset) => self.take(parts, offset).map(Some),
-            // Much is on its way to another queue, and lies before what waits.
+            // Many messages in transit precede the first available one: fall back to the cursor.
             None if self.marks_left == 0 => {
                 self.search.in_order_before(parts.queue, &mut parts.work, end)
             }
@@ -353,7 +355,7 @@ impl Head {
         Ok(None)
     }
 
-    /// The one whose time comes first.
+    /// Detaches the scheduled message that is due first.
     fn scheduled(&mut self, parts: &mut Parts<'_>) -> Result<Option<Next>, Error> {
         let mut earliest = parts.queue.paused.first().copied();
         if parts.queue.state.scheduled > 0 {
@@ -361,7 +363,8 @@ impl Head {
             let from = parts.queue.scheduled_from();
             let row = parts.work.first(keys::dues(space, id, from, i64::MAX - 1))?;
             let due = row.and_then(|(row_key, _)| keys::time_of(&row_key));
-            let due = due.ok_or_else(|| parts.work.corrupt("queue", "it lacks its times"))?;
+            let due =
+                due.ok_or_else(|| parts.work.corrupt("queue", "its due-time rows are missing"))?;
             parts.queue.scheduled_begins_at(due);
             earliest = earliest.into_iter().chain([due]).min();
         }
@@ -371,6 +374,6 @@ impl Head {
     fn take(&mut self, parts: &mut Parts<'_>, offset: Offset) -> Result<Next, Error> {
         self.search.look_again(parts.queue, offset);
         let next = divert::take(parts, offset)?;
-        next.ok_or_else(|| parts.work.corrupt("queue", "what waits is not there"))
+        next.ok_or_else(|| parts.work.corrupt("queue", "an indexed message is missing"))
     }
 }

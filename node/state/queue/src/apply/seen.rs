@@ -1,7 +1,7 @@
-//! Deduplication ids: which ones were sent within the queue's window.
+//! Tracks the deduplication ids sent within a queue's deduplication window.
 //!
-//! A row says when an id was sent, so the window that the queue has now decides. Rows of earlier
-//! releases say until when it counts instead.
+//! A row stores the send time of an id, so the queue's current window applies. Rows of earlier
+//! releases store the end of the window instead.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kontiki_storage::id::Offset;
@@ -11,20 +11,20 @@ use kontiki_storage::{Error, Family};
 use super::Parts;
 use super::tick::corrupt_key;
 
-/// Ids are forgotten in steps of this, so that forgetting them takes few commands.
+/// Ids are removed at multiples of this interval, so that cleanup needs few commands.
 const FORGOTTEN_IN_MS: i64 = 10_000;
 
-/// What is known of an id.
+/// The stored state of a deduplication id.
 struct Seen {
-    /// Of the first message with it.
+    /// Offset of the first message with this id.
     offset: Offset,
-    /// Until when it counts.
+    /// End of the id's deduplication window.
     until_ms: i64,
-    /// When it is forgotten.
+    /// Time at which the row is removed.
     forgotten_ms: i64,
 }
 
-/// When an id is forgotten that counts until `until_ms`.
+/// Returns the cleanup time for an id whose window ends at `until_ms`.
 fn forgotten_ms(until_ms: i64) -> i64 {
     (until_ms / FORGOTTEN_IN_MS).saturating_add(1).saturating_mul(FORGOTTEN_IN_MS)
 }
@@ -59,7 +59,7 @@ fn decode(parts: &Parts<'_>, mut row: &[u8]) -> Result<Seen, Error> {
             let until_ms = sent_ms.saturating_add(parts.settings.deduplication_window_ms);
             Ok(Seen { offset, until_ms, forgotten_ms })
         }
-        _ => Err(parts.work.corrupt("deduplication id", "its length")),
+        _ => Err(parts.work.corrupt("deduplication id", "invalid length")),
     }
 }
 
@@ -68,7 +68,7 @@ fn read(parts: &mut Parts<'_>, id: [u8; 16]) -> Result<Option<Seen>, Error> {
     row.map(|row| decode(parts, &row)).transpose()
 }
 
-/// The message that was sent with an id within the window.
+/// Returns the offset of the message sent with `id` within the window, if any.
 pub(super) fn known(parts: &mut Parts<'_>, id: [u8; 16]) -> Result<Option<Offset>, Error> {
     let seen = read(parts, id)?;
     let seen = seen.filter(|seen| seen.offset.0 >= parts.queue.state.seen_from);
@@ -76,11 +76,11 @@ pub(super) fn known(parts: &mut Parts<'_>, id: [u8; 16]) -> Result<Option<Offset
     Ok(counts.map(|seen| seen.offset))
 }
 
-/// A message is stored with an id that doesn't count any more, or never did.
+/// Records the id of a stored message. The id must be new or outside its window.
 pub(super) fn note(parts: &mut Parts<'_>, offset: Offset, id: [u8; 16]) -> Result<(), Error> {
     let (space, queue) = (parts.work.space, parts.work.id);
     if let Some(former) = read(parts, id)? {
-        // Its window is over, and it isn't forgotten yet.
+        // The id's previous window has ended, but its rows have not been removed yet.
         parts.work.delete(keys::seen_until(space, queue, former.forgotten_ms, id));
         parts.queue.state.seen -= 1;
     }
@@ -100,7 +100,7 @@ fn remember(parts: &mut Parts<'_>, offset: Offset, id: [u8; 16], sent_ms: i64, f
     parts.queue.state.wake_at(forgotten_ms);
 }
 
-/// Forgets ids whose time has come; where the window has become longer since, that is later.
+/// Removes expired ids. If the window was extended in the meantime, reschedules their removal.
 pub(super) fn forget(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
     if parts.queue.state.seen == 0 || *left == 0 {
         return Ok(());

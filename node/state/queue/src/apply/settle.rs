@@ -1,4 +1,4 @@
-//! Ends or changes leases.
+//! Settles or extends leases.
 
 use kontiki_state_core::apply::{Context, Stop};
 use kontiki_storage::Error;
@@ -49,7 +49,7 @@ pub(super) fn apply(
         let said = reasons.peek().copied().filter(|said| said.first <= number);
         settled.push(settle(&mut parts, settlement, said)?);
         if matches!(settlement.action, Action::Release { .. } | Action::Return) {
-            // As in RabbitMQ, a message that is ready again can make the queue overflow.
+            // As in RabbitMQ, a requeued message can make the queue overflow.
             limits::trim_ready(&mut parts, &mut dropped_left)?;
         }
     }
@@ -58,20 +58,20 @@ pub(super) fn apply(
     Ok(Reply::Settled(settled))
 }
 
-/// A delivery that failed.
+/// A failed delivery.
 #[derive(Clone, Copy)]
 pub(super) struct Failure<'a> {
     pub how: How,
     pub said: Option<&'a Reason>,
 }
 
-/// How a delivery ended without success.
+/// The way in which an unacknowledged delivery ended.
 #[derive(Clone, Copy)]
 pub(super) enum Ended<'a> {
     Failed(Failure<'a>),
-    /// The consumer gave it back, and it had not failed.
+    /// The consumer released the message without reporting a failure.
     Released,
-    /// Nobody was given it.
+    /// The message was leased, but never reached a consumer.
     Undelivered,
 }
 
@@ -90,7 +90,7 @@ fn check_reasons(settlements: &[Settlement], reasons: &[Reason]) -> Result<(), R
             | Action::Withdraw => false,
         });
         if *first < expected || about.is_empty() || !failed {
-            let allowed = "places of settlements that are failures, in order";
+            let allowed = "ascending indexes of failed settlements";
             return Err(Rejection::invalid("reasons", format!("{first}..{to}"), allowed));
         }
         expected = to;
@@ -121,8 +121,8 @@ fn settle(
     if action == Action::Delete && !parts.settings.fifo {
         return delete(parts, offset);
     }
-    // A lease whose time is over, and that no tick has ended yet, is as good as another: nobody
-    // else has the message.
+    // An expired lease stays valid until a tick ends it, because no other consumer has the message
+    // yet.
     let held = parts.queue.held.get(&offset).filter(|held| match held.place {
         Place::Leased { lease: known, .. } => known == lease,
         Place::Returned { .. } => false,
@@ -149,7 +149,7 @@ fn settle(
             }
             limits::restore_demand(parts, &next)?;
             parts.return_or_dispose(next, Ended::Undelivered, None)?;
-            // It was no delivery, so none has ended.
+            // The message was never delivered, so undo the delivery counters.
             let totals = &mut parts.queue.state.totals;
             totals.acquired = totals.acquired.saturating_sub(1);
             totals.released = totals.released.saturating_sub(1);
@@ -188,7 +188,7 @@ fn release(
     parts.return_or_dispose(next, ended, delay_ms)
 }
 
-/// The message has left its place already.
+/// Acknowledges a detached message.
 fn acknowledge(parts: &mut Parts<'_>, next: &Next) -> Result<(), Error> {
     parts.settle(next)?;
     if !mutant::is(Mutant::Miscount) || next.offset.0 % 5 != 2 {
@@ -197,7 +197,7 @@ fn acknowledge(parts: &mut Parts<'_>, next: &Next) -> Result<(), Error> {
     parts.unblock(next.message.group)
 }
 
-/// What isn't in the queue any more is done already.
+/// Acknowledges a message regardless of its lease. Succeeds if the message was already removed.
 fn delete(parts: &mut Parts<'_>, offset: Offset) -> Result<Settled, Error> {
     let leased = parts.queue.held.get(&offset).is_some_and(|held| match held.place {
         Place::Leased { .. } => true,

@@ -1,7 +1,7 @@
-//! The size of each message, as `bytes_max` counts it.
+//! Message sizes as counted toward `bytes_max`.
 //!
-//! The proposing node measures messages, and their batch's row keeps the sizes. The queue keeps
-//! the sums, so a message's bytes are free when it leaves, whatever becomes of its batch.
+//! The proposing node measures each message, and the batch's row stores the sizes. The queue tracks
+//! the totals, so a message's bytes are freed when it leaves, even if its batch remains.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::Error;
@@ -24,14 +24,14 @@ pub(super) fn check(level: FeatureLevel, enqueue: &Enqueue) -> Result<(), Reject
     Err(Rejection::invalid("the number of sizes", given, &format!("0 or {records}")))
 }
 
-/// The size of a message by its number. A node that has not learnt of the feature level yet
-/// sends no sizes.
+/// Returns the size of the message at index `number`, or an equal share of the batch if the
+/// proposing node sent no sizes because it has not seen the new feature level yet.
 pub(super) fn of(enqueue: &Enqueue, number: u32) -> u32 {
     let share = || enqueue.header.bytes / enqueue.header.record_count;
     enqueue.sizes.get(number as usize).copied().unwrap_or_else(share)
 }
 
-/// The sizes for the row of a batch.
+/// Returns the sizes to store in a batch's row.
 pub(super) fn stored(level: FeatureLevel, enqueue: &Enqueue) -> Sizes {
     if level < FeatureLevel::MESSAGE_LIMITS {
         Sizes::default()
@@ -43,18 +43,19 @@ pub(super) fn stored(level: FeatureLevel, enqueue: &Enqueue) -> Sizes {
 }
 
 impl Parts<'_> {
-    /// The size of a stored message; 0 before the feature level.
+    /// Returns the size of a stored message; 0 before the feature level `MESSAGE_LIMITS`.
     pub(super) fn size(&mut self, next: &Next) -> Result<u64, Error> {
         if !self.work.has_sizes() {
             return Ok(0);
         }
         let estimate = self.queue.state.estimated_size;
         let batch = self.batch(next.base.unwrap_or(next.offset))?;
-        let index = usize::try_from(next.offset.0 - batch.base_offset.0).expect("within a batch");
+        let index = usize::try_from(next.offset.0 - batch.base_offset.0)
+            .expect("an index within a batch fits in usize");
         Ok(batch.row.sizes.get(index).map_or(estimate, u64::from))
     }
 
-    /// A message no longer counts for `bytes_max`.
+    /// Stops counting a message toward `bytes_max`.
     pub(super) fn release_bytes(&mut self, next: &Next) -> Result<(), Error> {
         let size = self.size(next)?;
         self.queue.state.bytes = self.queue.state.bytes.saturating_sub(size);
@@ -63,17 +64,18 @@ impl Parts<'_> {
 }
 
 impl Machine<'_> {
-    /// To be called once, when the shard reaches [`FeatureLevel::MESSAGE_LIMITS`]. Reading all
-    /// stored messages would take unbounded time, so each counts as the average of its queue.
+    /// Estimates each stored message's size as its queue's average, because reading all messages
+    /// would take unbounded time. Must be called once, when the shard reaches
+    /// [`FeatureLevel::MESSAGE_LIMITS`].
     pub(crate) fn estimate_message_sizes(&mut self, mut context: Context<'_>) {
         let in_use = self.queues.iter().filter(|(_, state)| state.unsettled > 0);
         let in_use: Vec<PartitionId> = in_use.map(|(id, _)| id).collect();
         for id in in_use {
-            // A draining queue counts too: a tick may still expire its messages.
+            // Include draining queues: a tick may still expire their messages.
             let Ok(parts) = Parts::of_source(self, context.again(), id) else { continue };
             let state = &mut parts.queue.state;
             let counted = state.unsettled - state.moving();
-            // An estimate must not be the reason for dropping a message.
+            // Cap the estimate so that it never causes a message to be dropped.
             let limit = u64::try_from(parts.settings.bytes_max).unwrap_or(u64::MAX);
             let size = (parts.partition.bytes / state.unsettled).min(limit / counted.max(1));
             state.estimated_size = size;

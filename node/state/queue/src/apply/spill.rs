@@ -1,4 +1,4 @@
-//! Stores messages that a full queue has refused, as dead letters: they never wait in it.
+//! Dead-letters messages that a full queue has rejected. They are never available in that queue.
 
 use kontiki_state_core::apply::{Context, Stop};
 use kontiki_storage::id::Offset;

@@ -1,5 +1,5 @@
-//! Does what has become due. Nothing happens by itself: the leader proposes this when the time has
-//! come, and the time is the stamp's.
+//! Processes a queue's due timers. The state machine has no clock: the leader proposes a tick when
+//! a timer is due, and the command's timestamp is the current time.
 
 use kontiki_state_core::apply::{Context, Stop};
 use kontiki_storage::Error;
@@ -32,7 +32,7 @@ pub(super) fn apply(
     deliver_due(&mut parts, &mut left)?;
     let unordered = parts.queue.state.unordered;
     if left > 0 && unordered.is_some_and(|(_, until_ms)| until_ms <= parts.work.stamp.time_ms) {
-        // All that was passed over for its time is due, and was looked at.
+        // Every message that was skipped for its delay is now due and has been processed.
         parts.queue.state.unordered = None;
     }
     expire_marked(&mut parts, &mut left)?;
@@ -69,7 +69,7 @@ fn end_leases(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
         };
         let offset = *offset;
         *left -= 1;
-        let held = *parts.queue.held.get(&offset).expect("deadlines are of held messages");
+        let held = *parts.queue.held.get(&offset).expect("every deadline belongs to a delivery");
         match held.place {
             Place::Leased { .. } => {
                 let next = parts.let_go(offset)?;
@@ -106,12 +106,12 @@ fn end_leases(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
 }
 
 pub(super) fn corrupt_key(parts: &Parts<'_>) -> Error {
-    parts.work.corrupt("queue", "a key of a time is too short")
+    parts.work.corrupt("queue", "a timer key is too short")
 }
 
 fn marked(parts: &mut Parts<'_>, offset: Offset) -> Result<Mark, Error> {
     let mark = ready::mark_of(&mut parts.work, offset)?;
-    mark.ok_or_else(|| parts.work.corrupt("message", "it has a time, and no mark"))
+    mark.ok_or_else(|| parts.work.corrupt("message", "a timer has no message row"))
 }
 
 fn deliver_due(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
@@ -129,7 +129,7 @@ fn deliver_due(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
         let mark = ready::mark_in(&mut parts.work, offset, &value)?;
         let Message { class, group, .. } = mark.message;
         if !parts.settings.fifo && class == LAST_CLASS && group.is_none() {
-            // It stays where it is.
+            // Leave the message in the due-time index, which saves row writes.
             let state = &mut parts.queue.state;
             state.scheduled -= 1;
             state.overdue += 1;
@@ -138,7 +138,7 @@ fn deliver_due(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
         }
         ready::leave(parts.queue, &mut parts.work, offset, &mark);
         match mark.waiting {
-            // In a FIFO queue it stays where it is.
+            // In a FIFO queue the message keeps its position.
             Waiting::InOrder { .. } => {
                 groups::come_due(parts.queue, &mut parts.work, offset, mark)?;
             }
@@ -193,7 +193,7 @@ fn expire_marked(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
     Ok(())
 }
 
-/// What the cursor would meet next, where the queue's time to live is over.
+/// Expires the messages at the cursor that exceed the queue's time to live.
 fn expire_in_order(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
     let time_to_live_ms = parts.settings.time_to_live_ms;
     if time_to_live_ms == UNLIMITED {
@@ -205,7 +205,7 @@ fn expire_in_order(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
         if append_time > oldest_ms {
             break;
         }
-        // In a FIFO queue, also what waits for a time or for its group.
+        // In a FIFO queue, this includes messages that are scheduled or blocked by their group.
         let mut search = Search::everything(to, *left);
         let before = parts.queue.state.cursor;
         while *left > 0
@@ -216,13 +216,13 @@ fn expire_in_order(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
             *left -= 1;
         }
         let moved = parts.queue.state.cursor > before;
-        assert!(moved, "a tick would be asked for without end");
+        assert!(moved, "the cursor did not advance, so ticks would never end");
         *left = left.saturating_sub(1);
     }
     Ok(())
 }
 
-/// The batch that the cursor is in, or comes to next: where it begins and ends, and its age.
+/// Returns the base offset, end offset and append time of the batch at or after the cursor.
 fn batch_ahead(parts: &mut Parts<'_>) -> Result<Option<(Offset, Offset, i64)>, Error> {
     let (space, id) = (parts.work.space, parts.work.id);
     let (cursor, end) = (parts.queue.state.cursor, parts.partition.log_end_offset);
@@ -240,7 +240,7 @@ fn batch_ahead(parts: &mut Parts<'_>) -> Result<Option<(Offset, Offset, i64)>, E
     Ok(found.map(|batch| (batch.base_offset, batch.next_offset(), batch.row.append_time)))
 }
 
-/// When the next tick finds something to do.
+/// Returns the time at which the next tick has work to do.
 fn next_due(parts: &mut Parts<'_>) -> Result<Option<i64>, Error> {
     let (space, id) = (parts.work.space, parts.work.id);
     let mut due = parts.queue.deadlines.first().map(|(at, _)| *at);

@@ -1,4 +1,4 @@
-//! Lets messages go that have arrived in another queue.
+//! Removes messages from their source queue after a transfer to another queue.
 
 use kontiki_state_core::apply::{Context, Stop};
 use kontiki_storage::Error;
@@ -29,7 +29,7 @@ pub(super) fn apply(
     Ok(Reply::Transferred { removed })
 }
 
-/// Settles what is in the outbox up to a sequence.
+/// Settles the outbox (the messages in transit) up to and including sequence `through`.
 pub(super) fn let_go(
     parts: &mut Parts<'_>,
     through: u64,
@@ -44,14 +44,13 @@ pub(super) fn let_go(
     Ok(end.saturating_sub(first))
 }
 
-/// What one command drops at most.
+/// Returns the maximum number of dead letters without a target that one command drops.
 pub(super) fn abandoned_max() -> u32 {
-    u32::try_from(LIST_MAX).expect("small")
+    u32::try_from(LIST_MAX).expect("LIST_MAX fits in u32")
 }
 
-/// Drops what is on its way to a dead-letter queue or exchange, where the queue has neither any
-/// more: as all that can't be delivered is dropped from then on. Returns whether there is more of
-/// it.
+/// Drops dead letters from the outbox if the queue no longer has a dead-letter queue or exchange,
+/// as it does with new undeliverable messages. Returns whether more remain.
 pub(super) fn abandon(parts: &mut Parts<'_>, left: &mut u32) -> Result<bool, Error> {
     if parts.settings.has_dead_letter() {
         return Ok(false);
@@ -60,7 +59,7 @@ pub(super) fn abandon(parts: &mut Parts<'_>, left: &mut u32) -> Result<bool, Err
         let sequence = parts.queue.state.outbox_first;
         let outgoing = outgoing(parts, sequence)?;
         match outgoing.transfer {
-            // It has a queue to go to; what is behind it is looked at when it has left.
+            // This message has its own target. Later ones are checked after its transfer.
             Transfer::Diverted { .. } | Transfer::Redriven { .. } => return Ok(false),
             Transfer::Rejected
             | Transfer::Expired
@@ -76,11 +75,12 @@ pub(super) fn abandon(parts: &mut Parts<'_>, left: &mut u32) -> Result<bool, Err
 
 fn outgoing(parts: &mut Parts<'_>, sequence: u64) -> Result<Outgoing, Error> {
     let row = parts.work.get(&keys::outbox(parts.work.space, parts.work.id, sequence))?;
-    let row = row.ok_or_else(|| parts.work.corrupt("outbox", format!("lacks {sequence}")))?;
+    let row =
+        row.ok_or_else(|| parts.work.corrupt("outbox", format!("sequence {sequence} is missing")))?;
     Outgoing::decode(parts.work.space.shard, &row)
 }
 
-/// The oldest message of the outbox leaves it.
+/// Removes the oldest message from the outbox.
 pub(super) fn take(parts: &mut Parts<'_>, sequence: u64) -> Result<Outgoing, Error> {
     let outgoing = outgoing(parts, sequence)?;
     parts.work.delete(keys::outbox(parts.work.space, parts.work.id, sequence));
@@ -88,14 +88,14 @@ pub(super) fn take(parts: &mut Parts<'_>, sequence: u64) -> Result<Outgoing, Err
     Ok(outgoing)
 }
 
-/// A message that has left the outbox leaves the queue.
+/// Settles a message that was transferred or dropped, after its removal from the outbox.
 pub(super) fn leave(
     parts: &mut Parts<'_>,
     offset: Offset,
     dropped: Option<Dropped>,
 ) -> Result<(), Error> {
     let mark = ready::mark_of(&mut parts.work, offset)?;
-    let mark = mark.ok_or_else(|| parts.work.corrupt("outbox", "a message without a mark"))?;
+    let mark = mark.ok_or_else(|| parts.work.corrupt("outbox", "a message row is missing"))?;
     ready::leave(parts.queue, &mut parts.work, offset, &mark);
     match dropped {
         None => parts.queue.state.totals.moved += 1,

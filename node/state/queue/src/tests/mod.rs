@@ -1,4 +1,5 @@
-//! Rows of earlier releases. The tests of commands need a whole shard and are in `kontiki-state`.
+//! Compatibility with rows of earlier releases. Command tests need a whole shard and are in
+//! `kontiki-state`.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +17,8 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(digit).collect()
 }
 
-/// Rows that were written before there were histories, shares and retention mean the same, and are
-/// written as they were.
+/// Rows written before failure histories, weighted priorities and retention existed decode with
+/// defaults and encode to the same bytes.
 #[test]
 fn older_rows_are_understood() {
     let shard = ShardId(1);
