@@ -1,4 +1,4 @@
-//! Makes queues, changes them, looks at them, empties them.
+//! Queue administration: create, alter, describe, delete and purge.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,88 +15,88 @@ use crate::lookup::of_queue;
 use crate::lookup::{misunderstood, unknown};
 use crate::state::Queues;
 
-/// Messages that one command of a purge removes.
+/// Maximum number of messages that one purge command removes.
 const PURGED_AT_ONCE: u32 = 4_096;
 
-/// A queue to be created.
+/// A request to create a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Create {
-    /// Its name; empty: the node makes one.
+    /// The queue's name; empty: the node generates one.
     pub queue: String,
-    /// Settings by name: those of queues, and `message_bytes_max` and `durability`.
+    /// Settings by name: the queue settings, `message_bytes_max` and `durability`.
     pub settings: BTreeMap<String, String>,
-    /// Only check.
+    /// Whether to validate the request without creating the queue.
     pub validate_only: bool,
-    /// Succeed where it exists with the same settings.
+    /// Whether to succeed if the queue already exists with the same settings.
     pub if_not_exists: bool,
 }
 
-/// How many messages came and went since a queue was made.
+/// Cumulative counters of a queue since its creation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Stored.
+    /// Messages stored.
     pub sent: u64,
-    /// Delivered.
+    /// Deliveries to consumers.
     pub delivered: u64,
-    /// Acknowledged.
+    /// Messages acknowledged.
     pub acknowledged: u64,
-    /// Leases that ended by themselves.
+    /// Leases that expired.
     pub leases_ended: u64,
-    /// Dropped.
+    /// Messages dropped.
     pub dropped: u64,
-    /// Moved to another queue.
+    /// Messages moved to another queue.
     pub moved: u64,
-    /// Purged.
+    /// Messages removed by a purge.
     pub purged: u64,
-    /// Sends that were repetitions.
+    /// Messages discarded by deduplication.
     pub duplicates: u64,
 }
 
-/// A queue, as it is.
+/// The settings and current statistics of a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// Its id.
+    /// The queue's id.
     pub queue_id: u64,
     /// All settings by name.
     pub settings: BTreeMap<String, String>,
-    /// How often they were changed, from 1.
+    /// Version of the settings: starts at 1 and increases with each change.
     pub settings_version: u64,
-    /// When it was created, in milliseconds since 1970.
+    /// Creation time, in milliseconds since 1970.
     pub created_ms: i64,
     /// Messages that can be received now.
     pub available: u64,
-    /// Messages that consumers have.
+    /// Messages leased to consumers.
     pub leased: u64,
-    /// Messages that wait for a time.
+    /// Messages scheduled for later delivery.
     pub scheduled: u64,
-    /// Messages on their way to another queue.
+    /// Messages being transferred to another queue.
     pub moving: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970, if there is one.
     pub oldest_ms: Option<i64>,
-    /// What came and went.
+    /// Cumulative counters.
     pub totals: Totals,
-    /// Consumers that are there, as the leader knows: those that wait, or did lately.
+    /// Consumers known to the leader: those with a pending or recent receive.
     pub consumers: u32,
-    /// The one that gets messages, where the settings want only one.
+    /// The only consumer that gets messages (`single_active_consumer` or `exclusive`).
     pub active_consumer: Option<String>,
-    /// Whether the queue delivers.
+    /// State of the circuit breaker.
     pub breaker: BreakerState,
 }
 
-/// What is in the catalog of a queue.
+/// A queue's entry in the catalog.
 struct Known {
     topic: Topic,
     queue: Arc<QueueSettings>,
 }
 
 impl Queues {
-    /// Creates a queue; when it returns, any node can be asked to send to it. Returns its id (0
-    /// where it was only checked) and its name. `permit` may refuse its settings.
+    /// Creates a queue; on return, every node accepts sends to it. Returns its id (0 with
+    /// `validate_only`) and its name. `permit` authorizes the settings.
     ///
     /// # Errors
-    /// It exists, a name or setting that can't be, a limit, or the catalog can't be asked.
+    /// The queue exists, invalid name or setting, a limit is reached, or catalog unavailable.
     pub async fn create_queue(
         self: &Arc<Self>,
         create: Create,
@@ -134,12 +134,11 @@ impl Queues {
         Ok((id, name))
     }
 
-    /// Changes settings; returns all of them. One that is both reset and set is set. `permit` gets
-    /// the old and new settings, so that no concurrent change evades it.
+    /// Changes settings and returns all of them. A setting in both `set` and `reset` is set.
+    /// `permit` gets the old and new settings, so that no concurrent change evades it.
     ///
     /// # Errors
-    /// No such queue, a setting that can't be, somebody else changed it meanwhile, or the catalog
-    /// can't be asked.
+    /// Unknown queue, invalid setting, concurrent change, or catalog unavailable.
     pub async fn alter_queue(
         self: &Arc<Self>,
         name: &str,
@@ -177,7 +176,7 @@ impl Queues {
             topic: topic.topic,
             set: kontiki_topics::settings::parse(&others)?,
             reset: kontiki_topics::settings::parse_names(&reset_others)?,
-            // What is set is all of the queue's settings: those that this was computed from.
+            // The command replaces all queue settings, so require the version that was read.
             settings_version: Some(topic.settings_version),
             validate_only,
             queue: Some(changed.clone()),
@@ -186,10 +185,10 @@ impl Queues {
         Ok(settings::show_all(&done.unwrap_or_else(|| topic.settings()), &changed))
     }
 
-    /// Settings and counts.
+    /// Returns a queue's settings and statistics.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time.
+    /// Unknown queue, or its leader does not respond in time.
     pub async fn describe_queue(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
         let Known { topic, queue } = self.known_queue(name).await?;
         let at = topic.partitions.first().ok_or_else(|| unknown(name))?;
@@ -200,7 +199,7 @@ impl Queues {
         let number = known.as_ref().map_or(0, |known| known.breaker);
         let mut breaker = BreakerState::from_number(number);
         if breaker == BreakerState::Off && queue.breaker().is_some() {
-            // Nobody has received since the leader leads.
+            // The leader has no breaker state until the first receive of its term.
             breaker = BreakerState::Closed;
         }
         Ok(Description {
@@ -230,22 +229,22 @@ impl Queues {
         })
     }
 
-    /// Deletes a queue with its messages; when it returns, its name is free. Messages that it
-    /// has given up are still moved to their targets.
+    /// Deletes a queue and its messages; on return, the name can be reused. Messages already in its
+    /// outbox are still transferred to their targets.
     ///
     /// # Errors
-    /// No such queue, or the catalog can't be asked.
+    /// Unknown queue, or catalog unavailable.
     pub async fn delete_queue(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let id = self.known_queue(name).await?.topic.topic;
         let deleted = self.topics.delete_of(id, name, self.node.default_deadline()).await;
         deleted.map_err(|error| if error.kind == Kind::NotFound { unknown(name) } else { error })
     }
 
-    /// Removes the messages that wait in a queue now, scheduled ones included; those in flight
-    /// stay, unless `purge_scope` says otherwise. Returns how many were removed.
+    /// Removes the currently available and scheduled messages. Leased messages stay, unless
+    /// `purge_scope` includes them. Returns the number removed.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time: then some may have been removed.
+    /// Unknown queue, or timeout; after a timeout, some messages may have been removed.
     pub async fn purge_queue(self: &Arc<Self>, name: &str) -> Result<u64, Error> {
         let (place, settings) = self.queue(name)?;
         if settings.purge_interval_ms > 0 {
@@ -276,8 +275,7 @@ impl Queues {
         if wait_ms == 0 {
             return Ok(());
         }
-        let detail =
-            format!("it was purged less than purge_interval_ms ago: try again in {wait_ms} ms");
+        let detail = format!("purged less than purge_interval_ms ago: retry in {wait_ms} ms");
         let retry_after_ms = u32::try_from(wait_ms).unwrap_or(u32::MAX);
         Err(Error { retry_after_ms, ..Error::new(Kind::Conflict, Code::PURGE_TOO_SOON, detail) })
     }
@@ -287,15 +285,15 @@ impl Queues {
         let topic = known.map_err(|error| of_queue(name, error))?;
         match topic.queue.clone() {
             Some(queue) => Ok(Known { topic, queue }),
-            // Says that it is no queue.
+            // The lookup returns the error for a topic that is not a queue.
             None => Err(self.queue(name).err().unwrap_or_else(|| unknown(name))),
         }
     }
 }
 
 impl Queues {
-    /// Refuses a topic as a dead-letter queue: messages for it would wait for ever. What doesn't
-    /// exist may be created later.
+    /// Rejects a topic as a dead-letter queue: its dead letters could never be transferred. A name
+    /// that does not exist is allowed, because the queue may be created later.
     fn takes_dead_letters(&self, target: Option<&str>) -> Result<(), Error> {
         match target.map(|target| self.queue(target)) {
             Some(Err(error)) if error.code == Code::NOT_A_QUEUE => {
@@ -305,7 +303,7 @@ impl Queues {
         }
     }
 
-    /// How many messages of a queue are where, as its leader says.
+    /// Requests a queue's message counts from its leader.
     pub(super) async fn queue_counts(
         self: &Arc<Self>,
         name: &str,
@@ -316,9 +314,9 @@ impl Queues {
         let answer = self.node.read_shard(shard, request, self.node.default_deadline()).await;
         let (response, _) = answer.map_err(|error| of_queue(name, error))?;
         let Response::Queues(mut parts) = response else {
-            return Err(Error::internal("a count was answered with something else"));
+            return Err(Error::internal("unexpected response to a queue counts request"));
         };
-        let part = parts.pop().ok_or_else(|| Error::internal("a count is missing"))?;
+        let part = parts.pop().ok_or_else(|| Error::internal("empty queue counts response"))?;
         let counts: Result<QueueCounts, Error> = part.into();
         counts.map_err(|error| of_queue(name, error))
     }
@@ -327,7 +325,7 @@ impl Queues {
 fn check(name: &str, queue: &QueueSettings) -> Result<(), Error> {
     queue.validate()?;
     if queue.dead_letter.as_deref() == Some(name) && !queue.rejected_may_return {
-        let expected = "the name of another queue: what can't be delivered would come back";
+        let expected = "another queue (dead letters would loop)";
         return Err(Error::invalid("setting dead_letter", name, expected));
     }
     Ok(())

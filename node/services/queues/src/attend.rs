@@ -1,4 +1,4 @@
-//! What consumers say besides asking for messages: that they are still there, or that they go.
+//! Consumer presence: attach, heartbeat and detach, independent of receive requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,29 +17,29 @@ use crate::lookup::of_queue;
 use crate::state::Queues;
 use crate::unused;
 
-/// How often a consumer that doesn't ask for messages says that it is there, at least.
+/// Maximum heartbeat interval of a consumer that is not receiving.
 const EVERY: Duration = Duration::from_secs(5);
 
 impl Queues {
-    /// An id for a consumer that says none.
+    /// Generates an id for a consumer that provides none.
     #[must_use]
     pub fn consumer_id(self: &Arc<Self>) -> String {
         format!("kontiki.consumer-{}", self.node.random_name())
     }
 
-    /// How often a consumer that doesn't ask for messages has to [`attend`](Self::attend), not to
-    /// be taken for one that has gone: 5 s at most. It changes with the settings of the queue.
+    /// Returns how often a consumer that is not receiving must call [`attend`](Self::attend) to
+    /// avoid timing out. At most 5 s; depends on the queue's settings.
     #[must_use]
     pub fn attend_every(self: &Arc<Self>, queue: &str) -> Duration {
         let Ok((_, settings)) = self.queue(queue) else { return EVERY };
         EVERY.min(millis(settings.consumer_timeout_ms()) / 3)
     }
 
-    /// A consumer that doesn't ask for messages now is still there. Nothing is said where the
-    /// queue's settings don't ask for it.
+    /// Sends a heartbeat for a consumer that is not receiving. Does nothing unless the queue's
+    /// settings require consumer tracking.
     ///
     /// # Errors
-    /// No such queue, it is another consumer's, or no leader in time.
+    /// Unknown queue, the queue is exclusive to another consumer, or no leader in time.
     pub async fn attend(self: &Arc<Self>, queue: &str, consumer: &str) -> Result<(), Error> {
         let (place, settings) = self.queue(queue)?;
         if !settings.single_active_consumer && !settings.is_transient() {
@@ -49,10 +49,10 @@ impl Queues {
         said.await.map_err(|error| of_queue(queue, error))
     }
 
-    /// A consumer is there, and is counted whatever the settings are. `sole`: no other may be.
+    /// Registers a consumer regardless of the queue's settings. `sole` excludes other consumers.
     ///
     /// # Errors
-    /// No such queue, it is another consumer's, or no leader in time.
+    /// Unknown queue, the queue is exclusive to another consumer, or no leader in time.
     pub async fn attach(
         self: &Arc<Self>,
         queue: &str,
@@ -63,9 +63,9 @@ impl Queues {
         check(consumer, &settings)?;
         if sole && !self.node.is_at(FeatureLevel::SQS_AMQP) {
             return Err(Error::invalid(
-                "a consumer",
+                "the consumer",
                 "exclusive",
-                "none until all nodes are upgraded",
+                "a non-exclusive one until all nodes are upgraded",
             ));
         }
         let said =
@@ -73,12 +73,12 @@ impl Queues {
         said.await.map_err(|error| of_queue(queue, error))
     }
 
-    /// A consumer goes: others may take its place at once. Messages that it has are its own to give
-    /// back. It need not be said: a consumer that is silent has gone after a time. `for_good`:
-    /// an `auto_delete` queue without other consumers is deleted when this returns.
+    /// Unregisters a consumer at once instead of by timeout, so that another can take over. Its
+    /// leases are not released. With `for_good`, an `auto_delete` queue without other consumers is
+    /// deleted before this returns.
     ///
     /// # Errors
-    /// No such queue, or no leader in time.
+    /// Unknown queue, or no leader in time.
     pub async fn detach(
         self: &Arc<Self>,
         queue: &str,
@@ -87,7 +87,7 @@ impl Queues {
     ) -> Result<(), Error> {
         let (place, settings) = self.queue(queue)?;
         if settings.auto_delete && self.node.is_stopping() {
-            // A restart deletes no messages: the consumer may come back through another node.
+            // A restart must not delete messages: the consumer may reconnect to another node.
             return Err(Error::stopping());
         }
         let cancels = for_good && self.node.is_at(FeatureLevel::SQS_AMQP);
@@ -98,14 +98,14 @@ impl Queues {
 }
 
 impl Queues {
-    /// The queue was declared by somebody who found it there: it doesn't expire now.
+    /// Resets the `expires_ms` timer of an existing queue that a client has declared again.
     pub async fn declared(self: &Arc<Self>, name: &str) {
         let Ok((place, settings)) = self.queue(name) else { return };
         if settings.expires_ms.is_none() {
             return;
         }
         if let Err(error) = self.say(place, String::new(), Says::Declared).await {
-            tracing::debug!(queue = name, %error, "a declaration is not noted");
+            tracing::debug!(queue = name, %error, "failed to reset the queue's expiry timer");
         }
     }
 
@@ -122,7 +122,7 @@ impl Queues {
     }
 }
 
-/// Whether it can be the id of a consumer; none is needed where the queue doesn't ask for it.
+/// Validates a consumer id. It may be empty unless the queue's settings require one.
 pub(super) fn check(consumer: &str, settings: &QueueSettings) -> Result<(), Error> {
     if consumer.len() > CONSUMER_BYTES_MAX {
         let expected = format!("at most {CONSUMER_BYTES_MAX} bytes");
@@ -137,13 +137,13 @@ pub(super) fn check(consumer: &str, settings: &QueueSettings) -> Result<(), Erro
         return Ok(());
     };
     if consumer.is_empty() {
-        let expected = format!("the id of a consumer: the queue is set to {which}");
+        let expected = format!("a consumer id (required by the queue setting {which})");
         return Err(Error::invalid("consumer", "empty", &expected));
     }
     Ok(())
 }
 
-/// Notes what is said of a consumer, if this replica leads.
+/// Applies a consumer presence update. Fails unless this replica is the leader.
 pub(crate) async fn note(
     queues: &Arc<Queues>,
     reading: &Reading<'_>,
@@ -172,7 +172,7 @@ pub(crate) async fn note(
             Says::Declared => attached.declared(now),
         }
     }
-    // Only a departure changes whom the dispatcher may serve.
+    // Only a detach changes which consumers the dispatcher may serve.
     if matches!(says, Says::Gone | Says::Cancelled) {
         queues.node.hub.changed(queue);
     }

@@ -1,4 +1,4 @@
-//! What leaders do for queues by themselves.
+//! Entry points for the background tasks and metrics of queues.
 
 use std::sync::Arc;
 
@@ -9,21 +9,20 @@ use crate::state::Queues;
 use crate::{moves, redrives, ticks, unused};
 
 impl Queues {
-    /// Does it. Ends never.
+    /// Runs the background tasks for the queues that this node leads. Never returns.
     ///
-    /// What becomes due (`ticks`), messages on their way to other queues (`moves`), redrives, and
-    /// queues that go because nobody uses them. Nothing of it is urgent, and an idle cluster costs
-    /// next to nothing: nothing is proposed that would change nothing.
+    /// The tasks fire timers, transfer messages between queues, advance redrives and delete unused
+    /// queues. They propose only commands that change state, so an idle cluster stays cheap.
     pub async fn run(self: &Arc<Self>) {
         tokio::join!(ticks::run(self), moves::run(self), redrives::run(self), unused::run(self));
     }
 
-    /// Registers metrics: those of all queues, and figures of the longest ones.
+    /// Registers the counters that are aggregated over all queues.
     pub fn register(self: &Arc<Self>, broker: &mut Registry) {
         self.metrics.register(broker);
     }
 
-    /// Figures of single queues, for `/metrics`.
+    /// Returns the collector of per-queue metrics for `/metrics`.
     #[must_use]
     pub fn gauges(self: &Arc<Self>) -> Gauges {
         Gauges::new(self)

@@ -1,7 +1,7 @@
-//! The circuit breaker of a queue, on its leader: delivery pauses when too much of it fails.
+//! A queue's circuit breaker, on its leader: pauses delivery when the failure rate is too high.
 //!
-//! It looks at the queue's totals and not at messages: how many deliveries succeeded and failed
-//! since it looked last. Nothing of it is in the log; a new leader begins with a closed one.
+//! The breaker samples the queue's counters of acknowledged and failed deliveries, not individual
+//! messages. Its state is not replicated; a new leader starts with a closed breaker.
 //!
 //! Memory: at most [`SAMPLES`] samples of 32 bytes.
 
@@ -11,25 +11,25 @@ use std::time::Duration;
 use kontiki_state::queue::{self, Totals};
 use tokio::time::Instant;
 
-/// Parts of a window: an attempt counts for a window, and at most one part more.
+/// Samples per window. An attempt counts for one window plus at most one sample interval.
 const SAMPLES: usize = 16;
 
-/// How a breaker stands.
+/// The state of a circuit breaker.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum BreakerState {
-    /// The queue has none.
+    /// The queue has no circuit breaker.
     #[default]
     Off,
     /// Messages are delivered.
     Closed,
     /// Nothing is delivered.
     Open,
-    /// Some messages are let through, to see whether it goes again.
+    /// A few probe messages are delivered to test whether consumers have recovered.
     HalfOpen,
 }
 
 impl BreakerState {
-    /// Its number between nodes and in metrics.
+    /// Returns the state's number in messages between nodes and in metrics.
     pub(crate) fn number(self) -> u8 {
         match self {
             Self::Off => 0,
@@ -39,7 +39,7 @@ impl BreakerState {
         }
     }
 
-    /// The state that another node has said.
+    /// Decodes a state received from another node.
     #[must_use]
     pub fn from_number(number: u8) -> Self {
         match number {
@@ -58,12 +58,11 @@ enum Phase {
     HalfOpen { since: Totals },
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Breaker {
     settings: queue::Breaker,
     phase: Phase,
-    /// Acknowledged and failed deliveries at moments of the window, oldest first.
+    /// Samples of the acknowledged and failed counters within the window, oldest first.
     samples: VecDeque<(Instant, u64, u64)>,
 }
 
@@ -84,8 +83,8 @@ impl Breaker {
         }
     }
 
-    /// Looks at the totals. Returns how many messages may be delivered (`None`: any number), and
-    /// until when nothing changes by itself.
+    /// Updates the state from the queue's counters. Returns how many messages may be delivered
+    /// (`None`: unlimited) and, if the breaker is open, when it becomes half-open.
     pub(super) fn look(&mut self, now: Instant, totals: &Totals) -> (Option<u32>, Option<Instant>) {
         if let Phase::Open { until } = self.phase
             && until <= now
@@ -140,8 +139,8 @@ impl Breaker {
     fn fails(&mut self, now: Instant, totals: &Totals) -> bool {
         let queue::Breaker { window_ms, failure_milli, min_attempts, .. } = self.settings;
         let window = millis(window_ms);
-        let part = window / u32::try_from(SAMPLES).expect("a small number");
-        // The last one that is older than the window is where the window begins.
+        let part = window / u32::try_from(SAMPLES).expect("SAMPLES fits in u32");
+        // Keep the newest sample that is older than the window as the baseline.
         while self.samples.get(1).is_some_and(|(at, ..)| now.duration_since(*at) >= window) {
             self.samples.pop_front();
         }
@@ -195,12 +194,12 @@ mod tests {
         assert_eq!(breaker.look(at(1_003), &totals(104, 54, 0)).0, Some(2));
         assert_eq!(breaker.look(at(1_004), &totals(104, 54, 2)).0, Some(0));
         assert_eq!(breaker.look(at(1_005), &totals(105, 54, 1)).0, Some(0));
-        // One that was given back without having failed says nothing: another one may go.
+        // A probe released without failure is inconclusive, so another probe is allowed.
         let released = Totals { released: 1, ..totals(105, 54, 1) };
         assert_eq!(breaker.look(at(1_006), &released).0, Some(1));
         assert_eq!(breaker.look(at(1_007), &totals(106, 54, 0)), (None, None));
         assert_eq!(breaker.state(at(1_007)), BreakerState::Closed);
-        // What was before doesn't count any more.
+        // Attempts from before the breaker closed no longer count.
         assert_eq!(breaker.look(at(1_008), &totals(106, 57, 0)).0, None);
     }
 
@@ -224,7 +223,7 @@ mod tests {
         for failed in 0..100 {
             assert_eq!(breaker.look(now, &totals(0, failed, 0)).0, None, "{failed}");
             assert!(breaker.samples.len() <= SAMPLES + 2);
-            // Three in a window: never enough.
+            // Three attempts per window stay below `min_attempts`.
             now += Duration::from_millis(800);
         }
     }

@@ -1,4 +1,4 @@
-//! What single calls want of a queue. Those of one kind share commands: see `pool`.
+//! Pending send and settle calls. Calls of one kind are coalesced into commands by `batcher`.
 
 use std::sync::Arc;
 
@@ -11,20 +11,20 @@ use tokio::time::Instant;
 use crate::message::Sent;
 use crate::pool::{Pooled, Size};
 
-/// Tells who has sent messages what became of them.
+/// Delivers the result of a send to its caller.
 pub(crate) type SentAnswer = oneshot::Sender<Result<Vec<Sent>, Error>>;
 
-/// Messages of one call.
+/// The messages of one send call.
 pub(crate) struct SendCall {
     pub(crate) records: Vec<Record>,
-    /// By the numbers of the records.
+    /// Delivery attributes, ordered by record number.
     pub(crate) attributes: Vec<Attributes>,
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
     pub(crate) answer: SentAnswer,
-    /// Taken when it is proposed, or when whoever sent it has given up.
+    /// Taken by whichever comes first: the proposal or the caller's timeout.
     pub(crate) claim: Claim,
-    /// Kept for as long as the records are, whoever has given up on them.
+    /// Memory reservation, held as long as the records exist, even after the caller has gone.
     pub(crate) share: Arc<Share>,
 }
 

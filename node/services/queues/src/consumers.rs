@@ -1,10 +1,10 @@
-//! Who consumes from a queue, as its leader knows it: who waits, who is the active one, whose the
-//! queue is, and whether it goes because nobody uses it any more.
+//! The leader's view of a queue's consumers: which are present, which is active, which owns an
+//! exclusive queue, and whether the queue is unused and must be deleted.
 //!
-//! Nothing of this is in the log. A new leader knows of nobody, and counts all times anew.
+//! This state is not replicated. A new leader starts with no consumers and restarts all timers.
 //!
-//! Memory: some 200 bytes for each consumer, at most [`CONSUMERS_MAX`] for each queue, and where
-//! consumers are looked after 16 for each of the last [`LEASES_MAX`] leases of each.
+//! Memory: about 200 bytes per consumer, at most [`CONSUMERS_MAX`] per queue. If consumers can time
+//! out, also 16 bytes for each of a consumer's last [`LEASES_MAX`] leases.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,18 +19,18 @@ use tokio::time::Instant;
 
 use crate::breaker::{Breaker, BreakerState, millis};
 
-/// Consumers of one queue that are known by their ids.
+/// Maximum number of tracked consumers per queue.
 const CONSUMERS_MAX: usize = 16_384;
-/// Leases of one consumer by which it is known to be there; of more, the earliest are forgotten.
+/// Maximum leases tracked per consumer as evidence that it is alive; the oldest are evicted.
 const LEASES_MAX: usize = 1_024;
 
-/// The least time that consumers have to come back to a new leader.
+/// Minimum time that consumers have to reconnect to a new leader.
 const RETURN: Duration = Duration::from_secs(10);
 
-/// Whether a message is still leased under that lease.
+/// Tests whether the message at an offset is still held under the given lease.
 type IsLive<'a> = &'a dyn Fn(Offset, u64) -> bool;
 
-/// What settings say of consumers.
+/// The queue settings that affect consumer tracking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Rules {
     single_active: bool,
@@ -51,7 +51,7 @@ impl Rules {
         }
     }
 
-    /// Somebody has to look whether consumers are still there.
+    /// Whether the settings require checking that consumers are still alive.
     fn watched(&self) -> bool {
         self.single_active || self.exclusive || self.auto_delete || self.expires.is_some()
     }
@@ -60,9 +60,9 @@ impl Rules {
 #[derive(Debug)]
 struct Consumer {
     priority: i32,
-    /// Its receives that wait.
+    /// Number of pending receives.
     waiting: usize,
-    /// When it asked, or was answered, last.
+    /// Time of the consumer's last request or response.
     seen: Instant,
     leases: VecDeque<(Offset, u64)>,
 }
@@ -83,39 +83,39 @@ impl Consumer {
     }
 }
 
-/// Why a queue is to be deleted.
+/// The reason for deleting a queue automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// `auto_delete`.
+    /// The last consumer of an `auto_delete` queue has left.
     LastConsumerGone,
-    /// `exclusive`.
+    /// The owner of an `exclusive` queue has left.
     HolderGone,
-    /// `expires_ms`.
+    /// The queue was unused for `expires_ms`.
     Unused,
 }
 
 impl Why {
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Self::LastConsumerGone => "its last consumer has gone (auto_delete)",
-            Self::HolderGone => "the consumer that it belonged to has gone (exclusive)",
-            Self::Unused => "nobody has used it for expires_ms",
+            Self::LastConsumerGone => "last consumer left (auto_delete)",
+            Self::HolderGone => "owner left (exclusive)",
+            Self::Unused => "unused for expires_ms",
         }
     }
 }
 
-/// Who is served now.
+/// Current restrictions on delivery.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// Only this consumer.
+    /// If set, the only consumer that may be served.
     pub(super) only: Option<Arc<str>>,
-    /// So many messages at most.
+    /// If set, the maximum number of messages to deliver.
     pub(super) at_most: Option<u32>,
-    /// The plan may be another one then, without anything having happened.
+    /// When to recompute the plan even if no event occurs.
     pub(super) again: Option<Instant>,
 }
 
-/// What is shown of a queue's consumers.
+/// A queue's consumer statistics, for descriptions and metrics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Shown {
     pub(crate) consumers: u32,
@@ -123,26 +123,26 @@ pub(crate) struct Shown {
     pub(crate) breaker: BreakerState,
 }
 
-/// What is known of one queue's consumers, during one term of its leader.
+/// The state of one queue's consumers during one leader term.
 #[derive(Debug)]
 pub(crate) struct Attached {
     term: u64,
     began: Instant,
     rules: Rules,
     consumers: HashMap<Arc<str>, Consumer>,
-    /// Consumers that have gone while receives of theirs waited.
+    /// Consumers that detached while they had pending receives.
     gone: Vec<Arc<str>>,
     active: Option<Arc<str>>,
     holder: Option<Arc<str>>,
-    /// While this consumer is there, no other one may be.
+    /// The exclusive consumer: while it is present, others are rejected.
     sole: Option<Arc<str>>,
     had_one: bool,
-    /// Somebody has received without being a consumer.
+    /// Whether a client has received messages without registering as a consumer.
     pub(crate) passed: bool,
-    /// The catalog needn't be told any more that it has had a consumer.
+    /// Whether the queue's `kontiki.consumed` label in the catalog needs no update.
     pub(crate) is_labelled: bool,
     used: Instant,
-    /// It is being deleted.
+    /// Whether the queue is being deleted.
     going: bool,
     breaker: Option<Breaker>,
 }
@@ -167,7 +167,7 @@ impl Attached {
         }
     }
 
-    /// Takes over settings that may have changed.
+    /// Applies the queue's current settings.
     fn set(&mut self, settings: &QueueSettings) {
         self.rules = Rules::of(settings);
         let known = self.breaker.as_ref().map(Breaker::settings);
@@ -179,8 +179,8 @@ impl Attached {
         }
     }
 
-    /// A consumer waits for messages, or says that it is there. Refused where the queue is another
-    /// one's, or on its way out.
+    /// Records a receive (`waits`) or a heartbeat of a consumer. Fails if the queue is exclusive to
+    /// another consumer or is being deleted.
     pub(crate) fn attend(
         &mut self,
         now: Instant,
@@ -189,13 +189,14 @@ impl Attached {
         waits: bool,
     ) -> Result<(), Error> {
         if self.going {
-            let detail = "it is being deleted, as its settings say: create it again";
+            let detail =
+                "queue is being deleted automatically because of its settings: recreate it";
             return Err(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail));
         }
         self.own(id)?;
         self.sole.take_if(|sole| !self.consumers.contains_key(sole));
         if self.sole.as_ref().is_some_and(|sole| sole != id) {
-            let detail = "it has an exclusive consumer: wait until that has gone";
+            let detail = "queue has an exclusive consumer: retry after that consumer leaves";
             return Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail));
         }
         self.used = now;
@@ -221,10 +222,10 @@ impl Attached {
         Ok(())
     }
 
-    /// A consumer is there, and wants to be the only one.
+    /// Registers a consumer as the queue's exclusive consumer.
     pub(crate) fn reserve(&mut self, now: Instant, id: &Arc<str>) -> Result<(), Error> {
         if self.consumers.keys().any(|other| other != id) {
-            let detail = "it has other consumers: consume with them, or wait until they have gone";
+            let detail = "queue has other consumers: consume non-exclusively, or retry later";
             return Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail));
         }
         self.attend(now, id, 0, false)?;
@@ -232,13 +233,13 @@ impl Attached {
         Ok(())
     }
 
-    /// Somebody receives without becoming a consumer.
+    /// Records a receive by a client that does not register as a consumer.
     pub(super) fn pass(&mut self, now: Instant) {
         self.used = now;
         self.passed = true;
     }
 
-    /// Whether the queue may be a consumer's. It is nobody else's from then on, if it is exclusive.
+    /// Makes the consumer the owner of an exclusive queue. Fails if it has another owner.
     pub(super) fn own(&mut self, id: &Arc<str>) -> Result<(), Error> {
         if !self.rules.exclusive {
             return Ok(());
@@ -248,14 +249,13 @@ impl Attached {
             return Ok(());
         }
         let detail = format!(
-            "it is exclusive, and belongs to consumer {holder:?}: use a queue of your own, or come \
-             as that consumer"
+            "queue is exclusive to consumer {holder:?}: use another queue, or use that consumer id"
         );
         self.consumers.remove(id);
         Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail))
     }
 
-    /// A receive of a consumer is answered.
+    /// Records that a consumer's receive has completed with these leases.
     pub(super) fn answered(&mut self, now: Instant, id: &str, grants: &[Grant]) {
         let watched = self.rules.watched();
         let Some(consumer) = self.consumers.get_mut(id) else { return };
@@ -269,11 +269,11 @@ impl Attached {
         }
     }
 
-    /// A consumer says that it goes. Its leases are its own to give back.
+    /// Unregisters a consumer. Its leases are not released.
     pub(crate) fn detach(&mut self, now: Instant, id: &str) {
         self.used = now;
         if self.rules.exclusive {
-            // It may come back until its time is over.
+            // The owner may reconnect until its timeout expires.
             if let Some(consumer) = self.consumers.get_mut(id) {
                 consumer.seen = now;
             }
@@ -289,22 +289,22 @@ impl Attached {
         }
     }
 
-    /// Whether a consumer has come and not left.
+    /// Whether a consumer is registered.
     pub(super) fn contains(&self, id: &str) -> bool {
         self.consumers.contains_key(id)
     }
 
-    /// Consumers that have gone and whose receives are to be answered.
+    /// Takes the detached consumers whose pending receives must be completed.
     pub(super) fn take_gone(&mut self) -> Vec<Arc<str>> {
         std::mem::take(&mut self.gone)
     }
 
-    /// It was declared.
+    /// Resets the expiry timer because a client declared the queue.
     pub(crate) fn declared(&mut self, now: Instant) {
         self.used = now;
     }
 
-    /// Whom to serve next. `first` waits, and of those of the highest priority the longest.
+    /// Plans the next delivery. `first` is the longest-waiting consumer of the highest priority.
     pub(super) fn plan(
         &mut self,
         now: Instant,
@@ -324,7 +324,7 @@ impl Attached {
         plan
     }
 
-    /// Makes a consumer the active one, where there is none, or one that is to make way.
+    /// Selects the active consumer if there is none or it must yield. Returns when to check again.
     fn choose(
         &mut self,
         now: Instant,
@@ -336,7 +336,7 @@ impl Attached {
         if let Some(id) = &self.active {
             let stays = match self.consumers.get_mut(id) {
                 Some(active) => {
-                    // One of a higher priority waits for its leases only.
+                    // A higher-priority consumer takes over once the active one holds no leases.
                     let higher = first.is_some_and(|(_, priority)| priority > active.priority);
                     let makes_way = higher && !active.holds(is_live);
                     if active.waiting == 0 {
@@ -361,8 +361,8 @@ impl Attached {
         again
     }
 
-    /// Forgets consumers that have gone, and says whether the queue is to be deleted. `consumed`:
-    /// it had a consumer under a former leader.
+    /// Evicts timed-out consumers and returns a reason if the queue must be deleted. `consumed`:
+    /// the queue had a consumer under an earlier leader.
     pub(crate) fn sweep(
         &mut self,
         now: Instant,
@@ -380,7 +380,7 @@ impl Attached {
         }
         let known = self.had_one;
         let empty = self.consumers.is_empty();
-        // Who was there in the time of a former leader has as long as anybody to come back.
+        // Consumers of an earlier leader get a full timeout to reconnect.
         let had_one = known || (consumed && now >= self.began + timeout.max(RETURN));
         let why = if !empty || self.going {
             None
@@ -416,17 +416,16 @@ impl Attached {
         returned.into_iter().chain(expired).fold(now + timeout, Instant::min)
     }
 
-    /// It could not be deleted.
+    /// Clears the deletion mark because the queue was not deleted.
     pub(crate) fn stays(&mut self) {
         self.going = false;
     }
 
-    /// Whether a consumer is there.
     pub(crate) fn has_consumer(&self) -> bool {
         !self.consumers.is_empty()
     }
 
-    /// The sweep has to know whether it had a consumer under a former leader.
+    /// Whether the sweep needs to know if the queue had a consumer under an earlier leader.
     pub(crate) fn asks_whether_consumed(&self) -> bool {
         !self.had_one && (self.rules.exclusive || self.rules.auto_delete)
     }
@@ -445,7 +444,7 @@ impl Attached {
     }
 }
 
-/// One queue's consumers, shared between its dispatcher and those who look after it.
+/// One queue's consumer state, shared between its dispatcher and the cleanup task.
 #[derive(Debug)]
 pub(crate) struct OfQueue {
     pub(crate) shard: ShardId,
@@ -456,7 +455,7 @@ pub(crate) struct OfQueue {
 }
 
 impl OfQueue {
-    /// What is known in this term; what is from another one is forgotten.
+    /// Locks the state, resetting it first if it is from an earlier term.
     pub(crate) fn of_term(&self, term: u64) -> MutexGuard<'_, Attached> {
         let mut attached = self.look();
         if attached.term < term {
@@ -465,12 +464,12 @@ impl OfQueue {
         attached
     }
 
-    /// What is known.
+    /// Locks the state without checking the term.
     pub(crate) fn look(&self) -> MutexGuard<'_, Attached> {
         self.attached.lock().expect("nothing panics under this lock")
     }
 
-    /// Takes over settings that may have changed.
+    /// Applies the queue's current settings, and requests a sweep if the rules changed.
     pub(crate) fn set(&self, attached: &mut Attached, settings: &QueueSettings) {
         let before = attached.rules;
         attached.set(settings);
@@ -492,7 +491,7 @@ impl OfQueue {
     }
 }
 
-/// The consumers of all queues that are led here, and the queues that have requested a sweep.
+/// The consumers of all queues that this node leads, and the queues that requested a sweep.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers(
     Mutex<HashMap<PartitionId, Arc<OfQueue>>>,
@@ -500,7 +499,7 @@ pub(crate) struct Consumers(
 );
 
 impl Consumers {
-    /// Those of a queue; noted from now on.
+    /// Returns a queue's tracker, creating it if necessary.
     pub(crate) fn of(&self, queue: PartitionId, shard: ShardId, term: u64) -> Arc<OfQueue> {
         let mut all = self.0.lock().expect("nothing panics under this lock");
         Arc::clone(all.entry(queue).or_insert_with(|| {
@@ -510,7 +509,7 @@ impl Consumers {
         }))
     }
 
-    /// Those of a queue, if anything is known of them.
+    /// Returns a queue's tracker, if it has one.
     pub(crate) fn known(&self, queue: PartitionId) -> Option<Arc<OfQueue>> {
         self.0.lock().expect("nothing panics under this lock").get(&queue).cloned()
     }
@@ -520,13 +519,13 @@ impl Consumers {
         std::mem::take(&mut *self.1.lock().expect("nothing panics under this lock"))
     }
 
-    /// Forgets consumers that have gone, of queues that nobody has to look after, and queues of
-    /// which nothing is left or that are led elsewhere.
+    /// Evicts timed-out consumers of queues that are not swept, and removes the trackers of queues
+    /// that have no state left or that another node leads.
     pub(crate) fn tidy(&self, leads: impl Fn(ShardId) -> bool) {
         let now = Instant::now();
         let mut all = self.0.lock().expect("nothing panics under this lock");
         all.retain(|_, one| {
-            // A dispatcher has it.
+            // Another reference means that a dispatcher uses the tracker.
             let used = Arc::strong_count(one) > 1;
             if !used && !leads(one.shard) {
                 return false;
@@ -541,12 +540,12 @@ impl Consumers {
         });
     }
 
-    /// All queues of which anything is known.
+    /// Returns all queues that have a tracker.
     pub(crate) fn queues(&self) -> Vec<PartitionId> {
         self.0.lock().expect("nothing panics under this lock").keys().copied().collect()
     }
 
-    /// A queue is gone.
+    /// Removes the tracker of a deleted queue.
     pub(crate) fn forget(&self, queue: PartitionId) {
         self.0.lock().expect("nothing panics under this lock").remove(&queue);
     }

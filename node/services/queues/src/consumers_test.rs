@@ -1,4 +1,4 @@
-//! Tests of who is served, whose a queue is, and when it goes.
+//! Tests of active consumer selection, queue ownership and automatic deletion.
 
 use kontiki_state::queue::Totals;
 
@@ -55,14 +55,14 @@ fn one_is_active_until_it_goes() {
     let active = |attached: &mut Attached, now, is_live| only(attached, now, ("b", 0), is_live);
     assert_eq!(only(&mut attached, now, ("a", 0), DEAD), Some("a".to_owned()));
     attached.answered(now, "a", &[grant(1)]);
-    // Its time, then its lease.
+    // "a" stays active until its timeout expires, and then while it holds a lease.
     assert_eq!(active(&mut attached, now + SECOND / 2, DEAD), Some("a".to_owned()));
     let (mut leased, later) = (attached, now + SECOND);
     leased.answered(now, "a", &[grant(2)]);
     assert_eq!(active(&mut leased, later, LIVE), Some("a".to_owned()));
     assert_eq!(active(&mut leased, later, DEAD), Some("b".to_owned()));
     assert_eq!(leased.show(later).active.as_deref(), Some("b"));
-    // One that says so goes at once.
+    // A consumer that detaches is replaced at once.
     leased.detach(later, "b");
     leased.attend(later, &id("a"), 0, true).unwrap();
     assert_eq!(only(&mut leased, later, ("a", 0), DEAD), Some("a".to_owned()));
@@ -93,7 +93,7 @@ fn a_higher_priority_takes_over_when_nothing_is_leased() {
     attached.attend(now, &id("high"), 5, true).unwrap();
     assert_eq!(only(&mut attached, now, ("high", 5), LIVE), Some("low".to_owned()));
     assert_eq!(only(&mut attached, now, ("high", 5), DEAD), Some("high".to_owned()));
-    // An equal one waits.
+    // A consumer of equal priority does not take over.
     attached.attend(now, &id("other"), 5, true).unwrap();
     assert_eq!(only(&mut attached, now, ("other", 5), DEAD), Some("high".to_owned()));
 }
@@ -102,14 +102,14 @@ fn a_higher_priority_takes_over_when_nothing_is_leased() {
 fn an_exclusive_queue_names_its_holder_and_goes_with_it() {
     let exclusive = QueueSettings { exclusive: true, ..QueueSettings::default() };
     let (mut attached, now) = attached(exclusive);
-    assert_eq!(attached.sweep(now + 9 * SECOND, false, DEAD), None, "nobody has come yet");
+    assert_eq!(attached.sweep(now + 9 * SECOND, false, DEAD), None, "no consumer has attached yet");
     attached.attend(now, &id("mine"), 0, true).unwrap();
     let error = attached.attend(now, &id("yours"), 0, true).unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code::QUEUE_EXCLUSIVE));
     assert!(error.detail.contains("\"mine\""), "{error}");
     attached.answered(now, "mine", &[]);
     attached.detach(now, "mine");
-    // It may come back.
+    // The owner may reconnect.
     assert_eq!(attached.sweep(now + SECOND / 2, false, DEAD), None);
     attached.attend(now + SECOND / 2, &id("mine"), 0, false).unwrap();
     assert_eq!(attached.sweep(now + SECOND, false, DEAD), None);
@@ -130,14 +130,14 @@ fn it_goes_with_its_last_consumer_and_not_before_the_first() {
     attached.detach(now, "a");
     assert_eq!(attached.sweep(now, false, DEAD), None);
     attached.detach(now, "b");
-    // Another one comes before anybody has looked.
+    // Another consumer attaches before the next sweep.
     attached.attend(now, &id("c"), 0, true).unwrap();
     assert_eq!(attached.sweep(now, false, DEAD), None);
     attached.detach(now, "c");
     assert_eq!(attached.sweep(now, false, DEAD), Some(Why::LastConsumerGone));
-    // It is decided once.
+    // Deletion is reported only once.
     assert_eq!(attached.sweep(now, false, DEAD), None);
-    // A new leader waits for those that were there before.
+    // A new leader waits for the earlier leader's consumers to reconnect.
     let (mut attached, now) = self::attached(auto);
     assert!(attached.asks_whether_consumed());
     assert_eq!(attached.sweep(now + 9 * SECOND, true, DEAD), None);
@@ -153,7 +153,7 @@ fn it_expires_when_nobody_has_used_it() {
     attached.declared(at(9));
     assert_eq!(attached.sweep(at(18), false, DEAD), None);
     attached.attend(at(18), &id(""), 0, true).unwrap();
-    assert_eq!(attached.sweep(at(99), false, DEAD), None, "somebody waits");
+    assert_eq!(attached.sweep(at(99), false, DEAD), None, "a receive is pending");
     attached.answered(at(99), "", &[]);
     assert_eq!(attached.sweep(at(100), false, DEAD), None);
     assert_eq!(attached.sweep(at(109), false, DEAD), None);
@@ -169,10 +169,10 @@ fn another_term_knows_of_nobody() {
     known.of_term(1).attend(Instant::now(), &id("a"), 0, true).unwrap();
     assert_eq!(known.of_term(1).show(Instant::now()).consumers, 1);
     assert_eq!(known.of_term(2).show(Instant::now()).consumers, 0);
-    // Somebody who is late changes nothing.
+    // Access with an old term does not reset the state.
     known.of_term(2).attend(Instant::now(), &id("b"), 0, true).unwrap();
     assert_eq!(known.of_term(1).show(Instant::now()).consumers, 1);
-    // A queue that has to be looked after stays while it is led here.
+    // The tracker of a watched queue is kept while this node leads the queue.
     drop(known);
     consumers.tidy(|_| true);
     assert!(consumers.known(queue).is_some_and(|known| known.is_watched()));

@@ -1,33 +1,32 @@
-//! When a dead letter left each queue of its path, and how it had come there: the header
-//! `kontiki.dlq.routes`. Together with the path, that is AMQP's `x-death`.
+//! The header `kontiki.dlq.routes`: when a message was dead-lettered from each queue of its path,
+//! and how it had been routed there. Together with the path, it forms AMQP's `x-death`.
 //!
-//! `1700000000000 routed orders eu.paid, ...` has for each step the time, whether the message went
-//! on `direct` or `routed` by an exchange, and the exchange and keys that it had come with.
+//! Format: `1700000000000 routed orders eu.paid, ...`. Each step has the time, whether the message
+//! was forwarded `direct` or `routed` by an exchange, and its incoming exchange and keys.
 
 use kontiki_records::Header;
 
 use crate::exchanges::keys::{self, EXCHANGE, ROUTING_KEY};
 use crate::path::{PATH, Path, Step, escape, unescape};
 
-/// The header's name.
 const ROUTES: &str = "kontiki.dlq.routes";
 
-/// A queue that a message has left as a dead letter, for one reason.
+/// One `x-death` entry: a queue that dead-lettered a message, and the reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Death {
-    /// The queue.
+    /// The queue's name.
     pub queue: String,
     /// `rejected`, `expired`, `maxlen` or `delivery_limit`.
     pub reason: String,
-    /// How often.
+    /// How often the message was dead-lettered from this queue for this reason.
     pub count: u64,
-    /// When it did so last, in milliseconds since 1970; 0: not known.
+    /// Time of the latest occurrence, in milliseconds since 1970; 0: unknown.
     pub time_ms: i64,
-    /// It went on to a queue that `dead_letter` names, and through no exchange.
+    /// Whether the message went directly to the `dead_letter` queue, not through an exchange.
     pub direct: bool,
-    /// The exchange through which it had come.
+    /// The exchange through which the message had reached the queue.
     pub exchange: String,
-    /// Its routing key then, and its CC keys.
+    /// The message's routing key at that time, followed by its CC keys.
     pub routing_keys: Vec<String>,
 }
 
@@ -36,7 +35,7 @@ fn text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
     std::str::from_utf8(header.value.as_deref()?).ok()
 }
 
-/// The queues that a message has left as a dead letter, the latest first.
+/// Returns the queues that dead-lettered a message, most recent first.
 #[must_use]
 pub fn deaths(headers: &[Header]) -> Vec<Death> {
     let Path(steps) = Path::of(headers);
@@ -52,12 +51,12 @@ pub fn deaths(headers: &[Header]) -> Vec<Death> {
     steps.into_iter().map(death).collect()
 }
 
-/// The message has been nowhere.
+/// Removes a message's dead-letter history.
 pub(crate) fn forget(headers: &mut Vec<Header>) {
     headers.retain(|header| header.name != PATH.as_bytes() && header.name != ROUTES.as_bytes());
 }
 
-/// The message leaves one more queue.
+/// Adds an entry to a message's dead-letter history.
 pub(crate) fn add(
     headers: &mut Vec<Header>,
     queue: &str,

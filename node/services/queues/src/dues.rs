@@ -1,8 +1,8 @@
-//! When which queue has something to do: told by the state machines of this node's replicas, looked
-//! at by those that lead.
+//! Tracks which queues have background work and when. The state machines of this node's replicas
+//! update it; the background tasks read it for the shards that this node leads.
 //!
-//! Memory: some 60 bytes for each queue that waits for a time or has something to hand over, on
-//! each node with a replica of it.
+//! Memory: about 60 bytes per queue with a timer or a pending transfer, on each node that has a
+//! replica of the queue.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
@@ -12,16 +12,16 @@ use kontiki_state::queue::{QueueState, Queues};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
 
-/// What one queue waits for.
+/// One queue's pending background work.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Due {
-    /// A tick has something to do from then on, in milliseconds since 1970.
+    /// When the next tick is due, in milliseconds since 1970.
     tick_ms: Option<i64>,
-    /// Messages are to be handed over to another queue.
+    /// Whether the outbox has messages to transfer to another queue.
     moving: bool,
-    /// Some wait for queues that don't take them.
+    /// Whether messages are parked: set aside until their target accepts them.
     parked: bool,
-    /// A redrive is under way.
+    /// Whether a redrive is in progress.
     redriving: bool,
 }
 
@@ -47,7 +47,7 @@ struct OfShard {
 }
 
 impl OfShard {
-    /// Returns whether the queue has something to hand over, and had nothing before.
+    /// Records a queue's pending work. Returns whether its outbox just became non-empty.
     fn note(&mut self, queue: PartitionId, due: Due) -> bool {
         let former = if due == Due::default() {
             self.known.remove(&queue)
@@ -77,7 +77,7 @@ impl OfShard {
     }
 }
 
-/// See the module.
+/// The pending background work of all queues, by shard.
 #[derive(Debug, Default)]
 pub(crate) struct Dues {
     shards: Mutex<BTreeMap<ShardId, OfShard>>,
@@ -87,7 +87,7 @@ pub(crate) struct Dues {
 }
 
 impl Dues {
-    /// All queues of a shard, as they are now.
+    /// Replaces the entries of all queues of a shard.
     pub(crate) fn replace(&self, shard: ShardId, queues: impl Iterator<Item = (PartitionId, Due)>) {
         let mut all = OfShard::default();
         for (queue, due) in queues {
@@ -99,7 +99,7 @@ impl Dues {
         self.redrives.notify_one();
     }
 
-    /// Some queues of a shard have changed.
+    /// Updates the entries of a shard's changed queues.
     pub(crate) fn note(&self, shard: ShardId, queues: impl Iterator<Item = (PartitionId, Due)>) {
         let mut queues = queues.peekable();
         if queues.peek().is_none() {
@@ -131,8 +131,8 @@ impl Dues {
         }
     }
 
-    /// Queues of a shard for which a tick has something to do at `now_ms`, at most `limit`; and
-    /// when the next one has.
+    /// Returns up to `limit` queues of a shard whose tick is due at `now_ms`, and the time of the
+    /// next later tick.
     pub(crate) fn due(
         &self,
         shard: ShardId,
@@ -147,8 +147,8 @@ impl Dues {
         (due, later.map(|(at, _)| *at))
     }
 
-    /// Queues of a shard that have something to hand over and are wanted, at most `limit`: first
-    /// those behind `last`, so that all have their turns.
+    /// Returns up to `limit` queues of a shard that have a non-empty outbox and match `wanted`, in
+    /// round-robin order starting after `last`.
     pub(crate) fn moving(
         &self,
         shard: ShardId,
@@ -163,8 +163,7 @@ impl Dues {
         all.filter(|queue| wanted(queue)).take(limit).copied().collect()
     }
 
-    /// Queues of a shard with messages that wait for queues that don't take them, if they are
-    /// wanted, at most `limit`.
+    /// Returns up to `limit` queues of a shard that have parked messages and match `wanted`.
     pub(crate) fn parked(
         &self,
         shard: ShardId,
@@ -176,7 +175,7 @@ impl Dues {
         parked.filter(|queue| wanted(queue)).take(limit).copied().collect()
     }
 
-    /// Queues of a shard with a redrive under way that are wanted, at most `limit`.
+    /// Returns up to `limit` queues of a shard that have a running redrive and match `wanted`.
     pub(crate) fn redriving(
         &self,
         shard: ShardId,
@@ -189,17 +188,17 @@ impl Dues {
         redriving.filter(|queue| wanted(queue)).take(limit).copied().collect()
     }
 
-    /// A redrive may have begun.
+    /// Waits until a redrive may have started.
     pub(crate) async fn redrives(&self) {
         self.redrives.notified().await;
     }
 
-    /// Something is due earlier than it was.
+    /// Waits until the earliest tick of a shard moves to an earlier time.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// A queue has something to hand over that had nothing.
+    /// Waits until a queue's outbox becomes non-empty.
     pub(crate) async fn moved(&self) {
         self.moved.notified().await;
     }

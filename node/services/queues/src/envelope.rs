@@ -1,5 +1,4 @@
-//! What a message is told on its way to another queue: headers that say where it comes from and
-//! why.
+//! The `kontiki.dlq.*` headers that record why and from where a message moved to another queue.
 
 use std::fmt::Write as _;
 
@@ -14,16 +13,16 @@ use crate::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
 use crate::receipt::Ids;
 use crate::requests::waits_until;
 
-/// Where a message was before its first move.
+/// Header with the queue that a message was in before its first move.
 pub(super) const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
-/// Headers that the first move sets, and later ones leave alone.
+/// Headers that the first move sets and later moves preserve.
 const FIRST: [&str; 4] = [
     "kontiki.dlq.original-id",
     "kontiki.dlq.original-queue",
     "kontiki.dlq.first-failed-at",
     "kontiki.dlq.original-sent-at",
 ];
-/// Headers that every move sets anew.
+/// Headers that every move overwrites.
 const LATEST: [&str; 7] = [
     "kontiki.dlq.source",
     "kontiki.dlq.reason",
@@ -33,24 +32,23 @@ const LATEST: [&str; 7] = [
     ATTEMPTS,
     ERROR,
 ];
-/// How its latest deliveries failed, oldest first, as JSON.
+/// Header with the message's latest failed deliveries, oldest first, as JSON.
 const ATTEMPTS: &str = "kontiki.dlq.attempts";
-/// What a consumer said last about why.
+/// Header with the last error text that a consumer reported.
 const ERROR: &str = "kontiki.dlq.error";
 
-/// A message's record as it is.
+/// Converts a stored record without changing it.
 pub(crate) fn unchanged(record: kontiki_records::Record) -> Record {
     let kontiki_records::Record { key, value, headers, timestamp, .. } = record;
     let headers = headers.iter().collect();
     Record { key, value, headers, timestamp_ms: timestamp.max(0) }
 }
 
-/// The record under which a message goes to another queue that is told nothing: no larger than it
-/// was when a queue took it.
+/// Returns the record to transfer without adding headers, so it is no larger than the original.
 pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     let mut record = unchanged(record);
-    // Its time and its delay were over there; it begins anew. But whoever asked waits no longer for
-    // that.
+    // Timing headers apply only to the source queue. A request keeps its expiry, because its
+    // caller's deadline does not change.
     let is_asked = waits_until(&record.headers).is_some();
     let over = |header: &Header| {
         header.name == DELIVER_AT.as_bytes()
@@ -61,7 +59,7 @@ pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     record
 }
 
-/// The record under which a message goes to another queue. `direct`: through no exchange.
+/// Returns the record to transfer, with dead-letter headers. `direct`: not through an exchange.
 pub(crate) fn envelope(
     source: &str,
     ids: &Ids,
@@ -73,7 +71,7 @@ pub(crate) fn envelope(
 ) -> Record {
     let mut record = bare(record);
     let headers = &mut record.headers;
-    // Where an operator wants it, it begins anew, and has been nowhere.
+    // A move requested by an operator clears the dead-letter history.
     if outgoing.transfer.wanted().is_some() {
         deaths::forget(headers);
     } else {
@@ -108,7 +106,7 @@ pub(crate) fn envelope(
     record
 }
 
-/// What a redrive changes.
+/// Applies a redrive's header changes.
 fn edit(edits: &RedriveSpec, headers: &mut Vec<Header>) {
     let RedriveSpec { set_headers, remove_headers, .. } = edits;
     let named = |name: &str, header: &Header| header.name == name.as_bytes();
@@ -133,7 +131,7 @@ fn reason(transfer: &Transfer) -> &'static str {
     }
 }
 
-/// `[{"at_ms":1700000000000,"how":"released","class":"timeout"}]`
+/// Formats attempts as `[{"at_ms":1700000000000,"how":"released","class":"timeout"}]`.
 fn json(attempts: &[Attempt]) -> String {
     let mut text = String::from("[");
     for (number, Attempt { at_ms, how, class }) in attempts.iter().enumerate() {
@@ -143,11 +141,11 @@ fn json(attempts: &[Attempt]) -> String {
             How::LeaseEnded => "lease-ended",
             How::Rejected => "rejected",
         };
-        // A class has no character that JSON would want otherwise.
+        // An error class has no characters that need JSON escaping.
         let class =
             if class.is_empty() { String::new() } else { format!(",\"class\":\"{class}\"") };
         write!(text, "{comma}{{\"at_ms\":{at_ms},\"how\":\"{how}\"{class}}}")
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
     }
     text.push(']');
     text

@@ -1,9 +1,8 @@
-//! Figures of single queues for `/metrics`: of those led here, the ones that have messages and
-//! had a consumer most recently, so that abandoned queues don't hide them; then the longest.
+//! Per-queue metrics for `/metrics`, for a limited number of the queues that this node leads.
+//! Non-empty queues rank first, by most recent consumer (so abandoned ones rank lower) and length.
 //!
-//! Nothing is kept up to date for them: they are read when somebody asks. One question looks at
-//! [`LOOKED_AT_MAX`] queues at most, where the one before stopped; with more queues on the node,
-//! the longest are found within some questions.
+//! Values are read at scrape time. One scrape scans at most [`LOOKED_AT_MAX`] queues, continuing
+//! where the last one stopped, so with more queues the ranking takes several scrapes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -23,12 +22,12 @@ use tokio::time::Instant;
 
 use crate::state::Queues;
 
-/// Queues that one question looks at.
+/// Maximum number of queues that one scrape scans.
 const LOOKED_AT_MAX: usize = 20_000;
 /// Queues read in one step.
 const PAGE: usize = 1_000;
 
-/// What is shown of one queue.
+/// The gauge values of one queue.
 struct Figures {
     queue: String,
     available: u64,
@@ -42,35 +41,35 @@ struct Figures {
 type Column = (&'static str, &'static str, fn(&Figures) -> u64);
 
 const COLUMNS: [Column; 6] = [
-    ("broker_queue_available", "Messages of a queue that can be received", |one| one.available),
-    ("broker_queue_leased", "Messages of a queue that consumers have", |one| one.leased),
-    ("broker_queue_scheduled", "Messages of a queue that wait for a time", |one| one.scheduled),
+    ("broker_queue_available", "Messages available for delivery, by queue", |one| one.available),
+    ("broker_queue_leased", "Messages leased to consumers, by queue", |one| one.leased),
+    ("broker_queue_scheduled", "Scheduled messages, by queue", |one| one.scheduled),
     (
         "broker_queue_oldest_seconds",
-        "Age of the oldest message of a queue; 0 where there is none",
+        "Age of the queue's oldest message; 0 if the queue is empty",
         |one| one.oldest_seconds,
     ),
-    ("broker_queue_consumers", "Consumers of a queue that are there", |one| one.consumers),
+    ("broker_queue_consumers", "Consumers known to the leader, by queue", |one| one.consumers),
     (
         "broker_queue_breaker",
-        "Circuit breaker of a queue: 0 none, 1 closed, 2 open, 3 half-open",
+        "Circuit breaker state, by queue: 0 disabled, 1 closed, 2 open, 3 half-open",
         |one| one.breaker,
     ),
 ];
 
-/// The queues that are looked at, and where to go on.
+/// The scan position and the highest-ranked queues so far.
 #[derive(Debug, Default)]
 struct Round {
     at: (ShardId, Option<PartitionId>),
     longest: HashMap<PartitionId, (ShardId, Rank)>,
-    /// When a queue was last seen with a consumer; only queues that exist and are led here.
+    /// When each queue was last seen with a consumer; only existing queues that this node leads.
     consumed_at: BTreeMap<PartitionId, Instant>,
 }
 
 /// Whether a queue has messages, when it last had a consumer, and its length; highest first.
 type Rank = (bool, Option<Instant>, u64);
 
-/// See the module.
+/// The Prometheus collector of per-queue metrics.
 pub struct Gauges {
     queues: Weak<Queues>,
     round: Mutex<Round>,
@@ -138,14 +137,14 @@ impl Gauges {
     }
 }
 
-/// A deleted queue has no name: another one may have taken it.
+/// Returns a queue's name, or `None` if it is deleted: a new queue may have the same name.
 fn name_of(catalog: &Catalog, queue: PartitionId) -> Option<String> {
     let topic = catalog.topic(catalog.partition(queue)?.topic)?;
     topic.is_active().then(|| topic.name.clone())
 }
 
 impl Round {
-    /// Looks at the next queues, and at those again that were the longest.
+    /// Re-ranks the current top queues and scans the next ones.
     fn go_on(
         &mut self,
         shards: &BTreeMap<ShardId, Shard>,
@@ -211,7 +210,7 @@ fn led_count(queues: &Queues) -> usize {
     })
 }
 
-/// Keeps so many.
+/// Keeps only the `most` highest-ranked queues.
 fn longest(lengths: &mut HashMap<PartitionId, (ShardId, Rank)>, most: usize) {
     if lengths.len() <= most {
         return;
@@ -233,12 +232,11 @@ impl Collector for Gauges {
             }
         }
         let count = self.queues.upgrade().map_or(0, |queues| led_count(&queues));
-        let help = "Queues that this node leads and that are not shown one by one";
+        let help = "Queues led by this node that have no per-queue metrics";
         let family =
             encoder.encode_descriptor("broker_queues_omitted", help, None, MetricType::Gauge)?;
         ConstGauge::new(count.saturating_sub(figures.len()) as u64).encode(family)?;
-        let help = "Messages of a queue that were moved to its dead-letter queue, by the leaders \
-                    of this node";
+        let help = "Messages dead-lettered while this node was the leader, by source queue";
         let name = "broker_queue_dead_letters";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (queue, count) in self.dead_letters() {

@@ -1,4 +1,4 @@
-//! What this node's copy of the catalog says of queues: no other node is asked.
+//! Queue metadata from this node's copy of the catalog, without contacting other nodes.
 
 use std::sync::Arc;
 
@@ -9,20 +9,20 @@ use kontiki_state::queue::QueueSettings;
 use crate::lookup::{find, unknown};
 use crate::state::Queues;
 
-/// A queue without its messages.
+/// The metadata of a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueInfo {
-    /// Its id, which no other queue ever has.
+    /// The queue's id, which is never reused.
     pub id: u64,
-    /// Its name.
+    /// The queue's name.
     pub name: String,
-    /// When it was created, in milliseconds since 1970.
+    /// Creation time, in milliseconds since 1970.
     pub created_ms: i64,
-    /// How often its settings were changed, from 1.
+    /// Version of the settings: starts at 1 and increases with each change.
     pub settings_version: u64,
-    /// The largest batch that it takes.
+    /// Maximum size of a batch, in bytes.
     pub message_bytes_max: u32,
-    /// Its settings and labels.
+    /// The queue's settings and labels.
     pub settings: Arc<QueueSettings>,
 }
 
@@ -40,10 +40,10 @@ impl QueueInfo {
 }
 
 impl Queues {
-    /// One queue.
+    /// Returns the metadata of one queue.
     ///
     /// # Errors
-    /// No such queue, or no catalog yet.
+    /// Unknown queue, or the catalog is not loaded yet.
     pub fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
         self.node.catalog.look_up(|catalog| {
             let found = catalog.topic_named(name).and_then(QueueInfo::of);
@@ -51,10 +51,10 @@ impl Queues {
         })
     }
 
-    /// Queues with a prefix, after a name, at most `max`, in the order of their names.
+    /// Returns up to `max` queues whose names start with `prefix` and sort after `after`, by name.
     ///
     /// # Errors
-    /// `max` is out of bounds, or no catalog yet.
+    /// `max` is out of range, or the catalog is not loaded yet.
     pub fn queue_infos(
         &self,
         prefix: &str,

@@ -1,5 +1,5 @@
-//! Messages that are leased, and that nobody has yet. Whoever drops them gives them back: however
-//! a receive ends, what it doesn't hand on is for others at once, and doesn't count as an attempt.
+//! A guard for leases that have not reached a consumer yet. Dropping it releases them, so however a
+//! receive ends, undelivered messages become available at once and count no attempt.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,6 @@ use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
 
-/// See the module.
 pub(crate) struct Leased {
     node: Arc<Node>,
     shard: ShardId,
@@ -31,7 +30,7 @@ impl Leased {
         &self.grants
     }
 
-    /// Those that are given to whoever asked are its own; the others go back.
+    /// Consumes the guard: keeps the leases that match `is_given` and releases the others.
     pub(crate) fn given(mut self, is_given: impl Fn(&Grant) -> bool) {
         self.grants.retain(|grant| !is_given(grant));
     }
@@ -48,7 +47,7 @@ impl Drop for Leased {
         if self.grants.is_empty() {
             return;
         }
-        // None: the process ends.
+        // No runtime: the process is exiting.
         let Ok(runtime) = Handle::try_current() else { return };
         let action = Action::Return;
         let settlement =
@@ -59,7 +58,7 @@ impl Drop for Leased {
         let asked = self.node.ask_queue(self.shard, command, Vec::new(), deadline);
         runtime.spawn(async move {
             if let Err(error) = asked.await {
-                tracing::debug!(%error, "messages that nobody got come back after their lease");
+                tracing::debug!(%error, "failed to release leases; they will expire");
             }
         });
     }

@@ -1,25 +1,25 @@
-//! Messages: queues, the exchanges that lead to them, and requests that are answered.
+//! The messaging service: queues, exchanges that route to them, and request/reply.
 //!
-//! A queue is a topic with one partition and settings of its own. What its state machine decides
-//! (which message comes next, who has it) is in `kontiki_state::queue`; here are the ways to it.
+//! A queue is a topic with one partition and additional settings. Its state machine, in
+//! `kontiki_state::queue`, decides delivery order and leases; this crate handles client requests.
 //!
-//! | module | what it holds |
+//! | module | purpose |
 //! |---|---|
-//! | `state` | what a node knows of queues, and what its replicas tell of them |
-//! | `message`, `send`, `rates` | messages become a record batch and what they ask for beside it |
-//! | `calls`, `pool`, `pooling` | sends, and settlements, of several calls share commands |
-//! | `receive`, `settle`, `receipt` | leases, by receipts; `peek`: without |
-//! | `leased` | what a receive doesn't hand on is given back |
-//! | `admin`, `info`, `list`, `lookup` | create, change, look at, purge; names and counts |
-//! | `waiting`, `dispatcher`, `prepared` | receivers of one queue share commands |
-//! | `consumers`, `attend`, `unused` | who they are, whose turn it is, and queues that go with them |
-//! | `breaker` | whether a queue delivers |
-//! | `dues`, `ticks` | when which queue has something to do, and who does it |
-//! | `outbox`, `moves`, `envelope`, `path`, `deaths` | messages on their way to other queues |
-//! | `redrive`, `redrives`, `sift` | messages move because an operator wants so |
-//! | [`exchanges`], [`requests`] | publish and bind; ask and reply |
-//! | `serve`, `background` | what leaders answer, and what they do by themselves |
-//! | `gauges`, `metrics`, `traffic` | figures |
+//! | `state` | a node's in-memory queue state, and events from its replicas |
+//! | `message`, `send`, `rates` | encode messages as a record batch with delivery attributes |
+//! | `calls`, `pending_calls`, `batcher` | coalesce sends and settlements into shared commands |
+//! | `receive`, `settle`, `receipt`, `peek` | lease and settle messages, or read without a lease |
+//! | `leased` | releases leases that a receive did not deliver |
+//! | `admin`, `info`, `list`, `lookup` | create, alter, describe, purge, list and find queues |
+//! | `waiter`, `dispatcher`, `prepared` | coalesce a queue's receives into shared commands |
+//! | `consumers`, `presence`, `cleanup` | track consumers and delete unused queues |
+//! | `breaker` | circuit breaker for delivery |
+//! | `timers`, `ticks` | schedule and run time-based work |
+//! | `outbox`, `transfers`, `envelope`, `path`, `deaths` | transfer messages to other queues |
+//! | `redrive`, `redrive_runner`, `redrive_step` | move messages at an operator's request |
+//! | [`exchanges`], [`requests`] | publish and bind; request/reply |
+//! | `serve`, `background` | request handling and background tasks on the leader |
+//! | `gauges`, `metrics`, `traffic` | metrics |
 
 #![recursion_limit = "256"]
 

@@ -1,10 +1,10 @@
-//! Limits of the public contract for queues, and of what leaders do at a time.
+//! Limits of the public queue API and of the leaders' background work.
 
 use std::time::Duration;
 
 use kontiki_shards::Error;
 
-/// Messages that one call may send, receive or settle.
+/// Maximum number of messages that one call may send, receive or settle.
 pub const MESSAGES_MAX: usize = 1_000;
 /// The longest that a receive may wait for messages.
 pub const WAIT_MS_MAX: u32 = 60_000;
@@ -13,12 +13,12 @@ pub const ID_BYTES_MAX: usize = 128;
 /// Longest id of a consumer, in bytes.
 pub const CONSUMER_BYTES_MAX: usize = 128;
 
-/// Proposals that a leader has under way at a time for each kind of background work.
+/// Maximum in-flight proposals per node for each kind of background work.
 pub(crate) const PROPOSALS_AT_ONCE: usize = 16;
-/// How long one queue is waited for: the others wait as well.
+/// Timeout of a background request for one queue; short, because it delays other queues.
 pub(crate) const ASKED: Duration = Duration::from_secs(3);
 
-/// Whether a call may have so many messages.
+/// Checks that a call has 1 to [`MESSAGES_MAX`] items.
 pub(crate) fn within(field: &str, count: usize) -> Result<(), Error> {
     if (1..=MESSAGES_MAX).contains(&count) {
         return Ok(());

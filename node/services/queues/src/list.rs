@@ -1,5 +1,4 @@
-//! Names of queues, page by page, and how many messages are in them: the leader of each shard is
-//! asked for many queues at a time.
+//! Lists queues page by page, with message counts requested in batches from each shard's leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,57 +13,57 @@ use tokio::time::Instant;
 
 use crate::state::Queues;
 
-/// Queues that one request to a leader is about.
+/// Maximum number of queues in one counts request to a leader.
 const COUNTED_AT_ONCE: usize = 1_000;
-/// Requests that are under way for one page.
+/// Maximum concurrent counts requests for one page.
 const REQUESTS_MAX: usize = 8;
-/// How long leaders are waited for: a list without some of the numbers is better than none.
+/// Timeout for counts. After it, the list is returned without the missing counts.
 const COUNTED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Which queues to list.
+/// A request to list queues.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct List {
-    /// Only names that begin like this.
+    /// Only names with this prefix.
     pub prefix: String,
     /// Only names after this one.
     pub after: String,
-    /// At most so many; 0 is the default.
+    /// Maximum number of queues; 0: the default.
     pub limit: u32,
-    /// Whether to ask how many messages are in them.
+    /// Whether to include message counts.
     pub counts: bool,
 }
 
 /// A queue in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// Its name.
+    /// The queue's name.
     pub queue: String,
-    /// Its id.
+    /// The queue's id.
     pub queue_id: u64,
-    /// What is in it, if it was asked for and the queue's leader answered in time.
+    /// Message counts, if they were requested and the queue's leader responded in time.
     pub counts: Option<Counts>,
 }
 
-/// What is in a queue.
+/// The message and consumer counts of a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Messages that can be received now.
     pub available: u64,
-    /// Messages that consumers have.
+    /// Messages leased to consumers.
     pub leased: u64,
-    /// Messages that wait for a time.
+    /// Messages scheduled for later delivery.
     pub scheduled: u64,
-    /// Messages on their way to another queue.
+    /// Messages being transferred to another queue.
     pub moving: u64,
-    /// Consumers that are there, as the leader knows.
+    /// Consumers known to the leader.
     pub consumers: u32,
 }
 
 impl Queues {
-    /// Queues in the order of their names; and whether more follow.
+    /// Returns a page of queues in name order, and whether more follow.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// `limit` is out of range, or the catalog is not loaded yet.
     pub async fn list_queues(
         self: &Arc<Self>,
         list: List,
@@ -87,7 +86,7 @@ impl Queues {
 }
 
 impl Queues {
-    /// What is in queues, as far as their leaders say so in time.
+    /// Requests the counts of queues, omitting those whose leader does not respond in time.
     async fn count_all(
         self: &Arc<Self>,
         places: Vec<PartitionPlacement>,
@@ -108,7 +107,7 @@ impl Queues {
                 Ok((Response::Queues(parts), _)) => queues.into_iter().zip(parts).collect(),
                 Ok(_) => Vec::new(),
                 Err(error) => {
-                    tracing::debug!(%shard, %error, "what is in its queues is not known");
+                    tracing::debug!(%shard, %error, "failed to get queue counts");
                     Vec::new()
                 }
             }
@@ -123,7 +122,7 @@ impl Queues {
     }
 }
 
-/// A queue without its counts, and where it is.
+/// Returns a queue's list entry, without counts, and its placement.
 fn listed(topic: &Topic) -> Option<(Listed, Option<PartitionPlacement>)> {
     topic.queue.as_ref()?;
     let listed = Listed { queue: topic.name.clone(), queue_id: topic.topic.0, counts: None };

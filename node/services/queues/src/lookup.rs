@@ -1,5 +1,4 @@
-//! Finds queues by their names, and says what went wrong with them in words of those who know only
-//! these.
+//! Looks up queues by name, and builds errors that identify a queue by its name.
 
 use std::sync::Arc;
 
@@ -8,10 +7,10 @@ use kontiki_state::catalog::Catalog;
 use kontiki_state::queue::{QueueSettings, Reply};
 use kontiki_storage::id::{PartitionId, TopicId};
 
-/// Where a queue is, and what it is set to.
+/// Returns a queue's location and settings.
 ///
 /// # Errors
-/// There is none of that name.
+/// No queue has that name.
 pub(crate) fn find(catalog: &Catalog, name: &str) -> Result<(Place, Arc<QueueSettings>), Error> {
     if catalog.cluster().is_none() {
         return Err(Error::not_ready());
@@ -19,7 +18,7 @@ pub(crate) fn find(catalog: &Catalog, name: &str) -> Result<(Place, Arc<QueueSet
     let topic = catalog.topic_named(name).ok_or_else(|| unknown(name))?;
     let settings = topic.queue.clone().ok_or_else(|| {
         let detail =
-            format!("{name} is a topic and not a queue: name a queue, or produce and fetch");
+            format!("{name} is a topic and not a queue: specify a queue, or use produce and fetch");
         Error::new(Kind::Invalid, Code::NOT_A_QUEUE, detail)
     })?;
     let at = topic.partitions.first().ok_or_else(|| unknown(name))?;
@@ -32,11 +31,11 @@ pub(crate) struct Destination {
     pub(crate) place: Place,
     /// `None` for a stream.
     pub(crate) settings: Option<Arc<QueueSettings>>,
-    /// Its largest batch.
+    /// Maximum size of a batch, in bytes.
     pub(crate) bytes_max: usize,
 }
 
-/// `None`: it is deleted.
+/// Looks up a routing destination by id. `None`: it was deleted.
 pub(crate) fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Destination> {
     catalog.look(|catalog| {
         let found = catalog.topic(topic).filter(|found| found.is_active())?;
@@ -51,11 +50,11 @@ pub(crate) fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Desti
 }
 
 pub(crate) fn unknown(name: &str) -> Error {
-    let detail = format!("queue {name} does not exist: create it, or correct the name");
+    let detail = format!("queue {name} does not exist: create it, or check the name");
     Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail)
 }
 
-/// A failure in words of the caller, who knows queues by name.
+/// Adds the queue's name to an error; any not-found error becomes an unknown-queue error.
 pub(crate) fn of_queue(name: &str, error: Error) -> Error {
     if error.kind == Kind::NotFound {
         return unknown(name);
@@ -63,12 +62,12 @@ pub(crate) fn of_queue(name: &str, error: Error) -> Error {
     error.about(format_args!("queue {name}"))
 }
 
-/// A queue has said something that is no answer to what it was asked.
+/// Returns the error for a state machine reply of the wrong type.
 pub(crate) fn misunderstood(reply: &Reply) -> Error {
-    Error::internal(format!("a queue was asked for something else than {reply:?}"))
+    Error::internal(format!("unexpected reply from the queue: {reply:?}"))
 }
 
-/// What a queue is set to, as a copy of the catalog knows.
+/// Returns a queue's settings from a local copy of the catalog.
 pub(crate) fn settings_of(catalog: &CatalogCopy, queue: PartitionId) -> Option<Arc<QueueSettings>> {
     catalog.look(|catalog| {
         let found = catalog.partition(queue)?;

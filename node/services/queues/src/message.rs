@@ -1,10 +1,10 @@
-//! A message on its way into a queue, and the headers that nodes give it.
+//! A message to be sent to a queue, and the headers that the broker adds to it.
 
 use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
 use sha2::{Digest as _, Sha256};
 
-/// Headers in which a message keeps what it asked for.
+/// Headers that store a message's delivery options.
 pub(crate) const GROUP: &str = "kontiki.group";
 pub(crate) const DEDUPLICATION: &str = "kontiki.dedup-id";
 pub(crate) const PRIORITY: &str = "kontiki.priority";
@@ -14,63 +14,63 @@ pub(crate) const EXPIRES_AT: &str = "kontiki.expires-at";
 /// `sent_ms`.
 pub(crate) const SENT_AT: &str = "kontiki.sent-at";
 
-/// What a batch takes beside its records.
+/// Upper bound on the size of a batch without its records.
 pub(crate) const BATCH_BYTES: usize = 128;
-/// What the headers above take at most, beside a group and a deduplication id.
+/// Upper bound on the size of the headers above, excluding the group and deduplication id.
 const OWN_HEADERS_BYTES: usize = 192;
 
 /// A message to be sent.
 #[derive(Debug, Clone, Default)]
 pub struct Outgoing {
-    /// Its key, if it has one.
+    /// The optional key.
     pub key: Option<Bytes>,
-    /// Its body.
+    /// The body.
     pub body: Bytes,
-    /// Its headers, in order.
+    /// The headers, in order.
     pub headers: Vec<Header>,
-    /// Not to be delivered for so long; `None`: as the queue says.
+    /// Delivery delay; `None`: the queue's default.
     pub delay_ms: Option<i64>,
-    /// Not to be delivered before, in milliseconds since 1970. Wins over the delay.
+    /// Earliest delivery time, in milliseconds since 1970. Overrides the delay.
     pub deliver_at_ms: Option<i64>,
-    /// Not to be delivered after so long.
+    /// Time after which the message expires and is no longer delivered.
     pub time_to_live_ms: Option<i64>,
-    /// Higher is delivered first.
+    /// The priority; higher values are delivered first.
     pub priority: u8,
-    /// Its group; needed in a FIFO queue, and of use in one with fair groups.
+    /// The message group: required in a FIFO queue, optional in a queue with fair groups.
     pub group: String,
-    /// Its deduplication id.
+    /// The deduplication id; empty: none.
     pub deduplication_id: String,
     /// Only messages with the same namespace deduplicate each other. SNS topics have their own.
     pub deduplication_namespace: Option<[u8; 16]>,
 }
 
-/// A message that is stored.
+/// The result of sending one message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sent {
-    /// Its id, or that of the first send.
+    /// The message's id; for a duplicate, the id of the original.
     pub message_id: String,
-    /// It had been sent before: nothing was stored.
+    /// Whether the message was a duplicate and therefore not stored.
     pub duplicate: bool,
 }
 
-/// What a record takes at most, its own headers included.
+/// Returns an upper bound on a message's record size, including the broker's headers.
 pub(crate) fn bytes_of(message: &Outgoing) -> usize {
     let Outgoing { key, body, headers, group, deduplication_id, .. } = message;
     let own = OWN_HEADERS_BYTES + group.len() + deduplication_id.len();
     own + BatchBuilder::record_bytes_max(key.as_deref(), Some(body), headers)
 }
 
-/// Stands for a text of some kind.
+/// Returns the first 16 bytes of the SHA-256 of `kind` followed by `bytes`.
 pub(crate) fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
     let mut sha = Sha256::new();
     sha.update(kind);
     sha.update(bytes);
-    sha.finalize()[..16].try_into().expect("a digest of 32 bytes")
+    sha.finalize()[..16].try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// The number that stands for a group. Two groups that had the same would wait for each other, or
-/// share their share, and be none the worse.
+/// Hashes a group name. A collision is harmless: the two groups are only ordered together, or split
+/// one fair share.
 pub(crate) fn group(name: &str) -> u64 {
     let digest = digest(b"group", name.as_bytes());
-    u64::from_be_bytes(digest[..8].try_into().expect("eight of sixteen"))
+    u64::from_be_bytes(digest[..8].try_into().expect("the slice has 8 bytes"))
 }

@@ -1,4 +1,4 @@
-//! What queues and exchanges say about themselves.
+//! Counters for queues and exchanges.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,8 +21,8 @@ pub(crate) struct Metrics {
     pub(crate) queues_gone: Counter,
 }
 
-/// Messages of all queues. Counted by the node that clients asked, and where nobody asked by the
-/// leader. Per queue there are gauges of some, see `queues::gauges`, and totals in `DescribeQueue`.
+/// Message counters over all queues, on the node that handled the request or, for background work,
+/// on the leader. Per-queue values are in `gauges` and in the totals of `DescribeQueue`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QueueMetrics {
     pub(crate) sent: Counter,
@@ -43,7 +43,7 @@ pub(crate) struct QueueMetrics {
     pub(crate) dead_letters: DeadLetters,
 }
 
-/// Dead letters by the queue that they were in; a few bytes for each queue that had any.
+/// Dead-letter counts by source queue; a few bytes for each queue that had any.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeadLetters(Arc<Mutex<BTreeMap<PartitionId, (Instant, u64)>>>);
 
@@ -54,12 +54,12 @@ impl DeadLetters {
         counts.insert(queue, (Instant::now(), before + messages));
     }
 
-    /// Forgets all other queues.
+    /// Removes the counts of queues that no longer exist.
     pub(crate) fn retain(&self, is_there: impl Fn(PartitionId) -> bool) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| is_there(*queue));
     }
 
-    /// Of the queues that have a name, the `most` that had a dead letter last.
+    /// Returns the counts of the `most` queues that dead-lettered most recently and still exist.
     pub(crate) fn shown(
         &self,
         most: usize,
@@ -78,7 +78,7 @@ impl DeadLetters {
 }
 
 impl QueueMetrics {
-    /// Counts what became of settlements.
+    /// Counts settlements by outcome.
     pub(crate) fn count(&self, actions: &[Action], settled: &[Settled]) {
         let (mut acknowledged, mut released, mut failed, mut rejected) = (0, 0, 0, 0);
         let (mut extended, mut late) = (0, 0);
@@ -90,7 +90,7 @@ impl QueueMetrics {
                 (_, Action::Release { failed: true, .. }) => &mut failed,
                 (_, Action::Reject) => &mut rejected,
                 (_, Action::Extend { .. }) => &mut extended,
-                // Nobody was given it.
+                // Not counted: no consumer processed the message.
                 (_, Action::Return | Action::Withdraw) => continue,
             };
             *counter += 1;
@@ -106,46 +106,46 @@ impl QueueMetrics {
     fn register(&self, broker: &mut Registry) {
         let counters = [
             ("queue_sent", "Messages that clients sent through this node", &self.sent),
-            ("queue_duplicates", "Messages among them that had been sent before", &self.duplicates),
+            ("queue_duplicates", "Sent messages discarded as duplicates", &self.duplicates),
             ("queue_delivered", "Messages delivered through this node", &self.delivered),
             ("queue_acknowledged", "Messages acknowledged through this node", &self.acknowledged),
-            ("queue_released", "Messages released through this node, not failed", &self.released),
+            ("queue_released", "Messages released without failure via this node", &self.released),
             ("queue_failed", "Messages released as failed through this node", &self.failed),
             ("queue_rejected", "Messages rejected through this node", &self.rejected),
-            ("queue_extended", "Leases made longer through this node", &self.extended),
+            ("queue_extended", "Leases extended through this node", &self.extended),
             (
                 "queue_settled_late",
-                "Settlements through this node of leases that had ended",
+                "Settlements through this node that arrived after the lease had ended",
                 &self.settled_late,
             ),
             (
                 "queue_leases_ended",
-                "Leases that ended by themselves, on the leaders of this node",
+                "Leases that expired in queues led by this node",
                 &self.leases_ended,
             ),
             (
                 "queue_dead_lettered",
-                "Messages moved to dead-letter queues, by the leaders of this node",
+                "Messages moved to dead-letter queues from queues led by this node",
                 &self.dead_lettered,
             ),
             (
                 "queue_redriven",
-                "Messages moved because an operator wanted so, by the leaders of this node",
+                "Messages moved at an operator's request from queues led by this node",
                 &self.redriven,
             ),
             (
                 "queue_came_back",
-                "Messages that the target of a redrive could not take, back in their own queue",
+                "Redriven messages returned to their source queue because the target rejected them",
                 &self.came_back,
             ),
             (
                 "queue_went_round",
-                "Dead letters dropped because they went round between queues by themselves",
+                "Dead letters dropped because of a dead-letter cycle without a consumer",
                 &self.went_round,
             ),
             (
                 "queue_filter_errors",
-                "Messages on which the filter of a redrive could not be evaluated",
+                "Messages on which a redrive filter failed to evaluate",
                 &self.filter_errors,
             ),
         ];
@@ -156,20 +156,19 @@ impl QueueMetrics {
 }
 
 impl Metrics {
-    /// Registers everything.
     pub(crate) fn register(&self, broker: &mut Registry) {
         let help = "Messages that clients published to exchanges through this node";
         broker.register("published_messages", help, self.published_messages.clone());
-        let help = "Published messages that a queue refused or may not have";
+        let help = "Published messages that were rejected or may not have reached every queue";
         broker.register("publish_failures", help, self.publish_failures.clone());
-        let help = "Published messages that no queue gets: dropped, or returned where mandatory";
+        let help = "Published messages that matched no queue: dropped, or returned if mandatory";
         broker.register("unroutable_messages", help, self.unroutable_messages.clone());
-        let help = "Messages dropped because a dead-letter exchange led them to no queue";
+        let help = "Dead letters dropped because the dead-letter exchange routed them to no queue";
         broker.register("unroutable_dead_letters", help, self.unroutable_dead_letters.clone());
-        let help = "Filters of bindings that could not be evaluated on a message: no match";
+        let help = "Binding filter evaluations that failed and were treated as no match";
         broker.register("binding_filter_errors", help, self.binding_filter_errors.clone());
         self.queue.register(broker);
-        let help = "Queues deleted because nobody used them, by the leaders of this node";
+        let help = "Unused queues deleted automatically while this node was their leader";
         broker.register("queues_gone", help, self.queues_gone.clone());
     }
 }

@@ -1,12 +1,11 @@
-//! Messages on their way to other queues go on: each outbox by itself, and what is parked by the
-//! queues that it waits for.
+//! Background task that transfers messages between queues. Outboxes are scheduled per source queue;
+//! parked messages (set aside until their target accepts them) are scheduled per target.
 //!
-//! A queue that takes nothing is asked again after a pause that grows, on behalf of one of those
-//! that have something for it; once it takes something, all have their turns. So what waits costs
-//! nothing, however much it is.
+//! A target that rejects messages is retried with exponential backoff, for one source at a time.
+//! Once it accepts, all sources take turns. The cost is independent of the number parked.
 //!
-//! Memory: some 100 bytes for each outbox that had to pause, and for each pair of a queue that has
-//! parked messages and one that they wait for.
+//! Memory: about 100 bytes per paused outbox, and per pair of source and target with parked
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -26,23 +25,23 @@ use crate::outbox::From;
 use crate::outbox::{MOVED_AT_ONCE, NOWHERE, Step};
 use crate::state::Queues;
 
-/// The longest pause between two looks.
+/// The longest pause between two scans.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Queues that are looked at in one round.
+/// Maximum number of queues per shard that one scan for parked messages reads.
 const QUEUES_AT_ONCE: usize = 256;
-/// Queues of which it is asked at a time who waits for them.
+/// Page size for reading the targets of a queue's parked messages.
 const TARGETS_AT_ONCE: usize = 1_000;
 
-/// What one look is about.
+/// One unit of transfer work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Errand {
     /// The outbox of a queue.
     Outbox(PartitionId),
-    /// What a queue has parked.
+    /// The messages that a source queue has parked for a target.
     Parked(Target, PartitionId),
 }
 
-/// What messages wait for: a queue, or that there is one for the dead letters of a queue.
+/// The target of parked messages: a queue, or `NOWHERE` and the source that has no destination.
 type Target = (PartitionId, Option<PartitionId>);
 
 type Look<'a> = BoxFuture<'a, (Errand, Result<(Step, u64), Error>)>;
@@ -102,17 +101,17 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     }
 }
 
-/// What is known of a queue with parked messages.
+/// Scan state of a source queue with parked messages.
 #[derive(Debug, Clone, Copy)]
 struct Known {
     shard: ShardId,
-    /// In which term this node has looked for whom they wait; `None`: it is to look again.
+    /// The term in which this node read the queue's targets; `None`: they must be read again.
     term: Option<u64>,
-    /// For how many they do.
+    /// Number of targets for which the queue has parked messages.
     targets: usize,
 }
 
-/// How long a queue that refused something is left alone.
+/// Backoff bounds for a target that rejected messages.
 #[derive(Debug, Clone, Copy)]
 struct Pauses {
     first: Duration,
@@ -121,13 +120,13 @@ struct Pauses {
 
 #[derive(Debug)]
 struct Moves {
-    /// Outboxes that are looked at.
+    /// Outboxes with a transfer in flight.
     busy: HashSet<PartitionId>,
-    /// Those that are not to be looked at before.
+    /// Paused outboxes, with the time at which each resumes.
     paused: HashMap<PartitionId, Instant>,
-    /// The outbox of each shard that had its turn last.
+    /// The outbox served last on each shard, for round-robin order.
     last: HashMap<ShardId, PartitionId>,
-    /// Each begins with another shard.
+    /// Round counter, so that each round starts with a different shard.
     round: usize,
     known: HashMap<PartitionId, Known>,
     waiting: Waiting,
@@ -139,7 +138,7 @@ impl Moves {
         Self { busy, paused, last, round: 0, known, waiting: Waiting::new(pauses) }
     }
 
-    /// Looks who waits for whom, in queues where that may have changed.
+    /// Reads the targets of parked messages, for the queues where they may have changed.
     async fn find_parked(&mut self, queues: &Arc<Queues>, shard: &Shard) {
         let term = Some(shard.role().term);
         let changed =
@@ -168,8 +167,7 @@ impl Moves {
 
     fn ended(&mut self, errand: Errand, done: Result<(Step, u64), Error>, now: Instant) {
         let (Errand::Outbox(source) | Errand::Parked(_, source)) = errand;
-        // It may wait for others now, or for one no more. What came to no answer may have been
-        // done.
+        // The source's targets may have changed. A command that timed out may have been applied.
         let changed = match &done {
             Ok((step, _)) => step.parked || !step.more,
             Err(_) => matches!(errand, Errand::Outbox(_)),
@@ -182,19 +180,18 @@ impl Moves {
                 self.busy.remove(&queue);
                 match done {
                     Ok((Step { more: true, .. }, _)) => return,
-                    // It is led elsewhere by now, or this node's catalog doesn't know it (yet).
+                    // Another node leads the queue now, or it is not in the local catalog (yet).
                     Ok(_) => {}
                     Err(error) => tracing::warn!(
                         %queue, %error,
-                        "messages can't be moved to another queue yet; they are kept, and tried \
-                         again"
+                        "failed to transfer messages to another queue; keeping them and retrying"
                     ),
                 }
                 self.paused.insert(queue, now + self.waiting.pauses.first);
             }
             Errand::Parked(target, source) => {
                 if let Err(error) = &done {
-                    tracing::debug!(%source, target = %target.0, %error, "messages go on waiting");
+                    tracing::debug!(%source, target = %target.0, %error, "messages remain parked");
                 }
                 let done = done.map(|(step, number)| step.more.then_some(number));
                 if self.waiting.ended(target, source, done.map_err(drop), now) {
@@ -204,7 +201,7 @@ impl Moves {
         }
     }
 
-    /// One queue less has messages of another one to wait for.
+    /// Decrements a source's target count, and removes its entry at zero.
     fn forget(&mut self, source: PartitionId) {
         let Some(known) = self.known.get_mut(&source) else { return };
         known.targets -= 1;
@@ -214,22 +211,22 @@ impl Moves {
     }
 }
 
-/// Queues that didn't take messages, and those whose messages wait for them.
+/// The retry schedule of targets that have parked messages.
 #[derive(Debug)]
 struct Waiting {
     pauses: Pauses,
     queues: HashMap<Target, Queue>,
-    /// When they are asked next; those that are asked now are not among them.
+    /// The next retry time of each target, except those with an attempt in flight.
     due: BTreeSet<(Instant, Target)>,
 }
 
 #[derive(Debug)]
 struct Queue {
-    /// Whose messages wait, and the number from which on they are.
+    /// The sources with parked messages, each with the number of its next message.
     sources: BTreeMap<PartitionId, u64>,
-    /// The one that had its turn last.
+    /// The source served last, for round-robin order.
     last: PartitionId,
-    /// How many messages it is offered at a time.
+    /// Number of messages to offer in the next attempt.
     at_once: usize,
     pause: Duration,
 }
@@ -240,11 +237,11 @@ impl Waiting {
         Self { pauses, queues, due }
     }
 
-    /// Returns whether that was new.
+    /// Records that a source has parked messages for a target. Returns whether the pair is new.
     fn add(&mut self, target: Target, source: PartitionId) -> bool {
         let Self { pauses: Pauses { first, .. }, queues, due } = self;
         let queue = queues.entry(target).or_insert_with(|| {
-            // It has just refused something, or nobody has asked it for long.
+            // Start with a pause: the target has probably just rejected a transfer.
             due.insert((Instant::now() + *first, target));
             let (sources, last) = (BTreeMap::new(), PartitionId(0));
             Queue { sources, last, at_once: 1, pause: *first }
@@ -254,19 +251,19 @@ impl Waiting {
         is_new
     }
 
-    /// As many are asked at this moment as may be: an answer comes before anybody's turn does.
+    /// Whether the limit on in-flight attempts is reached.
     fn is_busy(&self) -> bool {
         self.queues.len() - self.due.len() >= PROPOSALS_AT_ONCE
     }
 
-    /// Whose turn it is, if a queue is to be asked now and not too many are.
+    /// Starts the next attempt, if a target is due and the in-flight limit allows it.
     fn next(&mut self, now: Instant) -> Option<(Target, PartitionId, From)> {
         if self.is_busy() {
             return None;
         }
         let (_, target) = *self.due.first().filter(|(at, _)| *at <= now)?;
         self.due.pop_first();
-        let queue = self.queues.get_mut(&target).expect("it is due");
+        let queue = self.queues.get_mut(&target).expect("every due target has an entry");
         let behind = queue.sources.range(PartitionId(queue.last.0 + 1)..).next();
         let (source, number) = behind.or_else(|| queue.sources.first_key_value())?;
         queue.last = *source;
@@ -278,8 +275,8 @@ impl Waiting {
         self.due.first().filter(|_| !self.is_busy()).map(|(at, _)| *at)
     }
 
-    /// `done`: from which number on there are more; none, if there are no more; or the queue takes
-    /// nothing yet. Returns whether the source has left.
+    /// Records an attempt's result: the next message number, `None` if no messages remain, or an
+    /// error if the target rejected them. Returns whether the source was removed.
     fn ended(
         &mut self,
         target: Target,
@@ -287,7 +284,7 @@ impl Waiting {
         done: Result<Option<u64>, ()>,
         now: Instant,
     ) -> bool {
-        let queue = self.queues.get_mut(&target).expect("it is asked");
+        let queue = self.queues.get_mut(&target).expect("an in-flight target has an entry");
         let mut at = now;
         match done {
             Ok(Some(number)) => {
@@ -333,11 +330,11 @@ mod tests {
         let mut waiting = waiting();
         let begin = Instant::now();
         assert!(waiting.add(TARGET, ONE) && waiting.add(TARGET, TWO) && !waiting.add(TARGET, ONE));
-        assert_eq!(turn(&mut waiting, begin), None, "it has just refused");
+        assert_eq!(turn(&mut waiting, begin), None, "a new target starts with a pause");
         let mut at = begin + FIRST;
         for (source, pause_s) in [(ONE, 2), (TWO, 4), (ONE, 8), (TWO, 8)] {
             assert_eq!(turn(&mut waiting, at), Some((source, 1)));
-            assert_eq!(turn(&mut waiting, at), None, "it is asked once at a time");
+            assert_eq!(turn(&mut waiting, at), None, "one attempt per target at a time");
             assert!(!waiting.ended(TARGET, source, Err(()), at));
             at += Duration::from_secs(pause_s);
             assert_eq!(waiting.next_at(), Some(at));
@@ -363,7 +360,7 @@ mod tests {
         let at = Instant::now() + FIRST;
         let asked = std::iter::from_fn(|| waiting.next(at)).count();
         assert_eq!(asked, PROPOSALS_AT_ONCE);
-        assert_eq!(waiting.next_at(), None, "nothing is to be done before an answer comes");
+        assert_eq!(waiting.next_at(), None, "no timer while at the in-flight limit");
         waiting.ended((PartitionId(0), None), ONE, Err(()), at);
         assert_eq!(waiting.next_at(), Some(at));
     }

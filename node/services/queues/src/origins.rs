@@ -9,7 +9,7 @@ use crate::envelope::ORIGINAL_QUEUE;
 use crate::receive::Message;
 use crate::state::Queues;
 
-/// Messages that are read at a time.
+/// Number of messages to read per page.
 const PAGE: u32 = 200;
 
 /// The queue that a message was in before its first move.
@@ -22,7 +22,7 @@ impl Queues {
     /// The origins of all unsettled messages of a queue; `None` if it has more than `messages_max`.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time.
+    /// Unknown queue, or its leader does not respond in time.
     pub async fn origins(
         self: &Arc<Self>,
         queue: &str,

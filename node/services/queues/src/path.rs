@@ -1,8 +1,8 @@
-//! Which queues a message has left as a dead letter: its header `kontiki.dlq.path`.
+//! The header `kontiki.dlq.path`: the queues that have dead-lettered a message.
 //!
-//! `retry expired 2, jobs rejected 2` says for each queue and reason how often, the latest first,
-//! as AMQP's `x-death` does. It tells dead letters that go round by themselves, for ever, from
-//! those that a consumer has had in between.
+//! Format: `retry expired 2, jobs rejected 2`, a count per queue and reason, most recent first, as
+//! in AMQP's `x-death`. It distinguishes endless dead-letter cycles from retry loops that involve a
+//! consumer.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -10,14 +10,13 @@ use std::fmt::Write as _;
 use kontiki_records::Header;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-/// The header's name.
 pub(super) const PATH: &str = "kontiki.dlq.path";
-/// What is kept of a path. A longer round than this isn't noticed.
+/// Maximum number of steps kept. Longer cycles are not detected.
 const STEPS_MAX: usize = 32;
-/// Reasons that need a consumer: a message goes on as often as somebody wants it to.
+/// Reasons that involve a consumer. A loop with such a step is not treated as a cycle.
 const OF_CONSUMERS: [&str; 2] = ["rejected", "delivery_limit"];
 
-/// Queues that a message has left, the latest first.
+/// The queues that have dead-lettered a message, most recent first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Path(pub(crate) Vec<Step>);
 
@@ -28,19 +27,19 @@ pub(crate) struct Step {
     pub(crate) count: u64,
 }
 
-/// A name as one word of a list.
+/// Percent-encodes a name so that it contains no list separators.
 pub(crate) fn escape(name: &str) -> Cow<'_, str> {
     const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b',').add(b'%');
     utf8_percent_encode(name, ESCAPED).into()
 }
 
-/// The name that such a word stands for.
+/// Reverses [`escape`].
 pub(crate) fn unescape(word: &str) -> String {
     percent_decode_str(word).decode_utf8_lossy().into_owned()
 }
 
 impl Path {
-    /// As a message's headers have it; what isn't one is left out.
+    /// Parses the path from a message's headers, skipping malformed steps.
     pub(crate) fn of(headers: &[Header]) -> Self {
         let header = headers.iter().rev().find(|header| header.name == PATH.as_bytes());
         let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());
@@ -52,7 +51,7 @@ impl Path {
         Self(steps.take(STEPS_MAX).collect())
     }
 
-    /// It leaves one more.
+    /// Records that a queue has dead-lettered the message.
     pub(super) fn leave(&mut self, queue: &str, reason: &str) {
         let known = self.0.iter().position(|step| step.queue == queue && step.reason == reason);
         let before = known.map_or(0, |at| self.0.remove(at).count);
@@ -61,20 +60,20 @@ impl Path {
         self.0.truncate(STEPS_MAX);
     }
 
-    /// Whether it has come from a queue to where it is without any consumer's doing: sent there
-    /// again, it would go the same way for ever.
+    /// Whether the message came from `queue` without any consumer involved, so that sending it
+    /// there again would create an endless cycle.
     pub(crate) fn goes_round(&self, queue: &str) -> bool {
         let Some(last) = self.0.iter().position(|step| step.queue == queue) else { return false };
         self.0[..=last].iter().all(|step| !OF_CONSUMERS.contains(&step.reason.as_str()))
     }
 
-    /// As a header.
     pub(super) fn header(&self) -> Header {
         let mut text = String::new();
         for (number, Step { queue, reason, count }) in self.0.iter().enumerate() {
             let comma = if number > 0 { ", " } else { "" };
             let queue = escape(queue);
-            write!(text, "{comma}{queue} {reason} {count}").expect("a string takes everything");
+            write!(text, "{comma}{queue} {reason} {count}")
+                .expect("writing to a String cannot fail");
         }
         Header::new(PATH, text)
     }
@@ -87,7 +86,7 @@ mod tests {
     fn path(steps: &[(&str, &str)]) -> Path {
         let mut path = Path::of(&[]);
         for (queue, reason) in steps {
-            // As it is read from the message before.
+            // Round-trip through the header, as a real transfer does.
             path = Path::of(&[path.header()]);
             path.leave(queue, reason);
         }
@@ -103,7 +102,7 @@ mod tests {
             assert!(!path(&[("a", reason), ("b", "expired")]).goes_round("a"), "{reason}");
             assert!(!path(&[("a", "expired"), ("b", reason)]).goes_round("a"), "{reason}");
         }
-        // What was before that queue doesn't count, nor is it forgotten.
+        // Steps before that queue are kept, but do not affect its cycle check.
         let later = path(&[("x", "rejected"), ("a", "expired"), ("b", "expired")]);
         assert!(later.goes_round("a"));
         assert!(!later.goes_round("x"));

@@ -1,4 +1,4 @@
-//! Looks at messages without leasing them.
+//! Reads messages without leasing them.
 
 use std::sync::Arc;
 
@@ -11,21 +11,21 @@ use crate::lookup::of_queue;
 use crate::receive::{Message, message, records_of};
 use crate::state::Queues;
 
-/// How a message stands.
+/// The delivery state of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It can be received.
+    /// The message can be received.
     Available,
-    /// A consumer has it.
+    /// The message is leased to a consumer.
     Leased,
-    /// It waits for a time.
+    /// The message is scheduled for later delivery.
     Scheduled,
-    /// It is on its way to another queue.
+    /// The message is being transferred to another queue.
     Moving,
 }
 
 impl Standing {
-    /// Its number between nodes.
+    /// Returns the state's number in messages between nodes.
     pub(crate) fn number(self) -> u8 {
         match self {
             Self::Available => 1,
@@ -50,15 +50,15 @@ impl Standing {
 pub struct Peeked {
     /// The messages, oldest first. Their receipts are empty.
     pub messages: Vec<(Message, Standing)>,
-    /// Where the next page begins; `None`: there is no more.
+    /// Offset of the next page; `None`: this is the last page.
     pub next: Option<u64>,
 }
 
 impl Queues {
-    /// Messages that are not settled, from a position on, oldest first.
+    /// Returns up to `max` unsettled messages starting at offset `from`, oldest first.
     ///
     /// # Errors
-    /// No such queue, a field out of bounds, or no leader in time.
+    /// Unknown queue, `max` out of range, or no leader in time.
     pub async fn peek(self: &Arc<Self>, queue: &str, from: u64, max: u32) -> Result<Peeked, Error> {
         if max == 0 || max as usize > MESSAGES_MAX {
             return Err(Error::invalid("max_messages", max, &format!("1 to {MESSAGES_MAX}")));
@@ -70,7 +70,7 @@ impl Queues {
 }
 
 impl Queues {
-    /// The same of a queue that is known by its id.
+    /// Like [`Queues::peek`], for a queue identified by its id.
     pub(crate) async fn peek_at(
         self: &Arc<Self>,
         shard: ShardId,
@@ -82,7 +82,7 @@ impl Queues {
         let (response, payloads) =
             self.node.read_shard(shard, request, self.node.default_deadline()).await?;
         let Response::Peeked { messages, next } = response else {
-            return Err(Error::internal("a peek was answered with something else"));
+            return Err(Error::internal("unexpected response to a peek request"));
         };
         let records = records_of(&messages, &payloads)?;
         let ids = self.ids(queue);

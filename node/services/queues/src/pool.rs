@@ -1,11 +1,10 @@
-//! What many callers want of one queue becomes one command while an earlier one is under way.
+//! Buffers the calls for a queue while a command is in flight, to coalesce them into the next one.
 //!
-//! A lone request goes at once; nothing here waits for time to pass. One command of a kind is under
-//! way at a time for each queue, so a node proposes in the order of the calls, also where some of
-//! them are refused.
+//! There is no linger time: a call on an idle queue is proposed at once. Each queue has one command
+//! of each kind in flight, so a node proposes in call order even if some calls are rejected.
 //!
-//! Memory: `broker.queues.waiting_max` messages of each kind wait at most, each of some 100 bytes
-//! beside its record; records are bounded by what the node takes from clients at all.
+//! Memory: at most `broker.queues.waiting_max` buffered messages of each kind, each about 100 bytes
+//! plus its record. Records count against the node's memory limit for client requests.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -13,36 +12,36 @@ use std::sync::{Mutex, MutexGuard};
 
 use kontiki_storage::id::PartitionId;
 
-/// What can share a command with others of its kind.
+/// A call that can share a command with other calls of its kind.
 pub(crate) trait Pooled: Sized + Send + 'static {
-    /// Messages, and bytes.
+    /// Returns the call's size in messages and bytes.
     fn size(&self) -> Size;
 }
 
-/// How much of a command something takes.
+/// The size of a call, or the size limit of a command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Size {
     pub(crate) messages: usize,
     pub(crate) bytes: usize,
 }
 
-/// What waits, by queue.
+/// Buffered calls, by queue.
 pub(crate) struct Pools<T>(Mutex<Waiting<T>>);
 
 pub(crate) struct Waiting<T> {
-    /// A queue is here while something of it is under way.
+    /// A queue has an entry while one of its commands is in flight.
     queues: HashMap<PartitionId, VecDeque<T>>,
-    /// In all of them.
+    /// Buffered messages over all queues.
     messages: usize,
 }
 
-/// What is to be done with a request.
+/// The outcome of submitting a call.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Entered<T> {
-    /// Nothing of its queue is under way: it goes at once.
+    /// The queue has no command in flight: propose the call now.
     Goes(T),
     Waits,
-    /// Too many wait already.
+    /// The buffer limit is reached.
     Full,
 }
 
@@ -67,7 +66,7 @@ impl<T: Pooled> Waiting<T> {
         Entered::Waits
     }
 
-    /// As many as fit into a command. None: the queue is nobody's any more.
+    /// Takes as many calls as fit in one command. If there are none, marks the queue as idle.
     pub(crate) fn take(&mut self, queue: PartitionId, most: Size) -> Vec<T> {
         let Some(waiting) = self.queues.get_mut(&queue) else { return Vec::new() };
         let count = fitting(waiting.iter().map(Pooled::size), most);
@@ -97,7 +96,7 @@ impl<T> Pools<T> {
     }
 }
 
-/// How many of them fit into a command, at least one.
+/// Returns how many leading calls fit in one command; the first always fits.
 fn fitting(sizes: impl Iterator<Item = Size>, most: Size) -> usize {
     let mut sum = Size::default();
     sizes
@@ -114,7 +113,7 @@ fn fitting(sizes: impl Iterator<Item = Size>, most: Size) -> usize {
 mod tests {
     use super::*;
 
-    /// So many messages.
+    /// A call with this number of messages.
     #[derive(Debug, PartialEq, Eq)]
     struct Call(usize);
 
@@ -137,12 +136,12 @@ mod tests {
         assert_eq!(waiting.enter(one, Call(2), 10), Entered::Full);
         assert_eq!(waiting.enter(one, Call(1), 10), Entered::Waits);
         assert_eq!(waiting.take(one, most), [Call(4), Call(1)]);
-        assert_eq!(waiting.enter(one, Call(5), 10), Entered::Waits, "there is room again");
+        assert_eq!(waiting.enter(one, Call(5), 10), Entered::Waits, "capacity was freed");
         waiting.drop_queue(other);
         assert_eq!(waiting.messages, 5);
         assert_eq!(waiting.take(one, most), [Call(5)]);
         assert_eq!(waiting.take(one, most), []);
-        assert_eq!(waiting.enter(one, Call(7), 0), Entered::Goes(Call(7)), "it was let go");
+        assert_eq!(waiting.enter(one, Call(7), 0), Entered::Goes(Call(7)), "the queue is idle");
     }
 
     #[test]

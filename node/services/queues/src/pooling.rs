@@ -1,4 +1,4 @@
-//! Commands that several calls share: see `pool`.
+//! The per-queue task that proposes the calls buffered in `pending_calls` as shared commands.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use crate::message::BATCH_BYTES;
 use crate::pool::{Entered, Pooled, Pools, Size};
 use crate::state::Queues;
 
-/// Calls that become one command.
+/// A kind of call that is coalesced into shared commands.
 pub(crate) trait Batched: Pooled {
-    /// The pools of this kind.
+    /// Returns the buffer for this kind of call.
     fn pools(queues: &Queues) -> &Pools<Self>;
 
-    /// One command for all of them. Everybody is answered when it ends.
+    /// Proposes one command for all the calls, and responds to each when it completes.
     fn propose(queues: Arc<Queues>, place: Place, all: Vec<Self>) -> BoxFuture<'static, ()>;
 }
 
 impl Queues {
-    /// Takes its place behind what was wanted before; refused as throttled where too much waits.
+    /// Submits a call after the queue's earlier calls. Fails as throttled if the buffer is full.
     pub(crate) fn pool<T: Batched>(
         self: &Arc<Self>,
         place: Place,
@@ -46,11 +46,11 @@ impl Queues {
     }
 }
 
-/// The task of a queue. Whatever becomes of it, nobody waits for it when it has ended.
+/// A queue's batching task. If it ends early, dropping it fails the buffered calls.
 struct Open<T: Batched> {
     queues: Arc<Queues>,
     queue: PartitionId,
-    /// The queue isn't its own any more.
+    /// Whether the task has marked the queue as idle, so another task may own it now.
     ended: bool,
     kind: PhantomData<T>,
 }
@@ -64,7 +64,7 @@ impl<T: Batched> Open<T> {
         }
     }
 
-    /// What goes into the next command; nothing: the task ends.
+    /// Takes the calls for the next command; if there are none, the task ends.
     fn next(&mut self, place: Place) -> Vec<T> {
         let most = self.most(place);
         let all = T::pools(&self.queues).lock().take(self.queue, most);
@@ -74,7 +74,7 @@ impl<T: Batched> Open<T> {
 
     fn most(&self, place: Place) -> Size {
         let options = &self.queues.node.options.queues;
-        // No larger than one send may be.
+        // A coalesced batch must not exceed the size limit of a single send.
         let batch = self.queues.node.catalog.settings_of(place.topic).message_bytes_max as usize;
         let bytes = options.gather_bytes_max.min(batch.saturating_sub(BATCH_BYTES));
         Size { messages: options.gather_messages_max, bytes }

@@ -1,12 +1,11 @@
-//! What receivers of a queue wait for is asked for in the same entry that brings it.
+//! Prepared lease commands, which let one commit both store and lease a message.
 //!
-//! A dispatcher that has receivers and nothing for them leaves its next command here. Whoever
-//! submits a command on the leader that may bring them something submits that one right behind it:
-//! a message to a queue that somebody waits for is stored and leased by one commit instead of two.
-//! Where nothing is left at that moment, for the dispatcher is busy, it is told when it comes to
-//! leave something, and asks at once.
+//! A dispatcher with pending receives and no messages stores its next lease command here. When the
+//! leader submits a command that may make messages available, it submits the prepared command right
+//! after it, saving one commit. If none is prepared because the dispatcher is busy, the miss is
+//! recorded, and the dispatcher submits its next command at once instead of preparing it.
 //!
-//! Memory: one command for each queue that is waited for, 10 bytes for each of its receivers.
+//! Memory: one command per queue with pending receives, 10 bytes per receive.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +17,7 @@ use kontiki_state::queue::Brings;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::oneshot;
 
-/// The commands, by queue.
+/// The prepared commands, by queue.
 #[derive(Debug, Default)]
 pub(crate) struct Prepared {
     queues: Mutex<HashMap<PartitionId, OfQueue>>,
@@ -28,7 +27,7 @@ pub(crate) struct Prepared {
 /// A queue that has a dispatcher.
 #[derive(Debug)]
 struct OfQueue {
-    /// Which dispatcher: another one may have come before this one's end.
+    /// The dispatcher's id: a new dispatcher may start before the old one has exited.
     dispatcher: u64,
     order: Option<Order>,
     missed: Missed,
@@ -37,12 +36,12 @@ struct OfQueue {
 #[derive(Debug)]
 struct Order {
     command: Bytes,
-    /// There are messages that wait until others are settled.
+    /// Whether messages are blocked until others are settled, so a settlement may unblock them.
     turns: bool,
     submitted: oneshot::Sender<Pending>,
 }
 
-/// What was submitted after the dispatcher asked last, with nothing behind it.
+/// Kinds of commands submitted since the last lease attempt with no lease command after them.
 #[derive(Debug, Default)]
 struct Missed {
     messages: bool,
@@ -54,28 +53,27 @@ impl Prepared {
         self.queues.lock().expect("nothing panics under this lock")
     }
 
-    /// A queue has a dispatcher from now on, until what is returned is dropped.
+    /// Registers a queue's dispatcher until the returned slot is dropped.
     pub(crate) fn open(self: &Arc<Self>, queue: PartitionId) -> Place {
         let dispatcher = self.dispatchers.fetch_add(1, Ordering::Relaxed);
         self.lock().insert(queue, OfQueue { dispatcher, order: None, missed: Missed::default() });
         Place(At { prepared: Arc::clone(self), queue, dispatcher })
     }
 
-    /// Whether a command is left for a queue.
+    /// Whether a queue has a prepared command.
     pub(crate) fn is_left(&self, queue: PartitionId) -> bool {
         self.lock().get(&queue).is_some_and(|of_queue| of_queue.order.is_some())
     }
 
-    /// A command has been submitted that may bring receivers something.
+    /// Submits the queue's prepared command after a command that may make messages available.
     pub(crate) fn follow(&self, replica: &Shard, brings: Brings) {
         let Some(order) = self.take(brings) else { return };
         let pending = replica.submit(order.command, Vec::new());
-        // The dispatcher may have ended: its receivers get nothing, and the lease ends by itself.
+        // If the dispatcher has exited, the messages stay undelivered until their leases expire.
         let _ = order.submitted.send(pending);
     }
 
-    /// What was left for this moment; where nothing was, its dispatcher is told when it comes to
-    /// leave something.
+    /// Takes the prepared command if this event triggers it; otherwise records a miss.
     fn take(&self, brings: Brings) -> Option<Order> {
         let (Brings::Messages(queue) | Brings::Turns(queue)) = brings;
         let mut queues = self.lock();
@@ -93,7 +91,7 @@ impl Prepared {
     }
 }
 
-/// Which dispatcher it is.
+/// Identifies one dispatcher's entry.
 #[derive(Debug, Clone)]
 struct At {
     prepared: Arc<Prepared>,
@@ -102,7 +100,7 @@ struct At {
 }
 
 impl At {
-    /// Looks at what there is of the dispatcher, unless another one has come.
+    /// Calls a function on the dispatcher's entry, unless a newer dispatcher has replaced it.
     fn with<T>(&self, look: impl FnOnce(&mut OfQueue) -> T) -> Option<T> {
         let mut queues = self.prepared.lock();
         queues
@@ -112,18 +110,18 @@ impl At {
     }
 }
 
-/// Where a dispatcher leaves its commands.
+/// A dispatcher's slot for its prepared command.
 #[derive(Debug)]
 pub(crate) struct Place(At);
 
 impl Place {
-    /// The dispatcher asks now: what was submitted before has something behind it.
+    /// Clears recorded misses, because the dispatcher is submitting a lease command now.
     pub(crate) fn ask(&self) {
         self.0.with(|of_queue| of_queue.missed = Missed::default());
     }
 
-    /// Leaves a command, one at a time. `turns`: there are messages that wait until others are
-    /// settled. `None`: something is under way already that it should go behind.
+    /// Stores a command; at most one at a time. `turns`: a settlement also triggers it. Returns
+    /// `None` if a trigger was missed, in which case the caller must submit the command itself.
     pub(crate) fn leave(&self, command: Bytes, turns: bool) -> Option<Left> {
         let (sender, submitted) = oneshot::channel();
         let left = self.0.with(|of_queue| {
@@ -147,7 +145,7 @@ impl Drop for Place {
     }
 }
 
-/// A command that was left. Taken back as it is dropped.
+/// A handle to a prepared command. Dropping it cancels the command.
 #[derive(Debug)]
 pub(crate) struct Left {
     at: At,
@@ -155,20 +153,20 @@ pub(crate) struct Left {
 }
 
 impl Left {
-    /// Resolves when it has been submitted.
+    /// Resolves when the command has been submitted.
     pub(crate) async fn submitted(&mut self) -> Pending {
         match (&mut self.submitted).await {
             Ok(pending) => pending,
-            // Taken back, which only its owner does; or another dispatcher has come.
+            // The owner canceled the command, or a newer dispatcher replaced the entry.
             Err(_) => std::future::pending().await,
         }
     }
 
-    /// Takes it back, unless it has been submitted.
+    /// Cancels the command, or returns its pending result if it was already submitted.
     pub(crate) async fn take_back(&mut self) -> Option<Pending> {
         match self.at.with(|of_queue| of_queue.order.take()).flatten() {
             Some(_) => None,
-            // It has been, or is being so right now.
+            // The command has been submitted, or is being submitted right now.
             None => (&mut self.submitted).await.ok(),
         }
     }
@@ -190,11 +188,11 @@ mod tests {
         let place = prepared.open(queue);
         let leave = |turns| place.leave(Bytes::new(), turns).is_some();
         assert!(leave(true));
-        assert!(prepared.take(Brings::Messages(queue)).is_none(), "it was taken back");
-        assert!(!leave(false), "a message is under way, and nothing is behind it");
+        assert!(prepared.take(Brings::Messages(queue)).is_none(), "the command was canceled");
+        assert!(!leave(false), "an enqueue is in flight with no lease command after it");
         place.ask();
         assert!(leave(true));
         assert!(prepared.take(Brings::Turns(queue)).is_none());
-        assert!(leave(false) && !leave(true), "only whoever waits for a turn is concerned");
+        assert!(leave(false) && !leave(true), "a missed settlement matters only with `turns`");
     }
 }

@@ -1,7 +1,6 @@
-//! `send_rate_max`: how many messages this node has taken in the current second, for queues that
-//! have that limit.
+//! Enforces `send_rate_max` by counting the messages that this node accepted in the current second.
 //!
-//! Memory: some 40 bytes for each such queue or group that got a message in this second.
+//! Memory: about 40 bytes per rate-limited queue or group that got a message in this second.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -12,7 +11,6 @@ use kontiki_storage::id::PartitionId;
 
 use crate::message::{Outgoing, group};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Rates(Mutex<Second>);
 
@@ -23,8 +21,8 @@ struct Second {
 }
 
 impl Rates {
-    /// Counts the messages of a send, unless a limit was reached before it. So a send that is
-    /// larger than the limit gets through too.
+    /// Counts the messages of a send, or rejects it if the limit was already reached. A single send
+    /// may therefore exceed the limit.
     pub(crate) fn take(
         &self,
         queue: PartitionId,
@@ -45,7 +43,8 @@ impl Rates {
             *second = Second { number, taken: BTreeMap::new() };
         }
         if keys.iter().any(|key| second.taken.get(key).is_some_and(|taken| *taken >= max)) {
-            let left_ms = u32::try_from(1_000 - now_ms.rem_euclid(1_000)).expect("within a second");
+            let left_ms =
+                u32::try_from(1_000 - now_ms.rem_euclid(1_000)).expect("at most 1,000 ms");
             return Err(Error::throttled("send_rate_max", max as usize, left_ms));
         }
         for key in keys {

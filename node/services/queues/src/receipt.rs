@@ -1,5 +1,5 @@
-//! What names a lease to a client: text that says which message of which queue was delivered under
-//! which lease. It means the same on every node and to every leader.
+//! Receipts and message ids. A receipt is an opaque string that identifies a queue, a message and a
+//! lease. It is valid on every node and across leader changes.
 
 use std::sync::Arc;
 
@@ -11,13 +11,12 @@ use kontiki_storage::id::{Offset, PartitionId};
 
 use crate::state::Queues;
 
-/// The version and the length without the checksum, of a receipt of the first era.
+/// Version and length (without checksum) of a receipt from the first era, before any restore.
 const PLAIN: (u8, usize) = (1, 25);
-/// The same of a receipt that ends with its era.
+/// Version and length (without checksum) of a receipt that ends with its era.
 const WITH_ERA: (u8, usize) = (2, 33);
 const CHECKSUM_BYTES: usize = 4;
 
-/// See the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Receipt {
     pub queue: PartitionId,
@@ -42,7 +41,7 @@ impl Receipt {
     }
 
     /// # Errors
-    /// It is not one: shortened, changed, or from somewhere else.
+    /// The text is truncated, modified or not a receipt at all.
     pub(super) fn decode(text: &str) -> Result<Self, Error> {
         let decoded = BASE64.decode(text).unwrap_or_default();
         let checked = decoded.split_last_chunk::<CHECKSUM_BYTES>().filter(|(bytes, sum)| {
@@ -51,8 +50,9 @@ impl Receipt {
         });
         let (bytes, _) = checked.ok_or_else(|| {
             let shown: String = text.chars().take(64).collect();
-            let detail =
-                format!("{shown:?} is not a receipt: hand back what Receive has given, unchanged");
+            let detail = format!(
+                "{shown:?} is not a receipt: pass the receipt returned by Receive unchanged"
+            );
             Error::new(Kind::Invalid, Code::INVALID_RECEIPT, detail)
         })?;
         let number = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight"));
@@ -62,7 +62,7 @@ impl Receipt {
     }
 }
 
-/// Makes the ids and receipts of one queue. Offsets are reused after a restore, so both include
+/// Builds the ids and receipts of one queue. Offsets are reused after a restore, so both include
 /// the era of their message.
 pub(crate) struct Ids {
     queue: PartitionId,
@@ -90,7 +90,7 @@ impl Ids {
         self.eras.as_ref().map_or(Era::FIRST, |eras| eras.era_of(offset))
     }
 
-    /// The id of a message: the same for as long as it is in its queue.
+    /// Returns a message's id, which is stable while the message is in its queue.
     pub(crate) fn message_id(&self, offset: Offset) -> String {
         match self.era_of(offset) {
             Era::FIRST => format!("{:x}-{:x}", self.queue.0, offset.0),
@@ -103,7 +103,7 @@ impl Ids {
     }
 }
 
-/// Which message of its queue an id names.
+/// Returns the offset that a message id encodes.
 pub fn offset_of(message_id: &str) -> Option<Offset> {
     let (_, offset) = message_id.split_once('-')?;
     u64::from_str_radix(offset, 16).ok().map(Offset)

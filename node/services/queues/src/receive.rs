@@ -28,67 +28,67 @@ use crate::state::Queues;
 pub struct Receive {
     /// The queue's name.
     pub queue: String,
-    /// How many at most; 1 to [`MESSAGES_MAX`].
+    /// Maximum number of messages; 1 to [`MESSAGES_MAX`].
     pub max: u32,
-    /// How long to lease them; `None`: as long as the queue says.
+    /// Lease duration; `None`: the queue's default.
     pub lease_ms: Option<i64>,
-    /// How long to wait for the first one, at most [`WAIT_MS_MAX`].
+    /// Maximum time to wait for the first message, at most [`WAIT_MS_MAX`].
     pub wait_ms: u32,
-    /// Who receives, at most [`CONSUMER_BYTES_MAX`](super::CONSUMER_BYTES_MAX) bytes; may be empty
-    /// where the queue is neither exclusive nor has a single active consumer.
+    /// The consumer id, at most [`CONSUMER_BYTES_MAX`](super::CONSUMER_BYTES_MAX) bytes; may be
+    /// empty unless the queue is exclusive or has a single active consumer.
     pub consumer: String,
     /// Consumers of a higher priority are served first.
     pub priority: i32,
-    /// A receive with the id of an earlier one gets the same messages and receipts, as far as
-    /// nobody has touched them, for five minutes. At most [`ID_BYTES_MAX`] bytes; empty: none.
+    /// For five minutes, a retry with the same id gets the same messages and receipts, if their
+    /// leases are unchanged. At most [`ID_BYTES_MAX`] bytes; empty: none.
     pub attempt_id: String,
-    /// It doesn't make the caller a consumer of the queue, whose going `auto_delete` waits for.
+    /// Whether to receive without registering as a consumer, so `auto_delete` is not triggered.
     pub passing: bool,
-    /// It takes no more than its share of what is there while others of its priority wait.
+    /// Whether to share the available messages evenly with pending receives of equal priority.
     pub evenly: bool,
-    /// At `in_flight_max` it is refused, instead of getting nothing.
+    /// Whether to fail at `in_flight_max` instead of returning no messages.
     pub refuse_at_limit: bool,
-    /// No other consumer may be there. A new leader learns it from this.
+    /// Whether the consumer is exclusive. Sent with each receive, so that a new leader learns it.
     pub sole: bool,
 }
 
 /// A message that was received.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Message {
-    /// Its id.
+    /// The message's id.
     pub message_id: String,
-    /// Names the lease, for settling it.
+    /// Identifies the lease when the message is settled.
     pub receipt: String,
-    /// Its key, if it has one.
+    /// The optional key.
     pub key: Option<Bytes>,
-    /// Its body.
+    /// The body.
     pub body: Bytes,
-    /// Its headers, in order.
+    /// The headers, in order.
     pub headers: Vec<Header>,
-    /// When it was stored, in milliseconds since 1970.
+    /// When the message was stored, in milliseconds since 1970.
     pub sent_ms: i64,
-    /// When it was first delivered; 0: never, or before the cluster noted that.
+    /// Time of the first delivery; 0: never delivered, or not recorded by an earlier release.
     pub first_received_ms: i64,
-    /// How often it was delivered, this time included.
+    /// Number of deliveries, including this one.
     pub acquired: u32,
-    /// How many deliveries failed.
+    /// Number of failed deliveries.
     pub failed: u32,
-    /// Until when the lease lasts, in milliseconds since 1970, by the time of the cluster.
+    /// When the lease expires, in milliseconds since 1970 on the cluster's clock.
     pub lease_until_ms: i64,
-    /// Its FIFO group.
+    /// The FIFO group.
     pub group: String,
-    /// Its priority.
+    /// The priority.
     pub priority: u8,
 }
 
 impl Queues {
-    /// Receives messages, as soon as there is one; none, when it has waited long enough. Fewer than
-    /// there are, where they are more than `broker.queues.receive_bytes_max`.
+    /// Receives messages as soon as one is available, or returns none after `wait_ms`. The size of
+    /// the response is limited by `broker.queues.receive_bytes_max`.
     ///
     /// # Errors
-    /// No such queue, a field out of bounds, a limit of the node, or no leader in time: nothing is
-    /// leased then. [`Kind::Unknown`](crate::Kind::Unknown): an answer is lost, and what it leased
-    /// comes again after the lease.
+    /// Unknown queue, field out of range, node limit, or no leader in time; nothing is leased.
+    /// [`Kind::Unknown`](crate::Kind::Unknown): the response was lost, and any leased messages are
+    /// redelivered when their leases expire.
     pub async fn receive(self: &Arc<Self>, receive: Receive) -> Result<Vec<Message>, Error> {
         let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
         if max == 0 || max as usize > MESSAGES_MAX {
@@ -117,7 +117,7 @@ impl Queues {
             refuse_at_limit: receive.refuse_at_limit.then_some(true),
             sole: receive.sole.then_some(true),
         };
-        // Before the wait, during which the queue may be deleted.
+        // Look this up before waiting, because the queue may be deleted meanwhile.
         let ids = self.ids(place.partition);
         let request = wire::Request::Receive(request);
         let read = self.node.read(place.shard, request, deadline, Routing::Forward).await;
@@ -126,7 +126,7 @@ impl Queues {
             return Err(Node::misunderstood(place.shard));
         };
         let grants = delivered.iter().map(grant).collect();
-        // Dropped, it is given back.
+        // The guard releases the leases on an early return.
         let leased = Leased::new(&self.node, place.shard, place.partition, grants);
         let records = payloads.and_then(|payloads| records_of(&delivered, &payloads));
         let records = records.map_err(|error| of_queue(&queue, error))?;
@@ -140,7 +140,7 @@ impl Queues {
             .collect())
     }
 
-    /// The number that stands for the id of a receive.
+    /// Validates and hashes a receive's attempt id.
     fn attempt(&self, id: &str) -> Result<Option<u64>, Error> {
         if id.is_empty() {
             return Ok(None);
@@ -150,13 +150,13 @@ impl Queues {
             return Err(Error::invalid("attempt_id", format!("{} bytes", id.len()), &expected));
         }
         if !self.node.is_at(FeatureLevel::SQS_AMQP) {
-            return Err(Error::invalid("attempt_id", id, "none until all nodes are upgraded"));
+            return Err(Error::invalid("attempt_id", id, "no value until all nodes are upgraded"));
         }
         Ok(Some(group(id)))
     }
 }
 
-/// Key and body.
+/// Returns the size of a record's key and body.
 fn bytes_of(record: &kontiki_records::Record) -> usize {
     [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum()
 }
@@ -172,14 +172,14 @@ fn grant(delivered: &Delivered) -> Grant {
     }
 }
 
-/// The record of each message: the batches are decoded once.
+/// Returns the record of each message, decoding each batch once.
 pub(crate) fn records_of(
     delivered: &[Delivered],
     payloads: &[Bytes],
 ) -> Result<Vec<kontiki_records::Record>, Error> {
     let mut decoded: Vec<Vec<kontiki_records::Record>> = Vec::with_capacity(payloads.len());
     let damaged = |error: kontiki_records::Error| {
-        Error::internal(format!("a message can't be decoded: {error}"))
+        Error::internal(format!("failed to decode message: {error}"))
     };
     for payload in payloads {
         let limits = &kontiki_shards::batch::ANY;
@@ -187,7 +187,7 @@ pub(crate) fn records_of(
         let records = batch.records(limits).map_err(damaged)?;
         decoded.push(records.collect::<Result<_, _>>().map_err(damaged)?);
     }
-    let missing = || Error::internal("an answer lacks the record of a message");
+    let missing = || Error::internal("response lacks the record of a message");
     delivered
         .iter()
         .map(|message| {

@@ -1,9 +1,8 @@
-//! Moves waiting messages of a queue to another one, or back to where they came from: mostly out of
-//! a dead-letter queue, after what was wrong is mended.
+//! Redrives: move a queue's available messages to another queue or back to their original queue,
+//! typically out of a dead-letter queue after the cause of the failures is fixed.
 //!
-//! A redrive is a task of its queue, whose state is replicated with it. The leader of the queue
-//! takes it on step by step (`sift`, called by `timers::redrives`); here it is begun, looked at and
-//! ended, by whatever node.
+//! A redrive is a task in its queue's replicated state. The queue's leader advances it
+//! (`redrive_runner`, `redrive_step`); this module starts, describes and cancels it from any node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,62 +20,62 @@ use crate::lookup::misunderstood;
 use crate::lookup::of_queue;
 use crate::state::Queues;
 
-/// Headers of the nodes that a redrive may remove.
+/// Prefix of the reserved headers that a redrive may remove.
 const REMOVABLE: &str = "kontiki.dlq.";
-/// How soon a redrive is looked at again by who follows it; it doubles.
+/// Initial interval for polling a redrive's progress; doubles after each poll.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// The longest of these pauses.
+/// Maximum polling interval.
 const LOOK_AGAIN_MAX: Duration = Duration::from_millis(500);
 
-/// Which messages, and where to.
+/// A request to start a redrive.
 #[derive(Debug, Clone, Default)]
 pub struct Redrive {
-    /// The queue that they are in.
+    /// The source queue.
     pub queue: String,
-    /// Where to; empty: to the queue that each of them came from.
+    /// The target queue; empty: each message's original queue.
     pub target: String,
-    /// Only those that it matches; empty: all.
+    /// Only messages that match this filter are moved; empty: all.
     pub filter: String,
-    /// What the filter is written in; `None`: CEL, over `headers`, `key`, `body` and `meta`.
+    /// The filter's language; `None`: CEL, over `headers`, `key`, `body` and `meta`.
     pub filter_kind: Option<Language>,
-    /// Messages in a second at most; 0: as many as go.
+    /// Maximum messages per second; 0: unlimited.
     pub per_second: u32,
-    /// Messages at most; 0: any number.
+    /// Maximum number of messages to move; 0: unlimited.
     pub max: u64,
-    /// Only count.
+    /// Whether to only count the messages without moving them.
     pub dry_run: bool,
-    /// Headers that they get on their way, in place of those of the same names.
+    /// Headers to set on the moved messages, replacing headers of the same names.
     pub set_headers: Vec<(String, Bytes)>,
-    /// Headers that they lose on their way.
+    /// Headers to remove from the moved messages.
     pub remove_headers: Vec<String>,
 }
 
-/// A redrive, as it stands.
+/// The current state of a redrive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Task {
-    /// Its number in its queue.
+    /// The redrive's number, unique within its queue.
     pub number: u64,
-    /// What it is doing.
+    /// The redrive's status.
     pub status: Status,
-    /// How far it is.
+    /// The progress counters.
     pub progress: Progress,
-    /// Where to; `None`: to the queue that each message came from.
+    /// The target queue; `None`: each message's original queue.
     pub target: Option<String>,
-    /// Whether it only counts.
+    /// Whether the redrive only counts messages.
     pub dry_run: bool,
-    /// When it began, in milliseconds since 1970.
+    /// Start time, in milliseconds since 1970.
     pub started_ms: i64,
-    /// When it last changed, in milliseconds since 1970: when it ended, if it has.
+    /// Time of the last change, in milliseconds since 1970; the end time of a finished redrive.
     pub changed_ms: i64,
-    /// Messages in a second at most; 0: as many as go.
+    /// Maximum messages per second; 0: unlimited.
     pub per_second: u32,
-    /// How many messages waited when it began.
+    /// Number of messages waiting in the queue when the redrive started.
     pub total: u64,
-    /// Why it failed.
+    /// The error message of a failed redrive.
     pub failure: Option<String>,
 }
 
-/// A redrive that is followed.
+/// A handle for following the progress of a redrive.
 pub struct Redriving {
     queues: Arc<Queues>,
     queue: String,
@@ -85,17 +84,17 @@ pub struct Redriving {
 }
 
 impl Queues {
-    /// Begins to move the messages that wait in a queue now. Returns the number of the redrive.
+    /// Starts a redrive of the messages that are in a queue now. Returns the redrive's number.
     ///
     /// # Errors
-    /// No such queue (either of them), a filter that can't be compiled, headers that can't be
-    /// changed, another redrive of the queue that is not finished, or no leader in time.
+    /// Unknown source or target queue, invalid filter, reserved header name, another redrive of the
+    /// queue is still running, or no leader in time.
     pub async fn start_redrive(self: &Arc<Self>, redrive: Redrive) -> Result<u64, Error> {
         let (place, _) = self.queue(&redrive.queue)?;
         if !redrive.target.is_empty() {
             self.queue(&redrive.target)?;
             if redrive.target == redrive.queue {
-                let expected = "another queue than the one that the messages are in";
+                let expected = "a queue other than the source";
                 return Err(Error::invalid("target", redrive.target, expected));
             }
         }
@@ -104,26 +103,25 @@ impl Queues {
         self.ask_redrive(&name, place, command).await.map(|(number, _)| number)
     }
 
-    /// The redrives of a queue that are remembered, the last one first: the one under way, and the
-    /// last ten.
+    /// Returns a queue's running redrive and its last ten finished ones, newest first.
     ///
     /// # Errors
-    /// No such queue, or no leader in time.
+    /// Unknown queue, or no leader in time.
     pub async fn redrives(self: &Arc<Self>, queue: &str) -> Result<Vec<Task>, Error> {
         let (place, _) = self.queue(queue)?;
         let request = Request::Redrives(place.partition.0);
         let answer = self.node.read_shard(place.shard, request, self.node.default_deadline()).await;
         let (response, _) = answer.map_err(|error| of_queue(queue, error))?;
         let Response::Redrives(tasks) = response else {
-            return Err(Error::internal("a list of redrives was answered with something else"));
+            return Err(Error::internal("unexpected response to a redrive list request"));
         };
         Ok(tasks.into_iter().rev().map(shown).collect())
     }
 
-    /// One redrive of a queue.
+    /// Returns one redrive of a queue.
     ///
     /// # Errors
-    /// As [`Broker::redrives`]; there is none of that number, or it is forgotten.
+    /// As [`Broker::redrives`]; or the redrive does not exist or is no longer retained.
     pub async fn describe_redrive(
         self: &Arc<Self>,
         queue: &str,
@@ -133,15 +131,14 @@ impl Queues {
         let found = tasks.into_iter().find(|task| task.number == number);
         found.ok_or_else(|| {
             let detail = format!(
-                "queue {queue} has no redrive {number}, or it is forgotten: the last ten are \
-                 remembered"
+                "queue {queue} has no redrive {number} (only the last ten redrives are retained)"
             );
             Error::new(Kind::NotFound, Code::UNKNOWN_REDRIVE, detail)
         })
     }
 
-    /// Ends a redrive, unless it has ended. Returns what it is doing now. What was moved stays
-    /// moved.
+    /// Cancels a redrive unless it has finished, and returns its status. Messages that were already
+    /// moved stay in the target.
     ///
     /// # Errors
     /// As [`Broker::describe_redrive`].
@@ -156,7 +153,7 @@ impl Queues {
         self.ask_redrive(queue, place, command).await.map(|(_, status)| status)
     }
 
-    /// Begins a redrive, and follows it.
+    /// Starts a redrive and returns a handle for following its progress.
     ///
     /// # Errors
     /// As [`Broker::start_redrive`].
@@ -183,17 +180,16 @@ impl Queues {
 }
 
 impl Redriving {
-    /// Its number.
+    /// Returns the redrive's number.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// Waits until it is further, or done: the second is true then.
+    /// Waits for progress. Returns the counters and whether the redrive has completed.
     ///
     /// # Errors
-    /// It was cancelled or has failed; or nobody can be asked how far it is, and then it goes on
-    /// nevertheless.
+    /// The redrive was canceled or failed, or polling failed (the redrive then keeps running).
     pub async fn step(&mut self) -> Result<(Progress, bool), Error> {
         let mut pause = LOOK_AGAIN;
         loop {
@@ -206,7 +202,7 @@ impl Redriving {
             };
             if let Some(how) = ended {
                 let detail = format!(
-                    "redrive {} of queue {} {how} after {} messages; those stay moved",
+                    "redrive {} of queue {} {how} after {} messages, which remain in the target",
                     self.number, self.queue, task.progress.moved
                 );
                 return Err(Error::new(Kind::Conflict, Code::REDRIVE_ENDED, detail));
@@ -220,10 +216,10 @@ impl Redriving {
         }
     }
 
-    /// Ends it.
+    /// Cancels the redrive.
     ///
     /// # Errors
-    /// No leader in time: it goes on.
+    /// No leader in time; the redrive keeps running.
     pub async fn cancel(&self) -> Result<(), Error> {
         self.queues.cancel_redrive(&self.queue, self.number).await.map(drop)
     }
@@ -245,13 +241,13 @@ fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
         |field: &str, name: &String, expected: &str| Err(Error::invalid(field, name, expected));
     for (name, _) in &set_headers {
         if name.is_empty() || name.starts_with(bounds::RESERVED_PREFIX) {
-            let expected = format!("a name that doesn't begin with {}", bounds::RESERVED_PREFIX);
+            let expected = format!("a name without the prefix {}", bounds::RESERVED_PREFIX);
             return wrong("the name of a header to set", name, &expected);
         }
     }
     for name in &remove_headers {
         if name.starts_with(bounds::RESERVED_PREFIX) && !name.starts_with(REMOVABLE) {
-            let expected = format!("no name of the nodes' own but {REMOVABLE}*");
+            let expected = format!("an unreserved name or {REMOVABLE}*");
             return wrong("the name of a header to remove", name, &expected);
         }
     }

@@ -1,5 +1,5 @@
-//! Redrives of the queues that this node leads go on, each at its rate. One that can't go on for
-//! now holds up nobody else.
+//! Background task that advances the redrives of the queues that this node leads, each at its own
+//! rate. A stalled redrive does not block the others.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -13,10 +13,9 @@ use crate::limits::PROPOSALS_AT_ONCE;
 use crate::sift::go_on;
 use crate::state::Queues;
 
-/// The longest pause between two looks, at a redrive that waits too: so soon a cancellation is
-/// noticed.
+/// The longest pause between two checks of a redrive; bounds the delay of a cancellation.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// The pause after a step that was not done.
+/// The pause after a failed step.
 const AGAIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(queues: &Arc<Queues>) {
@@ -45,7 +44,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
                 let pause = match done {
                     Ok(pause) => pause.unwrap_or(PAUSE_MAX).min(PAUSE_MAX),
                     Err(error) => {
-                        tracing::warn!(%queue, %error, "a redrive goes on later");
+                        tracing::warn!(%queue, %error, "redrive step failed; retrying");
                         AGAIN
                     }
                 };

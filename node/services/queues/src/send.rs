@@ -1,5 +1,5 @@
-//! Sends messages: one record batch, and what they ask for beside it. Messages of several calls
-//! share a batch while an earlier one is under way.
+//! Sends messages as one record batch with their delivery attributes. Calls that arrive while a
+//! batch is in flight are coalesced into the next batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,25 +38,24 @@ use crate::pooling::Batched;
 use crate::receipt::Ids;
 use crate::state::Queues;
 
-/// What a command that ends at its deadline has to say so.
+/// Grace period after the deadline for a proposed command to report its own result.
 const LAST_WORD: Duration = Duration::from_millis(20);
 
-/// Messages for one queue.
+/// A request to send messages to one queue.
 #[derive(Debug, Clone)]
 pub struct Send {
     /// The queue's name.
     pub queue: String,
-    /// 1 to [`super::MESSAGES_MAX`]. All are stored, or none.
+    /// The messages, 1 to [`super::MESSAGES_MAX`]. All are stored, or none.
     pub messages: Vec<Outgoing>,
-    /// How long it may take.
+    /// Timeout for the whole request.
     pub timeout: Duration,
 }
 
 impl Queues {
-    /// Sends messages; answers when a quorum has them on disk, one answer for each message.
+    /// Sends messages. Returns one result per message, once a quorum has them on disk.
     ///
-    /// They take their place in the queue before this returns: what is sent by a later call comes
-    /// behind them.
+    /// The order is fixed when this function returns: messages of a later call are stored later.
     pub fn send(
         self: &Arc<Self>,
         send: Send,
@@ -82,7 +81,7 @@ impl Queues {
         Ok(async move { sent.await.map_err(|error| of_queue(&queue, error)) })
     }
 
-    /// Sends messages to a queue. They have their place in it when this returns.
+    /// Sends messages to a queue. Their order in the queue is fixed when this function returns.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
         place: Place,
@@ -104,7 +103,7 @@ impl Queues {
                 if claim.take() {
                     return Err(router.no_leader(place.shard));
                 }
-                // The command ends at this time too, and knows more.
+                // The command has the same deadline, and its error is more specific.
                 answer = tokio::time::timeout(LAST_WORD, answered).await;
             }
             answer.ok().and_then(Result::ok).unwrap_or_else(|| Err(router.unknown(place.shard)))
@@ -162,7 +161,7 @@ impl Queues {
         }))
     }
 
-    /// The bytes that each record counts for in a queue's `bytes_max`.
+    /// Returns the size that each record counts against a queue's `bytes_max`.
     pub(crate) fn sizes<'a>(
         &self,
         queue: PartitionId,
@@ -181,8 +180,8 @@ impl Queues {
         records.map(|record| u32::try_from(size(record)).unwrap_or(u32::MAX)).collect()
     }
 
-    /// How often messages may be sent: again, where each has a deduplication id that the queue
-    /// remembers for longer than anybody would send them.
+    /// Returns whether a send is safe to retry: only if every message has a deduplication id and
+    /// the deduplication window lasts until the deadline.
     fn stored(
         &self,
         queue: PartitionId,
@@ -236,7 +235,7 @@ async fn store_all(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
         Err(error) => Err(error),
     };
     match &stored {
-        // One of them must not keep the others out.
+        // Propose the calls separately, so that one rejected call does not fail the others.
         Err(error) if all.len() > 1 && may_be_one(error) => {
             store_each(queues, place, all).await;
         }
@@ -255,7 +254,7 @@ async fn store_all(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
     }
 }
 
-/// One command each, in their order.
+/// Proposes one command per call, in order.
 async fn store_each(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
     let begun: Vec<_> = (all.into_iter())
         .map(|parcel| {
@@ -278,7 +277,7 @@ async fn store_each(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
     refuse(&queues, place, refused).await;
 }
 
-/// Answers calls that failed. If a full queue wants them as dead letters, they become so first.
+/// Fails calls, after dead-lettering their messages if the queue is full and configured to.
 async fn refuse(queues: &Queues, place: Place, refused: Vec<(SendCall, Error)>) {
     let spills = queues.queue_settings(place.partition).is_some_and(|settings| {
         settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
@@ -291,8 +290,8 @@ async fn refuse(queues: &Queues, place: Place, refused: Vec<(SendCall, Error)>) 
         })
         .collect();
     for (parcel, error, spilled) in begun {
-        // "Full" would tell an AMQP channel without confirms that the dead letters exist. Told of
-        // the failure instead, it sends them again.
+        // If dead-lettering fails, return that error so that the sender retries. An AMQP channel
+        // without confirms would take "queue full" to mean that the dead letters were stored.
         let failure = match spilled {
             Some(Ok(spilling)) => spilling.await.err(),
             Some(Err(failure)) => Some(failure),
@@ -302,11 +301,11 @@ async fn refuse(queues: &Queues, place: Place, refused: Vec<(SendCall, Error)>) 
     }
 }
 
-/// Whether a refusal may be because of one message among others. Nothing was stored then.
+/// Whether a single message may have caused the batch's rejection. Nothing was stored then.
 pub(crate) fn may_be_one(error: &Error) -> bool {
     match error.kind {
         Kind::Invalid | Kind::Conflict | Kind::Denied => true,
-        // A queue that is full may have room for some; a node that has too much to do gets no more.
+        // A full queue may accept a smaller batch; an overloaded node must not get more requests.
         Kind::Throttled => error.code.is_of_a_state_machine(),
         Kind::NotFound
         | Kind::Exists
@@ -323,7 +322,7 @@ impl SendCall {
         u32::try_from(self.records.len()).expect("bounded")
     }
 
-    /// Proposes to make dead letters of the messages.
+    /// Proposes to dead-letter the call's messages.
     fn spill(&self, queues: &Queues, place: Place) -> Result<Spilling, Error> {
         let (node, queue) = (&queues.node, place.partition);
         let settings = node.catalog.settings_of(place.topic);
@@ -334,7 +333,7 @@ impl SendCall {
         Ok(Box::pin(node.ask_queue(place.shard, spill, vec![payload], self.deadline)))
     }
 
-    /// Answers; `first` is the number of its first message in the batch.
+    /// Responds to the caller; `first` is the index of the call's first message in the batch.
     fn end(self, queues: &Queues, place: Place, stored: Result<&Enqueued, &Error>, first: u32) {
         let ids = queues.ids(place.partition);
         let answer = stored.map(|enqueued| sent(&ids, first, self.count(), enqueued));
@@ -345,9 +344,9 @@ impl SendCall {
             queues.metrics.queue.duplicates.inc_by(duplicates as u64);
         }
         let Self { answer: asked, records, share, .. } = self;
-        // Whoever hears of it may want that memory.
+        // Free the memory first: the caller may send again as soon as it has the response.
         drop((records, share));
-        // Whoever asked may have gone.
+        // The caller may have gone.
         let _ = asked.send(answer.map_err(Error::clone));
     }
 }
@@ -365,12 +364,12 @@ fn sent(ids: &Ids, first: u32, count: u32, enqueued: &Enqueued) -> Vec<Sent> {
         .collect()
 }
 
-/// Whether a queue with these settings can take a message.
+/// Validates a message against a queue's settings.
 pub(crate) fn check(message: &Outgoing, settings: &QueueSettings) -> Result<(), Error> {
     asks(0, message, settings).map(drop)
 }
 
-/// What a message asks for, if it is anything.
+/// Validates a message and returns its delivery attributes; `None` if all are defaults.
 fn asks(
     number: u32,
     message: &Outgoing,
@@ -383,7 +382,7 @@ fn asks(
         }
     }
     if settings.fifo && message.group.is_empty() {
-        return Err(Error::invalid("group", "empty", "the name of a group: the queue is FIFO"));
+        return Err(Error::invalid("group", "empty", "a group name (the queue is FIFO)"));
     }
     for (field, text) in
         [("group", &message.group), ("deduplication_id", &message.deduplication_id)]
@@ -396,7 +395,7 @@ fn asks(
     let attributes = Attributes {
         number,
         deliver_at_ms: *deliver_at_ms,
-        // By the shard's clock, not by this node's.
+        // The delay stays relative, so it is measured on the shard's clock, not this node's.
         delay_ms: *delay_ms,
         time_to_live_ms: *time_to_live_ms,
         expires_at_ms: None,
@@ -409,7 +408,7 @@ fn asks(
     Ok((attributes != nothing).then_some(attributes))
 }
 
-/// What a queue recognizes a message by when it is sent again.
+/// Returns the digest by which a queue detects duplicates of a message.
 fn deduplication(message: &Outgoing, settings: &QueueSettings) -> Option<[u8; 16]> {
     let of_header = settings.deduplication_header.as_ref().and_then(|name| {
         message.headers.iter().rfind(|header| header.name == name.as_bytes())?.value.as_deref()
@@ -427,8 +426,8 @@ fn deduplication(message: &Outgoing, settings: &QueueSettings) -> Option<[u8; 16
     })
 }
 
-/// The priority and the group that a message was sent with, as its headers keep them. A queue keeps
-/// no more of them than it has a use for.
+/// Returns the priority and group hash from a message's headers. A queue's own state stores them
+/// only if its settings use them.
 pub(crate) fn asked(headers: &[Header]) -> (Option<u8>, Option<u64>) {
     let text = |name: &str| {
         let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;

@@ -1,4 +1,4 @@
-//! Messages of queues, and how many there are.
+//! Handles queue requests on the leader: receive, peek, counts, redrives and consumer presence.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,19 +31,18 @@ use crate::peek::Standing as Shown;
 use crate::state::Queues;
 use crate::waiting::ReceiveWaiter;
 
-/// Offsets that one peek looks at.
+/// Maximum number of offsets that one peek scans.
 const LOOKED_AT_MAX: u64 = 20_000;
-/// Batches that one peek reads.
+/// Maximum number of batches that one peek reads.
 const PEEKED_BATCHES: usize = 256;
-/// What a client is told of a message beside its record, in bytes.
+/// Estimated response bytes per message, excluding its record.
 const MESSAGE_BYTES: u64 = 128;
 
-/// Questions that leaders answer.
 impl Queues {
-    /// Answers what is asked about queues.
+    /// Handles a queue request on the shard's leader.
     ///
     /// # Errors
-    /// This node doesn't lead the queue, or is at a limit.
+    /// This node does not lead the queue, or has reached a limit.
     pub async fn serve(
         self: &Arc<Self>,
         reading: &Reading<'_>,
@@ -60,10 +59,10 @@ impl Queues {
         }
     }
 
-    /// How many messages a queue has that is led here, as its rows say; `partition` is its row.
+    /// Reads the counts of a queue that this node leads; `partition` is its partition state.
     ///
     /// # Errors
-    /// Of storage.
+    /// A storage error.
     pub fn count(
         &self,
         replica: &Shard,
@@ -77,18 +76,18 @@ impl Queues {
     }
 }
 
-/// What is asked about queues.
+/// A request to the leader of a queue.
 #[derive(Debug)]
 pub enum QueueRequest {
-    /// Messages, leased.
+    /// Lease and return messages.
     Receive(Receive),
-    /// Messages without a lease.
+    /// Return messages without leasing them.
     Peek(Peek),
-    /// How many messages there are.
+    /// Return the message counts of these queues.
     Counts(Vec<u64>),
-    /// Redrives.
+    /// List a queue's redrives.
     Redrives(PartitionId),
-    /// Something is said of a consumer.
+    /// Update a consumer's presence.
     Consumer(Consumer),
 }
 
@@ -97,19 +96,19 @@ async fn receive(
     reading: &Reading<'_>,
     receive: Receive,
 ) -> Result<Answer, Error> {
-    // Idle consumers at their limit must not keep out a receive that does not wait.
+    // Only waiting receives count against the limit, so idle consumers cannot block the others.
     let _ticket = (receive.wait_ms > 0).then(|| reading.node.reads.wait()).transpose()?;
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let until = (reading.begun + waits).min(reading.deadline);
     let refuse_at_limit = receive.refuse_at_limit == Some(true);
-    // Dropped, it is given back: whatever goes wrong from here on.
+    // The guard releases the leases on any early return.
     let leased = lease(queues, reading, receive, until).await?;
     if leased.grants().is_empty() {
         if refuse_at_limit {
             check_in_flight(queues, reading, queue)?;
         }
-        // That there is nothing is only known to whoever leads.
+        // Confirm leadership before returning an empty result: a deposed leader may be stale.
         return nothing(reading, until).await;
     }
     let asked = leased.grants().iter().map(asked).collect();
@@ -124,7 +123,7 @@ async fn receive(
     Ok(Answer { response: Response::Received(messages), payloads })
 }
 
-/// The leases of the same attempt, if there are any; otherwise new ones.
+/// Returns the leases of an earlier receive with the same attempt id, or acquires new ones.
 async fn lease(
     queues: &Arc<Queues>,
     reading: &Reading<'_>,
@@ -200,7 +199,7 @@ fn asked(grant: &Grant) -> Delivered {
     }
 }
 
-/// Reads the records of messages of a queue whose replica is here.
+/// Reads the records of messages from a local replica of their queue.
 pub(crate) async fn load_here(
     node: &Arc<Node>,
     replica: &Shard,
@@ -217,23 +216,22 @@ pub(crate) async fn load_here(
 struct Loaded {
     messages: Vec<Delivered>,
     payloads: Vec<Bytes>,
-    /// The first of those that there was no room for.
+    /// Offset of the first message that did not fit.
     left: Option<u64>,
 }
 
-/// A batch, and which of its records are wanted: their numbers, and places in a list.
+/// A batch and the records to read from it: their numbers in the batch and indexes in the request.
 type Wanted = (Batch, Vec<(u32, usize)>);
 
-/// Reads the records of messages. Those whose batch is gone (their queue was deleted) are left out.
-/// With a limit also those that would make it more than that, the first one excepted; and what the
-/// node has no room for.
+/// Reads the records of messages, omitting those of a deleted queue. With a byte limit, also omits
+/// messages that exceed it (except the first) or that the node has no memory for.
 async fn load(
     reading: &Reading<'_>,
     queue: PartitionId,
     messages: Vec<Delivered>,
     most: Option<u64>,
 ) -> Result<Loaded, Error> {
-    // Payloads may be moved and segments removed while they are read.
+    // Pin the payloads, which could otherwise be moved or deleted during the read.
     let _pin = reading.node.payloads.pin();
     let parts = find(reading, queue, &messages).await?;
     let fetch = &reading.node.reads;
@@ -259,7 +257,7 @@ async fn load(
         let count = batch.next_offset().0 - batch.base_offset.0;
         let stored = reading.batch(batch).await?;
         let bytes = stored.bytes().len() as u64 + wanted.len() as u64 * MESSAGE_BYTES;
-        // How large compressed ones are is not known before.
+        // The decoded size of a compressed batch is not known in advance.
         let plain = stored.header().compression == kontiki_records::Compression::None;
         let fits = most.is_none() || plain && bytes <= room;
         let whole = fits && wanted.len() as u64 * 2 >= count;
@@ -273,7 +271,7 @@ async fn load(
         };
         if !wanted.is_empty() {
             room = room.saturating_sub(bytes.len() as u64 + wanted.len() as u64 * MESSAGE_BYTES);
-            let payload = u32::try_from(payloads.len()).expect("bounded by the messages");
+            let payload = u32::try_from(payloads.len()).expect("bounded by the number of messages");
             payloads.push(share.hold(bytes));
             for (place, (number, at)) in (0..).zip(wanted) {
                 let number = if whole { number } else { place };
@@ -287,8 +285,8 @@ async fn load(
     Ok(Loaded { messages: placed.into_iter().flatten().collect(), payloads, left })
 }
 
-/// The batches in which the messages are, that of the first one first; of a FIFO queue in their
-/// order.
+/// Returns the batches that contain the messages, in request order, or in offset order for a FIFO
+/// queue.
 async fn find(
     reading: &Reading<'_>,
     queue: PartitionId,
@@ -313,13 +311,15 @@ async fn find(
         let (base, next) = (batch.base_offset.0, batch.next_offset().0);
         let mut wanted: Vec<(u32, usize)> = (offsets.iter().enumerate())
             .filter(|(_, offset)| (base..next).contains(offset))
-            .map(|(at, offset)| (u32::try_from(offset - base).expect("in a batch"), at))
+            .map(|(at, offset)| {
+                (u32::try_from(offset - base).expect("the offset is within the batch"), at)
+            })
             .collect();
         wanted.sort_unstable();
         (batch, wanted)
     };
     let mut parts: Vec<Wanted> = batches.into_iter().map(wanted).collect();
-    // Nobody is given a message of a FIFO group and not one before it.
+    // FIFO keeps offset order, so a truncated response never skips a group's earlier message.
     let settings = settings_of(&reading.node.catalog, queue);
     if settings.is_some_and(|settings| !settings.fifo) {
         parts.sort_by_key(|(_, wanted)| wanted.iter().map(|(_, at)| *at).min());
@@ -327,8 +327,8 @@ async fn find(
     Ok(parts)
 }
 
-/// A batch of only some records of another one, and how many they are: as many of the wanted as
-/// there is room for. `first`: there is room for one of any size.
+/// Builds a batch of as many `wanted` records as fit in `room` bytes, and returns their count with
+/// it. `first`: include the first record regardless of its size.
 fn some(
     batch: &kontiki_records::Batch,
     wanted: &[(u32, usize)],
@@ -463,7 +463,7 @@ fn one(view: &dyn View, space: Space, queue: PartitionId) -> Looked<Option<Queue
     count(view, space, queue, &partition)
 }
 
-/// How many messages a queue has, whose partition is known. Nothing is said of consumers.
+/// Reads a queue's message counts, given its partition state. Leaves `consumers` unset.
 fn count(
     view: &dyn View,
     space: Space,

@@ -1,5 +1,5 @@
-//! Settles leases: acknowledge, release, reject, extend. Several calls share a command while an
-//! earlier one is under way.
+//! Settles leases (acknowledge, release, reject) or extends them. Calls that arrive while a command
+//! is in flight are coalesced into the next command.
 
 use std::sync::Arc;
 
@@ -20,71 +20,71 @@ use crate::pooling::Batched;
 use crate::receipt::Receipt;
 use crate::state::Queues;
 
-/// What is to become of a message.
+/// An action on a leased message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// It is done, and never delivered again.
+    /// Removes the message; it is never redelivered.
     Acknowledge,
-    /// The same, also where the lease has ended, and the message waits again or is leased to
-    /// another consumer. In a FIFO queue it is [`Action::Acknowledge`].
+    /// Removes the message even if the lease has expired and the message is available again or
+    /// leased to another consumer. In a FIFO queue, equal to [`Action::Acknowledge`].
     Delete,
-    /// It is delivered again.
+    /// Makes the message available for redelivery.
     Release {
-        /// After so many milliseconds; `None`: after the backoff of the error's class or of the
-        /// queue if it failed, at once otherwise.
+        /// Redelivery delay. `None`: after a failure, the backoff of the error class or of the
+        /// queue; otherwise no delay.
         delay_ms: Option<i64>,
         /// Whether this delivery counts as a failure.
         failed: bool,
     },
-    /// Nobody has worked on it, or not to the end through no fault of its own: it is delivered
-    /// again at once, and this delivery doesn't count as one.
+    /// Makes an unprocessed or interrupted message available again at once. This delivery does not
+    /// count as an attempt.
     Return,
-    /// It is moved to the dead-letter queue, or dropped where there is none.
+    /// Dead-letters the message, or drops it if the queue has no dead-letter destination.
     Reject,
-    /// It stays leased for so many milliseconds from now on.
+    /// Extends the lease.
     Extend {
-        /// 1 to 7 days.
+        /// The new lease duration, counted from now; 1 ms to 7 days.
         lease_ms: i64,
     },
 }
 
-/// What a consumer says about a delivery that failed: for [`Action::Reject`], and for
-/// [`Action::Release`] as failed.
+/// A consumer's description of a failed delivery, for [`Action::Reject`] and for
+/// [`Action::Release`] with `failed`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Said {
     /// The class of the error, 1 to 64 characters of a-z A-Z 0-9 . _ -; empty: none.
     pub class: String,
-    /// A text for people, at most 1 KiB; may be empty.
+    /// A human-readable error text, at most 1 KiB; may be empty.
     pub error: String,
 }
 
 /// A message to be settled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settle {
-    /// What names its lease.
+    /// The receipt that identifies the lease.
     pub receipt: String,
-    /// What to do.
+    /// The action to apply.
     pub action: Action,
-    /// Why, if anything is said about it. Many messages may have the same.
+    /// The optional failure reason, which several messages may share.
     pub said: Option<Arc<Said>>,
 }
 
-/// What became of a message.
+/// The result of settling one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settled {
-    /// After [`Action::Extend`]: until when, in milliseconds since 1970.
+    /// After [`Action::Extend`]: when the lease expires, in milliseconds since 1970.
     pub lease_until_ms: Option<i64>,
 }
 
-/// Longest lease and pause: 7 days.
+/// Maximum lease duration and redelivery delay: 7 days.
 const SPAN_MS_MAX: i64 = 604_800_000;
 
 impl Queues {
-    /// Settles messages of a queue; one answer for each, in order.
+    /// Settles messages of a queue. Returns one result per message, in order.
     ///
     /// # Errors
-    /// No such queue, too many, or no leader in time: then it is not known which were settled. In
-    /// the answers: a receipt that is none, of another queue, or of a lease that has ended.
+    /// Unknown queue, too many receipts, or no leader in time (the outcome is then unknown). Per
+    /// message: the receipt is invalid or from another queue, or its lease has ended.
     pub async fn settle(
         self: &Arc<Self>,
         name: &str,
@@ -100,19 +100,19 @@ impl Queues {
                 let receipt = Receipt::decode(receipt)?;
                 if receipt.queue != place.partition {
                     let detail = format!(
-                        "the receipt is of another queue, or of one of this name that was deleted: \
-                         settle it there, not in {name}"
+                        "receipt does not belong to queue {name}: it is from another queue, or \
+                         from a deleted queue of the same name"
                     );
                     return Err(Error::new(Kind::Invalid, Code::INVALID_RECEIPT, detail));
                 }
                 if receipt.era != ids.era_of(receipt.offset) {
-                    let detail = "the message of this receipt is not in the backup that this \
-                                  cluster was restored from: there is nothing to settle";
+                    let detail = "the receipt's message is not in the backup that this cluster was \
+                                  restored from: there is nothing to settle";
                     return Err(Error::new(Kind::Conflict, Code::LEASE_ENDED, detail));
                 }
                 Ok(Settlement { offset: receipt.offset, lease: receipt.lease, action })
             });
-            // What is asked of the queue is answered below.
+            // A valid settlement gets a placeholder, replaced below by the queue's result.
             answers.push(checked.map(|settlement| {
                 reasons.note(asked.len(), said.as_ref());
                 asked.push(settlement);
@@ -135,7 +135,7 @@ impl Queues {
         let mut settled = settled.into_iter();
         for answer in answers.iter_mut().filter(|answer| answer.is_ok()) {
             let done = settled.next();
-            *answer = done.map_or_else(|| Err(Error::internal("an answer is missing")), outcome);
+            *answer = done.map_or_else(|| Err(Error::internal("missing settle result")), outcome);
         }
         Ok(answers)
     }
@@ -176,12 +176,12 @@ async fn settle_all(queues: Arc<Queues>, place: Place, mut all: Vec<SettleCall>)
     for (requests, count) in all.into_iter().zip(counts) {
         let own = settled.as_ref().map(|settled| settled[first..first + count].to_vec());
         first += count;
-        // Whoever asked may have gone.
+        // The caller may have gone.
         let _ = requests.answer.send(own.map_err(Error::clone));
     }
 }
 
-/// The reasons of a command. Equal ones of neighbours are one.
+/// The failure reasons of a command. Consecutive settlements share an identical reason.
 #[derive(Default)]
 struct Reasons<'a> {
     all: Vec<Reason>,
@@ -213,7 +213,7 @@ fn check(action: Action, said: Option<&Said>) -> Result<queue::Action, Error> {
             | Action::Delete
             | Action::Return
             | Action::Extend { .. } => {
-                let expected = "nothing: only a failure has an error or a class of errors";
+                let expected = "no error or error class (only a failure has them)";
                 return Err(Error::invalid("error", format!("{class:?} {error:?}"), expected));
             }
         }
@@ -248,8 +248,8 @@ fn outcome(settled: queue::Settled) -> Result<Settled, Error> {
         queue::Settled::Done => Ok(Settled { lease_until_ms: None }),
         queue::Settled::Extended { until_ms } => Ok(Settled { lease_until_ms: Some(until_ms) }),
         queue::Settled::LeaseEnded => {
-            let detail = "the lease of this receipt has ended: the message was settled, or is \
-                          delivered again, under another receipt";
+            let detail = "lease has ended: the message was already settled, or is redelivered with \
+                          a new receipt";
             Err(Error::new(Kind::Conflict, Code::LEASE_ENDED, detail))
         }
     }

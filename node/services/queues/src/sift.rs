@@ -1,4 +1,4 @@
-//! One step of a redrive, on the leader of its queue: which of the next messages go where.
+//! One step of a redrive, on the queue's leader: selects the next messages and their targets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ use crate::receive::Message;
 use crate::requests::waits_until;
 use crate::state::Queues;
 
-/// Messages that are looked at in one step.
+/// Maximum number of messages that one step examines.
 const AT_ONCE: u32 = 200;
 
-/// Takes the redrive of a queue one step on, if one is under way. Returns when to go on; `None`:
+/// Advances a queue's running redrive by one step. Returns the delay until the next step; `None`:
 /// there is nothing to do.
 ///
 /// # Errors
-/// Nothing that lasts: the same step is to be tried again.
+/// All errors are transient: retry the same step.
 pub(crate) async fn go_on(
     queues: &Arc<Queues>,
     shard: &Shard,
@@ -41,7 +41,7 @@ pub(crate) async fn go_on(
         let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
         topic.filter(|topic| topic.is_active()).map(|topic| topic.name.clone())
     });
-    // It is being deleted, or this node's catalog doesn't know it yet.
+    // The queue is being deleted, or is not in the local catalog yet.
     let Some(name) = name else { return Ok(None) };
     let (view, space) = shard.view();
     let tasks = rows::redrives(view.as_ref(), space, queue)?;
@@ -53,7 +53,7 @@ pub(crate) async fn go_on(
         return Ok(Some(Duration::from_millis(left_ms.unsigned_abs())));
     }
     let step = match task.status {
-        // The step after a cancellation ends the task, whatever it is.
+        // After a cancellation, any step ends the task, so propose an empty one.
         RedriveStatus::Cancelling => nothing(number, &task),
         RedriveStatus::Running
         | RedriveStatus::Completed
@@ -99,7 +99,7 @@ async fn next(
     if let Some(target) = &task.spec.target
         && let Err(error) = queues.queue(target)
     {
-        // Unless only this node's copy of the catalog doesn't know it.
+        // The local catalog may be stale, so confirm that the target does not exist.
         match queues.node.known_topic(target, queues.node.default_deadline(), |_| ()).await {
             Err(gone) if gone.kind == Kind::NotFound => return failed(error.detail),
             Err(other) => return Err(other),
@@ -120,7 +120,7 @@ async fn next(
     let to = sieve.sift(task, page).await;
     let Sieve { mut counted, moves, .. } = sieve;
     if !task.spec.dry_run {
-        // The queue itself counts what is still there.
+        // The state machine counts the moves, since some messages may be gone by then.
         counted.moved = 0;
     }
     let to = Offset(to.max(task.position.0.saturating_add(1)));
@@ -138,20 +138,20 @@ struct Sieve<'a> {
     moves: BTreeMap<String, Vec<Offset>>,
 }
 
-/// The filter of a redrive, with the time that it has.
+/// A redrive's filter and its CPU budget between yields.
 struct Screen {
     filter: Option<Filter>,
     turn: Turn,
 }
 
 impl Sieve<'_> {
-    /// Goes through a page, as far as the task's limits and rate let it. Returns where to go on.
+    /// Selects messages from a page, within the task's limit and rate. Returns the next offset.
     async fn sift(&mut self, task: &RedriveTask, page: Peeked) -> u64 {
         let left = match self.spec.max {
             0 => u64::MAX,
             max => max.saturating_sub(task.progress.moved),
         };
-        // No more than a second's worth at a time.
+        // Move at most one second's quota per step.
         let share = match self.spec.per_second {
             0 => u64::MAX,
             per_second => per_second.into(),
@@ -182,9 +182,9 @@ impl Sieve<'_> {
         next.map_or(task.end.0, |next| next.min(task.end.0))
     }
 
-    /// Where a message goes, if it does. Counts it.
+    /// Returns a message's target, if it has one, and counts the message as moved or stranded.
     fn choose(&mut self, message: &Message) -> Option<String> {
-        // Whoever asked has gone: nobody is to work for nobody.
+        // Skip a request whose caller has timed out: its reply would be discarded.
         if waits_until(&message.headers)
             .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms())
         {
@@ -200,8 +200,8 @@ impl Sieve<'_> {
         target
     }
 
-    /// Whether a queue is there, is another one, and takes messages as large as this was when it
-    /// was sent, and with what the redrive adds. What nodes have added doesn't count.
+    /// Whether the target exists, is not the source, and accepts the message's size: the original
+    /// message plus the headers that the redrive sets, excluding the broker's headers.
     fn takes(&self, target: &str, message: &Message) -> bool {
         if target == self.name {
             return false;
@@ -220,7 +220,7 @@ impl Sieve<'_> {
 }
 
 impl Screen {
-    /// Whether a message is to be moved, if the filter can tell.
+    /// Returns whether a message matches, or an error if the filter fails to evaluate.
     async fn matches(&mut self, queue: &str, message: &Message) -> Result<bool, ()> {
         let Some(filter) = &self.filter else { return Ok(true) };
         let Evaluation { matches, steps } = evaluate(filter, queue, message);
@@ -266,9 +266,9 @@ mod tests {
         }
     }
 
-    /// What it says of so many messages, and how often it lets others have the thread meanwhile.
+    /// Evaluates a filter on `count` messages. Returns the results and the number of yields.
     async fn screened(filter: &str, body: &str, count: usize) -> (Vec<Result<bool, ()>>, u64) {
-        let filter = Filter::cel(filter).expect("it compiles");
+        let filter = Filter::cel(filter).expect("valid filter");
         let mut screen = Screen { filter: Some(filter), turn: Turn::default() };
         let message = message(body);
         let all = async {
@@ -286,7 +286,7 @@ mod tests {
         let filter = "body.l.all(x, body.l.all(y, x + y > 0))";
         let body = |count: usize| format!("{{\"l\": [{}]}}", vec!["1"; count].join(","));
         assert_eq!(screened(filter, &body(80), 20).await, (vec![Ok(true); 20], 20));
-        // It fails where it costs too much.
+        // Evaluation fails if it exceeds the cost limit.
         assert_eq!(screened(filter, &body(800), 3).await, (vec![Err(()); 3], 3));
         assert_eq!(screened(filter, &body(2), 20).await, (vec![Ok(true); 20], 0));
     }

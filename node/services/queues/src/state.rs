@@ -1,4 +1,4 @@
-//! What a node knows of queues and exchanges beside what is replicated.
+//! A node's in-memory, unreplicated state for queues and exchanges.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub struct Queues {
     pub(crate) traffic: Traffic,
 }
 
-/// What replicas tell of queues and exchanges; made before there is a node.
+/// Receives queue and exchange events from replicas. Created before the node itself.
 pub struct Events {
     exchanges: Arc<Compiled>,
     dues: Arc<Dues>,
@@ -49,7 +49,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// `seed` is that of hash tables, which nobody outside should guess.
+    /// Creates the event handler. `seed` seeds the hash tables and must be unpredictable.
     #[must_use]
     pub fn new(seed: u64) -> Arc<Self> {
         let (dues, prepared) = Default::default();
@@ -86,7 +86,7 @@ impl QueueEvents for Events {
 }
 
 impl Queues {
-    /// The queues of a node which tells `events` of them.
+    /// Creates the queue service of a node whose replicas report to `events`.
     #[must_use]
     pub fn new(node: &Arc<Node>, topics: &Arc<Topics>, events: &Events) -> Arc<Self> {
         Arc::new(Self {
@@ -106,40 +106,40 @@ impl Queues {
         })
     }
 
-    /// Where a queue is, and what it is set to.
+    /// Returns a queue's location and settings.
     ///
     /// # Errors
-    /// There is none of that name.
+    /// No queue has that name.
     pub fn queue(&self, name: &str) -> Result<(Place, Arc<QueueSettings>), Error> {
         self.node.catalog.look_up(|catalog| find(catalog, name))
     }
 
-    /// What a queue is set to, as this node's catalog knows.
+    /// Returns a queue's settings from this node's copy of the catalog.
     pub(crate) fn queue_settings(&self, queue: PartitionId) -> Option<Arc<QueueSettings>> {
         settings_of(&self.node.catalog, queue)
     }
 
-    /// Callers that wait here for replies.
+    /// Returns the number of callers that wait on this node for a reply.
     #[must_use]
     pub fn callers(&self) -> usize {
         self.callers.count()
     }
 
-    /// Bytes that came into queues, and went to consumers, through this node.
+    /// Returns the bytes sent to and received from each queue through this node.
     #[must_use]
     pub fn traffic(&self) -> Vec<(TopicId, [u64; 2])> {
         self.node.catalog.look(|catalog| self.traffic.all(|queue| catalog.topic(queue).is_some()))
     }
 
-    /// Hands a reply that another node has taken to its caller, who waits here.
+    /// Delivers a reply that another node forwarded to a caller on this node.
     ///
     /// # Errors
-    /// Nobody waits for it (any more).
+    /// No caller is waiting for the reply.
     pub fn take_reply(&self, reply: PassReplyRequest) -> Result<(), Error> {
         self.callers.take_over(reply)
     }
 
-    /// Whether receivers wait for a queue with a command that goes behind the next message.
+    /// Whether a queue has pending receives with a prepared lease command.
     #[must_use]
     pub fn has_receivers(&self, queue: PartitionId) -> bool {
         self.prepared.is_left(queue)

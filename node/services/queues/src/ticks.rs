@@ -1,5 +1,5 @@
-//! What leaders do for their queues when its time has come: leases that end, delays that are over,
-//! messages that expire.
+//! Background task that proposes ticks for due timers: lease expiry, scheduled delivery and message
+//! expiry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use crate::limits::{ASKED, PROPOSALS_AT_ONCE};
 use crate::state::Queues;
 
-/// Queues that are looked at in one round.
+/// Maximum number of queues per shard that one round ticks.
 const QUEUES_AT_ONCE: usize = 256;
-/// What one tick does at most.
+/// Maximum number of timers that one tick processes.
 const TICK_MAX: u32 = 4_096;
-/// The longest pause between two looks.
+/// The longest pause between two rounds.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(queues: &Arc<Queues>) {
@@ -51,8 +51,8 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             let ended = leases_ended(&shard, queue).saturating_sub(before);
             queues.metrics.queue.leases_ended.inc_by(ended);
             if let Err(error) = done {
-                tracing::debug!(%queue, %error, "what is due in a queue is done later");
-                // Not at once, and not for ever the same one.
+                tracing::debug!(%queue, %error, "queue tick failed; retrying");
+                // Back off, so that a failing queue does not cause a busy loop.
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         });
@@ -60,7 +60,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     }
 }
 
-/// Leases of a queue that have ended by themselves; only ticks end them.
+/// Returns a queue's total of expired leases. Only ticks expire leases.
 fn leases_ended(shard: &Shard, queue: PartitionId) -> u64 {
     let (view, space) = shard.view();
     let state = rows::queue(view.as_ref(), space, queue).ok().flatten();

@@ -1,8 +1,8 @@
-//! Bytes of messages that came into each queue, and went to consumers, through this node. How many
-//! messages that were is in the totals of the queue, which all its replicas have.
+//! Bytes sent to and received from each queue through this node. Message counts are in the queue's
+//! replicated totals.
 //!
-//! Memory: some 100 bytes for each queue that had any; those of deleted ones go within
-//! seconds (`unused`).
+//! Memory: about 100 bytes per queue with traffic; `cleanup` removes the entries of deleted queues
+//! within seconds.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,11 +10,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use kontiki_storage::id::TopicId;
 
-/// In and out.
+/// Bytes in and bytes out.
 #[derive(Debug, Default)]
 struct Bytes([AtomicU64; 2]);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic(RwLock<HashMap<TopicId, Arc<Bytes>>>);
 
@@ -35,12 +34,12 @@ impl Traffic {
         })
     }
 
-    /// Forgets all other queues.
+    /// Removes the counters of queues that no longer exist.
     pub(crate) fn retain(&self, is_there: impl Fn(TopicId) -> bool) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| is_there(*queue));
     }
 
-    /// In and out, of the queues that are there.
+    /// Returns bytes in and bytes out for each existing queue.
     pub(crate) fn all(&self, is_there: impl Fn(TopicId) -> bool) -> Vec<(TopicId, [u64; 2])> {
         self.retain(is_there);
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);

@@ -1,9 +1,9 @@
-//! Looks after the consumers of queues that are led here: forgets those that have gone, and deletes
-//! queues that go by themselves (`exclusive`, `auto_delete`, `expires_ms`).
+//! Background task for the queues that this node leads: evicts timed-out consumers and deletes
+//! unused queues (`exclusive`, `auto_delete`, `expires_ms`).
 //!
-//! Only queues with such settings are looked at. They are found in the catalog when it or a
-//! leadership has changed, at most once in [`FIND_AGAIN`]. Each is swept only when a consumer or
-//! the queue may have timed out, or when it is woken.
+//! Only queues with these settings are swept. The catalog is scanned for them after a catalog or
+//! leadership change, at most once per [`FIND_AGAIN`]. A queue is swept only when it or one of its
+//! consumers may have timed out, or on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,21 +23,21 @@ use crate::consumers::Why;
 use crate::limits::PROPOSALS_AT_ONCE;
 use crate::state::Queues;
 
-/// How often consumers are looked at.
+/// Interval between two rounds of the task.
 const LOOK: Duration = Duration::from_millis(500);
 /// The longest time between two sweeps of a queue. It bounds the entries of deleted queues.
 const SWEEP_MAX: Duration = Duration::from_secs(60);
-/// How often queues are looked for at most.
+/// Minimum interval between two catalog scans.
 const FIND_AGAIN: Duration = Duration::from_secs(2);
-/// How long the catalog is waited for: other queues wait as well.
+/// Timeout of a catalog request; short, because it delays other queues.
 const ASKED: Duration = Duration::from_secs(3);
-/// How often what is of no use any more is forgotten.
+/// Interval for pruning unused in-memory state.
 const TIDY: Duration = Duration::from_secs(10);
-/// Queues that are labelled in one round.
+/// Maximum number of queues that one round labels.
 const LABELS_AT_ONCE: usize = 64;
 
-/// The label by which a new leader knows whether an `auto_delete` queue has had a consumer. Whoever
-/// creates the queue sets it to `false`. Without it, any delivery counts as a sign of one.
+/// Label that records for later leaders whether an `auto_delete` queue has had a consumer. The
+/// queue's creator sets it to `false`. Without the label, any past delivery counts as a consumer.
 pub const CONSUMED_LABEL: &str = "kontiki.consumed";
 
 /// The time of each queue's next sweep.
@@ -88,7 +88,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             found = Some((version, terms));
             find_at = now + FIND_AGAIN;
         }
-        // Collected first: the others are to be looked at in time.
+        // Collect catalog changes first, so that slow requests do not delay the other sweeps.
         let (mut going, mut labelling) = (Vec::new(), Vec::new());
         for queue in sweeps.take(queues.consumers.take_woken(), now) {
             let Some(known) = queues.consumers.known(queue).filter(|known| known.is_watched())
@@ -130,7 +130,7 @@ fn forget_deleted(queues: &Queues) {
     }
 }
 
-/// Takes over the settings of the queues that changed after a version, and wakes them.
+/// Applies the settings of the queues changed since a catalog version, and requests their sweep.
 fn find(queues: &Arc<Queues>, since: Option<CatalogVersion>, terms: &BTreeMap<ShardId, u64>) {
     let changed: Vec<_> = queues.node.catalog.look(|catalog| {
         let topics = catalog.topics_changed_since(since).into_iter();
@@ -151,7 +151,7 @@ fn find(queues: &Arc<Queues>, since: Option<CatalogVersion>, terms: &BTreeMap<Sh
     }
 }
 
-/// Whether a queue is to be deleted.
+/// Sweeps a queue's consumers. Returns a reason if the queue must be deleted.
 pub(crate) fn look(
     queues: &Queues,
     shard: &Shard,
@@ -160,7 +160,7 @@ pub(crate) fn look(
 ) -> Option<Why> {
     let (view, space) = shard.view();
     let mut attached = known.of_term(shard.role().term);
-    // Rows that can't be read delete nothing.
+    // Treat an unreadable lease as live, so that a read error never deletes a queue.
     let is_live = |offset, lease| {
         rows::lease(view.as_ref(), space, queue, offset).map_or(true, |held| held == Some(lease))
     };
@@ -173,12 +173,12 @@ pub(crate) fn look(
     attached.sweep(Instant::now(), consumed, &is_live)
 }
 
-/// What the queue's [`CONSUMED_LABEL`] says.
+/// Returns the value of the queue's [`CONSUMED_LABEL`].
 fn labelled(queues: &Queues, queue: PartitionId) -> Option<bool> {
     queues.queue_settings(queue)?.labels.get(CONSUMED_LABEL)?.parse().ok()
 }
 
-/// Whether a queue has a consumer that its label doesn't tell of yet.
+/// Whether a queue has a consumer although its label is still `false`.
 fn lacks_label(queues: &Queues, queue: PartitionId, known: &OfQueue) -> bool {
     let mut attached = known.look();
     if attached.is_labelled || !attached.has_consumer() {
@@ -206,7 +206,7 @@ async fn label(queues: &Queues, queue: PartitionId) {
     });
     let Some((name, alter)) = found else { return };
     if let Err(error) = queues.topics.change(&name, alter, Instant::now() + ASKED).await {
-        tracing::debug!(queue = name, %error, "a queue's first consumer is noted later");
+        tracing::debug!(queue = name, %error, "failed to label the queue as consumed; retrying");
     }
 }
 
@@ -224,18 +224,18 @@ pub(crate) async fn delete(
     });
     let (topic, name) = match found {
         Some((topic, name, false)) => (topic, name),
-        // Its settings were changed a moment ago.
+        // The settings were just changed, and the queue is no longer deleted automatically.
         Some((_, _, true)) => return known.look().stays(),
         None => return queues.consumers.forget(queue),
     };
     match queues.topics.delete_of(topic, &name, Instant::now() + ASKED).await {
         Ok(()) => {
-            tracing::info!(queue = name, why = why.text(), "a queue is deleted");
+            tracing::info!(queue = name, why = why.text(), "deleted unused queue");
             queues.metrics.queues_gone.inc();
             queues.consumers.forget(queue);
         }
         Err(error) => {
-            tracing::warn!(queue = name, %error, "a queue that is to go is deleted later");
+            tracing::warn!(queue = name, %error, "failed to delete unused queue; retrying");
             known.look().stays();
         }
     }

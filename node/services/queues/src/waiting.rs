@@ -1,4 +1,4 @@
-//! Receivers that wait for messages, and the tasks that get them some.
+//! Pending receives, and the channels to the dispatcher tasks that serve them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -11,22 +11,22 @@ use tokio::time::Instant;
 
 use crate::leased::Leased;
 
-/// What one receiver wants.
+/// A pending receive.
 pub(crate) struct ReceiveWaiter {
     pub(crate) wanted: Acquire,
-    /// It is no consumer of the queue.
+    /// Whether the caller receives without registering as a consumer.
     pub(crate) passing: bool,
-    /// It shares with those of its priority.
+    /// Whether to share the available messages evenly with receives of equal priority.
     pub(crate) evenly: bool,
-    /// No other consumer may be there.
+    /// Whether the consumer is exclusive.
     pub(crate) sole: bool,
     pub(crate) until: Instant,
-    /// Whose it is; empty: somebody's.
+    /// The consumer id; empty: anonymous.
     pub(crate) consumer: Arc<str>,
     pub(crate) priority: i32,
     pub(crate) answer: oneshot::Sender<Result<Leased, Error>>,
 }
 
-/// The tasks, by queue.
+/// The channel to each queue's dispatcher.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatchers(pub(crate) Mutex<HashMap<PartitionId, mpsc::Sender<ReceiveWaiter>>>);

@@ -1,7 +1,7 @@
-//! Tells a queue how many messages its consumers can take at once, if its limits exempt those:
-//! see [`Demand`]. Other queues cost no command here.
+//! Reports to a queue how many messages its consumers can take at once, if its limits exempt these
+//! messages: see [`Demand`]. Nothing is proposed for other queues.
 //!
-//! Memory: some 100 bytes for each consumer that was answered within the last second.
+//! Memory: about 100 bytes per consumer that was served within the last second.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,21 +15,21 @@ use super::{Dispatcher, IDLE, Looked};
 use crate::consumers::Plan;
 use crate::waiting::ReceiveWaiter;
 
-/// How long a consumer has to ask again for the rest of what it wanted. It is over when an idle
-/// dispatcher ends, which therefore leaves no demand behind.
+/// How long a consumer's unused credit counts while it has no pending receive. Equal to the
+/// dispatcher's idle timeout, so a dispatcher that exits leaves no demand behind.
 const GRACE: Duration = IDLE;
 
 /// The unused credit of consumers that are between two receives.
 #[derive(Debug, Default)]
 pub(super) struct Credits {
-    /// The queue's limits exempt demand.
+    /// Whether the queue's limits exempt demand.
     is_needed: bool,
-    /// Messages, and until when they count, by consumer.
+    /// Unused credit in messages and its expiry time, by consumer.
     unused: BTreeMap<Arc<str>, (u64, Instant)>,
 }
 
 impl Credits {
-    /// A receive is answered with this many messages.
+    /// Records the credit that remains after a receive is granted `granted` messages.
     pub(super) fn keep(&mut self, waiter: &ReceiveWaiter, granted: usize) {
         let unused = u64::from(waiter.wanted.max).saturating_sub(granted as u64);
         let asks_again = !waiter.wanted.polls && !waiter.passing && !waiter.consumer.is_empty();
@@ -38,14 +38,14 @@ impl Credits {
         }
     }
 
-    /// A consumer has asked again.
+    /// Drops a consumer's unused credit because it has sent a new receive.
     pub(super) fn forget(&mut self, consumer: &str) {
         self.unused.remove(consumer);
     }
 }
 
 impl Dispatcher {
-    /// Brings the queue's demand up to date, and plans the next look for when credit runs out.
+    /// Updates the queue's demand, and schedules a recheck for when unused credit expires.
     pub(super) async fn report_demand(&mut self, plan: &mut Plan, looked: &Looked) {
         self.credits.is_needed = looked.settings.as_ref().is_some_and(|it| it.exempts_demand());
         if !self.credits.is_needed && looked.state.demand.is_none() {
@@ -54,12 +54,12 @@ impl Dispatcher {
         let messages = if self.credits.is_needed { self.demand(plan) } else { 0 };
         let ends = self.credits.unused.values().map(|(_, until)| *until);
         plan.again = ends.filter(|_| self.credits.is_needed).chain(plan.again).min();
-        // Renewed early: receives wait for a minute at most, so there is a look in time.
+        // Renew early: a receive waits at most one minute, so this code runs again in time.
         let soon_ms = self.replica.time_ms().saturating_add(Demand::VALID_MS / 2);
         let available = looked.state.counts().available;
         let is_current = match looked.state.demand {
             Some(known) => known.messages == messages && known.is_valid(self.term, soon_ms),
-            // The next lease would use it up.
+            // The next lease command would use up this demand, so there is no need to record it.
             None => messages <= available,
         };
         if is_current {
@@ -67,16 +67,16 @@ impl Dispatcher {
         }
         let command = shard::Command::from(Command::SetDemand { queue: self.queue, messages });
         let pending = self.replica.submit(command.encode(), Vec::new());
-        // Otherwise a lease follows at once, and can share the commit. After a failure, the next
-        // look finds the same difference.
+        // Wait only if no lease command follows that could share the commit. After a failure, the
+        // next iteration sees the same difference and retries.
         if (available == 0 || self.waiting.is_empty())
             && let Err(error) = pending.await
         {
-            tracing::debug!(queue = %self.queue, %error, "demand was not recorded");
+            tracing::debug!(queue = %self.queue, %error, "failed to record demand");
         }
     }
 
-    /// The same while no receive waits.
+    /// Updates the queue's demand while no receive is pending.
     pub(super) async fn report_idle(&mut self) {
         if self.credits.is_needed
             && self.replica.role().leads
@@ -86,7 +86,7 @@ impl Dispatcher {
         }
     }
 
-    /// How many messages the consumers that may be served can take.
+    /// Returns how many messages the consumers allowed by the plan can take.
     fn demand(&mut self, plan: &Plan) -> u64 {
         let (now, attached) = (Instant::now(), self.consumers.of_term(self.term));
         self.credits.unused.retain(|id, (_, until)| *until > now && attached.contains(id));

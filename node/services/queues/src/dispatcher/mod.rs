@@ -1,12 +1,12 @@
-//! Receivers of one queue share commands: on the leader, one task for each queue that somebody
-//! waits for asks for all of them at a time. While there is nothing for them, its next command is
-//! left with [`prepared`](super::prepared), and goes with the next message.
+//! Coalesces receives: on the leader, one task per queue leases messages for all pending receives
+//! in one command. While the queue is empty, that command is stored in
+//! [`prepared`](super::prepared) and proposed together with the next message.
 //!
-//! Those of the highest consumer priority are served first, equal ones in turn. Which consumers
-//! may be served at all where settings say something of them is in `consumers`.
+//! Receives are served by consumer priority, and in arrival order within a priority. The
+//! `consumers` module decides which consumers the queue's settings allow to be served.
 //!
-//! Memory: some 300 bytes for each receiver that waits, of whom there are at most
-//! `broker.fetch.waiting_max` on a node. Receives that do not wait are limited only per queue.
+//! Memory: about 300 bytes per pending receive, at most `broker.fetch.waiting_max` per node.
+//! Receives that do not wait are limited only per queue.
 
 mod demand;
 mod rest;
@@ -37,24 +37,23 @@ use crate::prepared::Place;
 use crate::state::Queues;
 use crate::waiting::ReceiveWaiter;
 
-/// Receivers whose waiters are not taken over by the task yet.
+/// Capacity of the channel that passes receives to a queue's dispatcher.
 const QUEUED_MAX: usize = 32_768;
-/// Receivers that one command serves.
+/// Maximum number of receives that one command serves.
 const SERVED_AT_ONCE: usize = 256;
-/// Messages that one command leases.
+/// Maximum number of messages that one command leases.
 const LEASED_AT_ONCE: u32 = 4_096;
-/// How long the task of a queue waits for another receiver.
+/// How long an idle dispatcher waits for another receive before it exits.
 const IDLE: Duration = Duration::from_secs(1);
-/// How long a queue that the catalog knows, but its shard doesn't yet, is waited for.
+/// How long to wait for a queue that is in the catalog but not yet on its shard.
 const CREATION: Duration = Duration::from_secs(2);
-/// How often it is looked for meanwhile.
+/// Polling interval while waiting for a queue's creation or for a quorum.
 const LOOK_FOR: Duration = Duration::from_millis(50);
-/// Whoever is of a higher priority and was just served has so long to ask again, before those of
-/// lower ones are served.
+/// How long lower priorities are held back after a receive, so its consumer can send the next.
 const ASKS_AGAIN: Duration = Duration::from_millis(10);
 
 impl Queues {
-    /// Asks for messages of a queue that is led here.
+    /// Passes a receive to the dispatcher of a queue that this node leads.
     pub(crate) fn wait_for_messages(
         self: &Arc<Self>,
         replica: &Shard,
@@ -67,12 +66,14 @@ impl Queues {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => {
                 let retry_ms = self.node.options.fetch.retry_after_ms;
-                Err(Error::throttled("receivers of one queue", QUEUED_MAX, retry_ms))
+                Err(Error::throttled("pending receives per queue", QUEUED_MAX, retry_ms))
             }
-            // Its task has ended with a panic.
+            // The dispatcher task panicked: start a new one.
             Err(mpsc::error::TrySendError::Closed(waiter)) => {
                 *dispatcher = self.dispatch(replica, queue);
-                dispatcher.try_send(waiter).map_err(|_| Error::internal("a task that ends at once"))
+                dispatcher
+                    .try_send(waiter)
+                    .map_err(|_| Error::internal("dispatcher exited at once"))
             }
         }
     }
@@ -113,34 +114,34 @@ struct Dispatcher {
     waiters: mpsc::Receiver<ReceiveWaiter>,
     waiting: VecDeque<ReceiveWaiter>,
     schedule: Schedule,
-    /// The queue, as it was looked at before there turned out to be nothing for anybody. What
-    /// happened while that was found out is looked at again.
+    /// The queue state read before the last attempt that leased nothing. Any later change, also one
+    /// during the attempt, triggers a new attempt.
     empty_at: Option<QueueState>,
-    /// Nobody who waits may be served now.
+    /// Whether the delivery plan blocks all pending receives.
     held_up: bool,
-    /// Somebody has another consumer priority than 0.
+    /// Whether any receive has had a nonzero consumer priority.
     prioritized: bool,
-    /// The highest priority that was served last, and how long it has to ask again.
+    /// The highest priority served last, and until when lower priorities are held back.
     served: Option<(i32, Instant)>,
     credits: Credits,
     consumers: Arc<OfQueue>,
-    /// Where its next command waits for what brings something.
+    /// Holds the next lease command until another command makes messages available.
     place: Place,
     term: u64,
     opened: Instant,
 }
 
-/// A command for some of those who wait: by their places.
+/// A planned lease command, with the indexes in `waiting` of the receives that it serves.
 struct Order {
     places: Vec<usize>,
     wanted: Vec<Acquire>,
 }
 
-/// A queue, as its rows say.
+/// A queue's state as read from storage.
 struct Looked {
     settings: Option<Arc<QueueSettings>>,
     state: QueueState,
-    /// Bytes of its messages, in batches of which some may be settled.
+    /// Bytes of the queue's stored batches, which may include settled messages.
     bytes: u64,
 }
 
@@ -156,7 +157,7 @@ impl Dispatcher {
             if !role.leads {
                 let leader = role.leader.map(|replica| replica.node());
                 let thing = format!("shard {}", self.replica.id());
-                // Another replica of the shard on this node would have a dispatcher of its own.
+                // Exit: a later replica of this shard on this node needs its own dispatcher.
                 self.close();
                 self.refuse(&Error::not_leader(&thing, leader));
                 return;
@@ -177,7 +178,7 @@ impl Dispatcher {
                     }
                     if looked.state.counts().available == 0 || same || self.held_up {
                         if !self.held_up {
-                            // There was nothing to ask for: that counts as having asked.
+                            // An empty queue counts as an attempt that leased nothing.
                             self.empty_at = Some(looked.state.clone());
                         }
                         self.rest(&watch, &plan, looked).await;
@@ -186,7 +187,7 @@ impl Dispatcher {
                     }
                 }
                 Ok(None) => {
-                    // Nobody is answered before it is known.
+                    // The shard has not created the queue yet: keep all receives pending.
                     let until = Instant::now() + LOOK_FOR;
                     if let Event::Receiver(Some(waiter)) = self.wait(&watch, None, until).await {
                         self.take(waiter);
@@ -197,7 +198,7 @@ impl Dispatcher {
         }
     }
 
-    /// Nothing can be leased. Nobody is told that there is nothing: it may be otherwise.
+    /// Waits while the shard has no quorum. Receives time out with an error, not an empty result.
     async fn wait_for_quorum(&mut self, watch: &Watch, missing: &Missing) {
         self.empty_at = None;
         self.held_up = false;
@@ -213,8 +214,8 @@ impl Dispatcher {
         }
     }
 
-    /// Takes over new waiters, and lets those go that have waited long enough. Ends when there have
-    /// been none for a while.
+    /// Accepts new receives and completes expired ones. Returns true once a receive is pending, or
+    /// false after the idle timeout.
     async fn somebody_waits(&mut self) -> bool {
         loop {
             while let Ok(waiter) = self.waiters.try_recv() {
@@ -232,8 +233,8 @@ impl Dispatcher {
                 Err(_) => {
                     self.report_idle().await;
                     let mut dispatchers =
-                        self.queues.dispatchers.0.lock().expect("nothing panics under it");
-                    // Nobody can send another waiter while the lock is held.
+                        self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
+                    // No receive can be added while the lock is held.
                     if self.waiters.is_empty() {
                         dispatchers.remove(&self.queue);
                         return false;
@@ -243,7 +244,7 @@ impl Dispatcher {
         }
     }
 
-    /// Takes no more waiters.
+    /// Unregisters the dispatcher, then closes and drains its channel.
     fn close(&mut self) {
         let mut dispatchers =
             self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
@@ -255,7 +256,7 @@ impl Dispatcher {
         }
     }
 
-    /// Takes over a waiter, behind those of its priority.
+    /// Queues a receive behind those of equal or higher priority.
     fn take(&mut self, waiter: ReceiveWaiter) {
         let mut attached = self.consumers.of_term(self.term);
         let now = Instant::now();
@@ -271,7 +272,7 @@ impl Dispatcher {
         };
         drop(attached);
         if let Err(error) = may {
-            // Whoever asked may have gone.
+            // The caller may have gone.
             let _ = waiter.answer.send(Err(error));
             return;
         }
@@ -287,7 +288,7 @@ impl Dispatcher {
         }
     }
 
-    /// Answers a waiter. Whoever asked may have gone: others may have the messages then.
+    /// Completes a receive. If its caller has gone, the messages become available again.
     fn answer(&mut self, waiter: ReceiveWaiter, answer: Result<Vec<Grant>, Error>) {
         let mut attached = self.consumers.of_term(self.term);
         let grants = answer.as_deref().unwrap_or(&[]);
@@ -300,11 +301,11 @@ impl Dispatcher {
         }
         let shard = self.replica.id();
         let leased = answer.map(|grants| Leased::new(&self.queues.node, shard, self.queue, grants));
-        // What nobody takes is given back as it is dropped.
+        // If the send fails, dropping the guard releases the leases.
         drop(waiter.answer.send(leased));
     }
 
-    /// What is known of consumers is of one term.
+    /// Registers the pending receives again after a term change, which resets consumer state.
     fn renew(&mut self, term: u64) {
         if self.term != term {
             self.term = term;
@@ -314,11 +315,11 @@ impl Dispatcher {
         }
     }
 
-    /// Whom to serve, by the settings of the queue and by who was served last.
+    /// Plans the next delivery from the queue's settings and the priority served last.
     fn plan(&mut self, settings: Option<&QueueSettings>, state: &QueueState) -> Plan {
         let now = Instant::now();
         let (view, space) = self.replica.view();
-        // Rows that can't be read end nobody's time.
+        // Treat an unreadable lease as live, so that a read error evicts no consumer.
         let is_live = |offset, lease| {
             rows::lease(view.as_ref(), space, self.queue, offset)
                 .map_or(true, |held| held == Some(lease))
@@ -327,11 +328,11 @@ impl Dispatcher {
         if let Some(settings) = settings {
             self.consumers.set(&mut attached, settings);
             if settings.exclusive {
-                // They may have come before it was known whose the queue is.
+                // These receives may have been queued before the queue was known to be exclusive.
                 for waiter in std::mem::take(&mut self.waiting) {
                     match attached.own(&waiter.consumer) {
                         Ok(()) => self.waiting.push_back(waiter),
-                        // Whoever asked may have gone.
+                        // The caller may have gone.
                         Err(error) => drop(waiter.answer.send(Err(error))),
                     }
                 }
@@ -359,7 +360,7 @@ impl Dispatcher {
         }
     }
 
-    /// The queue, if it is here, and what it is set to.
+    /// Reads the queue's state and settings. `None`: the shard has not created the queue yet.
     fn look(&self) -> Result<Option<Looked>, Error> {
         let (view, space) = self.replica.view();
         let partition = partitions::partition(view.as_ref(), space, self.queue)?;
@@ -383,22 +384,22 @@ impl Dispatcher {
                 if self.opened.elapsed() < CREATION {
                     return Ok(None);
                 }
-                let detail = "it is being created: try again";
+                let detail = "queue is being created: try again";
                 let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
                 Err(Error { retry_after_ms: 200, ..error })
             }
         }
     }
 
-    /// Messages for which there is room in one answer, by their average size: nobody leases many
-    /// more, only to give them back.
+    /// Caps a receive at twice the messages that fit in one response, by average size. This avoids
+    /// leasing many messages only to release them.
     fn fitting(&self, looked: &Looked) -> u32 {
         let average = looked.bytes / looked.state.unsettled.max(1);
         let most = self.queues.node.options.queues.receive_bytes_max as u64;
         u32::try_from(2 * most / average.max(1)).unwrap_or(u32::MAX).max(1)
     }
 
-    /// What those who may be served want.
+    /// Builds the lease command for the receives that the plan allows.
     fn order(&self, plan: &Plan, looked: &Looked) -> Order {
         let fitting = self.fitting(looked);
         let mut left = plan.at_most.map_or(LEASED_AT_ONCE, |most| most.min(LEASED_AT_ONCE));
@@ -424,10 +425,10 @@ impl Dispatcher {
         order
     }
 
-    /// Takes out those whom an order is for; the others go on waiting, in their order.
+    /// Removes and returns the receives that a command serves; the others keep their order.
     fn split(&mut self, order: &Order) -> Vec<ReceiveWaiter> {
-        // From the back, so that the other places stay valid. They are near the front as a rule,
-        // where a removal costs the same however many wait.
+        // Remove from the back so that the other indexes stay valid. They are usually near the
+        // front, where the cost of a removal does not depend on the length.
         let places = order.places.iter().rev();
         let mut asking: Vec<_> = places.filter_map(|place| self.waiting.remove(*place)).collect();
         asking.reverse();
@@ -461,7 +462,7 @@ impl Dispatcher {
         let granted = outcome.and_then(|outcome| {
             let reply = outcome.map_err(Error::from)?;
             let shard::Reply::Queue(Reply::Acquired(granted)) = reply else {
-                return Err(Error::internal(format!("an acquisition was answered with {reply:?}")));
+                return Err(Error::internal(format!("unexpected reply to Acquire: {reply:?}")));
             };
             Ok(granted)
         });
@@ -474,19 +475,19 @@ impl Dispatcher {
         }
     }
 
-    /// They wait again, before the others.
+    /// Requeues receives at the front.
     fn put_back(&mut self, asking: Vec<ReceiveWaiter>) {
         for waiter in asking.into_iter().rev() {
             self.waiting.push_front(waiter);
         }
         if self.prioritized {
-            // Some may not have been asked for, between others that were.
+            // The command may have skipped receives between these, so restore the priority order.
             self.waiting.make_contiguous().sort_by_key(|waiter| std::cmp::Reverse(waiter.priority));
         }
     }
 
-    /// `before`: what was looked at. Where nothing was granted, and nothing came or went either,
-    /// that is what the next look finds, and the dispatcher comes to rest.
+    /// Hands out the granted leases. `before` is the state read before the command: if nothing was
+    /// granted and the state is unchanged in the next iteration, the dispatcher goes idle.
     fn distribute(
         &mut self,
         asking: Vec<ReceiveWaiter>,
@@ -515,6 +516,6 @@ impl Dispatcher {
 }
 
 fn gone() -> Error {
-    let detail = "it is deleted: correct the name, or stop receiving from it";
+    let detail = "queue was deleted: check the name, or stop receiving from it";
     Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail)
 }

@@ -1,5 +1,4 @@
-//! A dispatcher whose queue has nothing for its receivers waits, at little cost however many they
-//! are.
+//! The dispatcher's idle state: waits for messages at low cost, even with many pending receives.
 
 use std::task::Poll;
 use std::time::Duration;
@@ -15,31 +14,30 @@ use crate::consumers::Plan;
 use crate::prepared::Left;
 use crate::waiting::ReceiveWaiter;
 
-/// How often what should be announced is looked at nevertheless.
+/// Fallback polling interval, in case a change notification is missed.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// The pause between two such looks grows by as much with so many dispatchers on a node.
+/// The polling interval grows by its base value for each this many dispatchers on the node.
 const LOOKING_MAX: usize = 50;
 
-/// What a dispatcher at rest is woken by.
+/// An event that wakes an idle dispatcher.
 pub(super) enum Event {
-    /// What it had left has gone behind what may bring something.
+    /// The prepared lease command was submitted after a command that may make messages available.
     Submitted(Pending),
-    /// Something is different, or somebody has gone, or it is time.
+    /// The queue changed, a caller disconnected, or the timer fired.
     Changed,
-    /// Somebody else wants something; or nobody ever will.
+    /// A new receive arrived; `None`: the channel is closed.
     Receiver(Option<ReceiveWaiter>),
-    /// Another replica leads, or the node stops.
+    /// The replica's role changed, or the node is stopping.
     Moved,
 }
 
 impl Dispatcher {
-    /// Nothing is there for those who wait: until something has changed, or it is time to plan
-    /// anew. What comes meanwhile brings them what they have asked for.
+    /// Waits for a change or a timer while no pending receive can be served. Meanwhile, a prepared
+    /// command leases messages for the receives as soon as any arrive.
     pub(super) async fn rest(&mut self, watch: &Watch, plan: &Plan, looked: Looked) {
         let again = Instant::now() + self.look_again();
         let again = plan.again.map_or(again, |sooner| sooner.min(again));
-        // A queue that delivers only so many, or to nobody now, is asked when it is known what is
-        // there.
+        // Prepare no command while delivery is blocked or capped: the plan must be rechecked first.
         let may_be_left = !self.held_up && plan.at_most.is_none();
         let mut order = may_be_left.then(|| self.order(plan, &looked));
         let mut left = None;
@@ -65,7 +63,7 @@ impl Dispatcher {
             (event, None) => (None, event),
         };
         drop(left);
-        // Before others are taken over: the order knows its receivers by their places.
+        // Do this before admitting new receives: the batch refers to receives by index.
         let asking = match (&submitted, order) {
             (Some(_), Some(order)) => self.split(&order),
             _ => Vec::new(),
@@ -80,8 +78,8 @@ impl Dispatcher {
         if let Some(pending) = submitted {
             match pending.await {
                 Err(error) if error != ProposeError::Unknown => {
-                    // It was never done: they go on waiting, and whatever is wrong is found out
-                    // when they are asked for again.
+                    // The command was not applied. Requeue the receives; a persistent error
+                    // surfaces on the next attempt.
                     self.put_back(asking);
                     self.empty_at = None;
                 }
@@ -92,16 +90,17 @@ impl Dispatcher {
 
     fn look_again(&self) -> Duration {
         let all = self.queues.dispatchers.0.lock().expect("nothing panics under this lock").len();
-        LOOK_AGAIN * u32::try_from(1 + all / LOOKING_MAX).expect("bounded by the receivers")
+        LOOK_AGAIN
+            * u32::try_from(1 + all / LOOKING_MAX).expect("bounded by the number of receives")
     }
 
-    /// Whether more wait than one command serves.
+    /// Whether more receives are pending than one command serves.
     pub(super) fn is_crowded(&self) -> bool {
         self.waiting.len() > SERVED_AT_ONCE
     }
 
-    /// Receivers join the end of a crowd without anything being planned anew, which would cost as
-    /// much as there are of them.
+    /// Waits while appending new receives to a large backlog without replanning, whose cost is
+    /// linear in the size of the backlog.
     async fn wait_in_crowd(
         &mut self,
         watch: &Watch,
@@ -120,7 +119,7 @@ impl Dispatcher {
         }
     }
 
-    /// Until something has changed, one of those who wait has gone, or it is time.
+    /// Waits until the queue changes, a receive arrives, a caller disconnects, or `until`.
     pub(super) async fn wait(
         &mut self,
         watch: &Watch,
@@ -135,7 +134,7 @@ impl Dispatcher {
                 None => std::future::pending().await,
             }
         };
-        // What one of a crowd is granted after it has gone goes back, and counts for nothing.
+        // Skip disconnect detection for a large backlog: unclaimed leases are released uncounted.
         let watched = if self.is_crowded() { 0 } else { self.waiting.len() };
         let waiting = &mut self.waiting;
         let somebody_gone = poll_fn(|context| {

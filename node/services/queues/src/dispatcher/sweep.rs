@@ -1,5 +1,5 @@
-//! Answers receivers that have waited long enough or have gone. That takes a pass over all of them,
-//! so a crowd is swept on a schedule, not after each event.
+//! Completes receives that have expired or whose caller has gone. This scans all pending receives,
+//! so a large backlog is swept on a schedule, not after each event.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,15 +9,15 @@ use tokio::time::Instant;
 
 use super::Dispatcher;
 
-/// The interval between two sweeps of a crowd.
+/// The interval between two sweeps of a large backlog.
 pub(super) const CROWD_STEP: Duration = Duration::from_millis(250);
 
-/// When a crowd needs its next sweep.
+/// The sweep schedule for a large backlog of receives.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
-    /// No wait ends before this.
+    /// Lower bound on the earliest receive deadline.
     first_end: Option<Instant>,
-    /// `None`: at once.
+    /// Time of the next sweep; `None`: at once.
     next: Option<Instant>,
 }
 
@@ -26,7 +26,7 @@ impl Schedule {
         self.first_end
     }
 
-    /// Notes a new wait. One that ends before the next sweep brings that forward.
+    /// Records a receive's deadline, and moves the next sweep forward to it if necessary.
     pub(super) fn add(&mut self, until: Instant) {
         self.first_end = Some(self.first_end.map_or(until, |first| first.min(until)));
         self.next = self.next.map(|next| next.min(until));
@@ -36,8 +36,8 @@ impl Schedule {
         self.next.is_none_or(|next| next <= now)
     }
 
-    /// `first_end` is that of the remaining waits. One that is over was kept because the queue had
-    /// to be asked for it first, and is answered by the very next sweep.
+    /// Records a sweep. `first_end` is the earliest remaining deadline. If it has passed, that
+    /// receive still awaits its first lease attempt, so the next sweep is due at once.
     fn swept(&mut self, now: Instant, first_end: Option<Instant>) {
         self.first_end = first_end;
         self.next = first_end.is_none_or(|first| first > now).then(|| now + CROWD_STEP);
@@ -53,10 +53,10 @@ impl Dispatcher {
             return;
         }
         let gone: BTreeSet<Arc<str>> = gone.into_iter().collect();
-        // A receiver that does not wait is still asked for once.
+        // A receive that does not wait still gets one lease attempt.
         let has_asked = self.empty_at.is_some() || self.held_up;
         for _ in 0..self.waiting.len() {
-            let waiter = self.waiting.pop_front().expect("one for each turn");
+            let waiter = self.waiting.pop_front().expect("the loop runs once per element");
             let is_late = has_asked && waiter.until <= now;
             if is_late || waiter.answer.is_closed() || gone.contains(&waiter.consumer) {
                 self.answer(waiter, Ok(Vec::new()));
@@ -96,6 +96,6 @@ mod tests {
         schedule.add(now);
         assert!(schedule.is_due(now));
         schedule.swept(now, Some(now));
-        assert!(schedule.is_due(now), "it was kept");
+        assert!(schedule.is_due(now), "an expired receive remains");
     }
 }

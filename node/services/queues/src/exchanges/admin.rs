@@ -1,4 +1,4 @@
-//! Creates exchanges, deletes them, looks at them.
+//! Exchange administration: create, alter, delete, describe and list.
 
 use std::sync::Arc;
 
@@ -13,26 +13,26 @@ use crate::exchanges::unknown::unknown_exchange;
 use crate::state::Queues;
 use kontiki_shards::Repeat;
 
-/// An exchange, as it is.
+/// An exchange and its number of bindings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// What it was declared to be.
+    /// The exchange as declared.
     pub exchange: Arc<Exchange>,
-    /// How many bindings lead from it.
+    /// Number of bindings whose source is this exchange.
     pub bindings_from: u64,
 }
 
 impl Queues {
-    /// Creates an exchange; when it returns, it can be used through any node. False: it was there
-    /// already, just as declared.
+    /// Creates an exchange; on return, it can be used through any node. Returns false if an
+    /// identical exchange already exists.
     ///
     /// # Errors
-    /// It exists and is another one, a name that can't be, a limit, or the catalog can't be asked.
+    /// A different exchange has the name, invalid name, a limit is reached, or catalog unavailable.
     pub async fn create_exchange(self: &Arc<Self>, create: CreateExchange) -> Result<bool, Error> {
         let name = create.name.clone();
         let is_new_kind = matches!(create.kind, ExchangeKind::Random | ExchangeKind::ModulusHash);
         if is_new_kind || create.auto_delete || create.delayed || !create.labels.is_empty() {
-            self.check_amqp_level("such an exchange")?;
+            self.check_amqp_level("an exchange with these options")?;
         }
         let changed = self.reroute(&name, Command::CreateExchange(create)).await?;
         Ok(changed.here)
@@ -41,17 +41,17 @@ impl Queues {
     /// Replaces the alternate exchange and the labels of an exchange.
     ///
     /// # Errors
-    /// No such exchange, a value that can't be, or the catalog can't be asked.
+    /// Unknown exchange, invalid value, or catalog unavailable.
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
         self.check_amqp_level("changing an exchange")?;
         let name = alter.name.clone();
         self.reroute(&name, Command::AlterExchange(alter)).await.map(drop)
     }
 
-    /// An exchange, as this node's copy of the catalog has it.
+    /// Returns an exchange from this node's copy of the catalog.
     ///
     /// # Errors
-    /// No such exchange, or no catalog yet.
+    /// Unknown exchange, or the catalog is not loaded yet.
     pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
         self.node.catalog.look_up(|catalog| {
             catalog.cluster().ok_or_else(Error::not_ready)?;
@@ -59,7 +59,7 @@ impl Queues {
         })
     }
 
-    /// Refuses a command that nodes of earlier releases would apply differently.
+    /// Rejects a command that nodes of earlier releases would apply differently.
     ///
     /// # Errors
     /// The cluster's feature level is too low for `what`.
@@ -79,11 +79,10 @@ impl Queues {
         Err(Error::new(Kind::Invalid, Code::NOT_OFFERED, detail))
     }
 
-    /// Deletes an exchange with all bindings that lead from it and to it; answers how many.
+    /// Deletes an exchange and all bindings from and to it. Returns the number of bindings deleted.
     ///
     /// # Errors
-    /// No such exchange, with `if_unused` one from which bindings lead, or the catalog can't be
-    /// asked.
+    /// Unknown exchange, `if_unused` is set and it has outgoing bindings, or catalog unavailable.
     pub async fn delete_exchange(
         self: &Arc<Self>,
         name: &str,
@@ -94,10 +93,10 @@ impl Queues {
         Ok(changed.unbound)
     }
 
-    /// What an exchange is.
+    /// Returns an up-to-date description of an exchange.
     ///
     /// # Errors
-    /// No such exchange, or the catalog can't be asked.
+    /// Unknown exchange, or catalog unavailable.
     pub async fn describe_exchange(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         self.node.catalog.look(|catalog| {
@@ -108,11 +107,11 @@ impl Queues {
         })
     }
 
-    /// Exchanges whose names have a prefix, after a name, at most `limit` (0 is the default); and
-    /// whether more follow. The default exchange is not among them.
+    /// Returns up to `limit` (0: the default) exchanges whose names start with `prefix` and sort
+    /// after `after`, and whether more follow. The default exchange is not listed.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// `limit` is out of range, or the catalog is not loaded yet.
     pub fn list_exchanges(
         self: &Arc<Self>,
         prefix: &str,
@@ -123,7 +122,7 @@ impl Queues {
         let limit = bounds::LIST.size(limit)? as usize;
         self.node.catalog.require_current()?;
         self.node.catalog.look(|catalog| {
-            // The prefix itself may be a name, and is the first that has it.
+            // The prefix itself may be a name, and then it is the first match.
             let (from, inclusive) = if after < prefix { (prefix, true) } else { (after, false) };
             let rest = catalog.routes().exchanges_from(from, inclusive);
             let mut matching = rest
@@ -135,16 +134,16 @@ impl Queues {
     }
 }
 
-/// What the catalog has changed.
+/// The result of a routing command in the catalog.
 pub(super) struct Changed {
-    /// It was changed by this call, as far as that can be told.
+    /// Whether this call made the change; also true if an earlier attempt may have made it.
     pub(super) here: bool,
     pub(super) unbound: u64,
 }
 
 impl Queues {
-    /// Changes exchanges and bindings, and waits until the other nodes have it. All of these
-    /// commands may be committed twice without harm.
+    /// Proposes a change to exchanges or bindings, and waits until the other nodes have applied it.
+    /// All these commands are idempotent.
     pub(super) async fn reroute(&self, name: &str, command: Command) -> Result<Changed, Error> {
         let is_delete = matches!(command, Command::DeleteExchange { .. });
         let asked = self
@@ -156,7 +155,7 @@ impl Queues {
                 Changed { here: changed || asked.maybe_before, unbound }
             }
             Ok(_) => return Err(other_answer(name)),
-            // An earlier attempt has deleted it.
+            // An earlier attempt deleted the exchange.
             Err(error)
                 if is_delete && asked.maybe_before && error.code == unknown_exchange(name).code =>
             {

@@ -1,4 +1,4 @@
-//! Binds queues and exchanges to exchanges, takes that back, and lists bindings.
+//! Creates, deletes and lists bindings from exchanges to queues, streams and other exchanges.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::exchanges::check::check;
 use crate::exchanges::unknown::unknown_exchange;
 use crate::state::Queues;
 
-/// Where a binding leads.
+/// The destination of a binding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum To {
     /// The queue of this name.
@@ -26,55 +26,55 @@ pub enum To {
     Topic(String),
 }
 
-/// A binding, by names.
+/// A binding whose source and destination are given by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bound {
-    /// The exchange whose messages it leads on.
+    /// The source exchange.
     pub source: String,
-    /// Where it leads them.
+    /// The destination.
     pub to: To,
-    /// The routing key, pattern or weight, by the kind of the source.
+    /// The routing key, pattern or weight, depending on the kind of the source exchange.
     pub key: String,
-    /// How a pattern is written.
+    /// The syntax of `key` if it is a pattern.
     pub syntax: PatternSyntax,
-    /// What a headers exchange asks for.
+    /// The header conditions, for a headers exchange.
     pub arguments: Vec<Argument>,
-    /// Which of the messages.
+    /// A filter that messages must also match.
     pub filter: Option<FilterText>,
-    /// Free text that is kept with it. Unless empty, it replaces that of the same binding.
+    /// Labels stored with the binding. If not empty, they replace those of an existing binding.
     pub labels: Labels,
 }
 
-/// Bindings to be listed.
+/// A request to list bindings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ends {
-    /// Only those of this exchange.
+    /// Only bindings from this exchange.
     pub source: Option<String>,
-    /// Only those that lead there.
+    /// Only bindings to this destination.
     pub to: Option<To>,
-    /// After this number.
+    /// Only bindings with a higher id.
     pub after: u64,
-    /// At most so many; 0 is the default.
+    /// Maximum number of bindings; 0: the default.
     pub limit: u32,
 }
 
 /// A binding in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// Its number.
+    /// The binding's id.
     pub id: u64,
-    /// What it is.
+    /// The binding's definition.
     pub bound: Bound,
-    /// When it was made, in milliseconds since 1970.
+    /// Creation time, in milliseconds since 1970.
     pub created_ms: i64,
 }
 
 impl Queues {
-    /// Binds; when it returns, it counts on every node. False: it was bound already.
+    /// Creates a binding; on return, it applies on every node. Returns false if it already exists.
     ///
     /// # Errors
-    /// No such exchange or queue, a key, argument or filter that can't be, a limit, or the
-    /// catalog can't be asked.
+    /// Unknown exchange or queue; invalid key, argument or filter; a limit is reached; or catalog
+    /// unavailable.
     pub async fn bind(self: &Arc<Self>, bound: Bound) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let name = bound.source.clone();
@@ -88,7 +88,7 @@ impl Queues {
             Ok::<_, Error>((route(catalog, bound)?, kind))
         })?;
         let bind = Bind { route, filter, labels };
-        // Where the exchange isn't known, the catalog says what is wrong with its name.
+        // For an unknown exchange, skip validation and let the catalog return the error.
         if let Some(kind) = kind {
             check(&bind, &kind)?;
         }
@@ -96,10 +96,10 @@ impl Queues {
         changed.map(|changed| changed.here).map_err(|error| by_name(&to, error))
     }
 
-    /// Takes a binding back; its filter doesn't matter. False: there was none.
+    /// Deletes a binding, ignoring its filter. Returns false if it does not exist.
     ///
     /// # Errors
-    /// No such exchange or queue, or the catalog can't be asked.
+    /// Unknown exchange or queue, or catalog unavailable.
     pub async fn unbind(self: &Arc<Self>, bound: Bound) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let name = bound.source.clone();
@@ -129,10 +129,10 @@ impl Queues {
         })
     }
 
-    /// Resumes one of them for the queue of this id, unless either is gone by now.
+    /// Resumes a suspended binding for the queue with this id, unless either has been deleted.
     ///
     /// # Errors
-    /// The catalog can't be asked.
+    /// The catalog is unavailable.
     pub async fn resume_binding(&self, listed: &Listed, queue: u64) -> Result<(), Error> {
         let (binding, queue) = (BindingId(listed.id), TopicId(queue));
         self.reroute(&listed.bound.source, Command::ResumeBinding { binding, queue })
@@ -140,10 +140,10 @@ impl Queues {
             .map(drop)
     }
 
-    /// Bindings by number, a page; and whether more follow.
+    /// Returns a page of bindings in id order, and whether more follow.
     ///
     /// # Errors
-    /// No such exchange or queue, a limit out of bounds, or no catalog yet.
+    /// Unknown exchange or queue, `limit` out of range, or the catalog is not loaded yet.
     pub fn list_bindings(
         self: &Arc<Self>,
         ends: &Ends,
@@ -196,7 +196,7 @@ fn route(catalog: &Catalog, bound: Bound) -> Result<Route, Error> {
     Ok(Route { source, destination, key, syntax, arguments })
 }
 
-/// An SNS subscription can be changed and ended while its queue is missing.
+/// Finds a suspended SNS subscription, which can be changed or deleted while its queue is missing.
 fn suspended(catalog: &Catalog, bound: &Bound) -> Option<Destination> {
     let To::Queue(name) = &bound.to else { return None };
     let destination = Destination::Suspended(name.clone());
@@ -219,7 +219,7 @@ fn destination(catalog: &Catalog, to: &To) -> Result<Destination, Error> {
     }
 }
 
-/// `None`: its queue was deleted this moment.
+/// Converts a binding for listing. `None`: its queue was just deleted.
 fn listed(catalog: &Catalog, binding: &Binding) -> Option<Listed> {
     let Binding { id, route, filter, created_ms, labels } = binding.clone();
     let Route { source, destination, key, syntax, arguments } = route;
@@ -235,7 +235,7 @@ fn listed(catalog: &Catalog, binding: &Binding) -> Option<Listed> {
     Some(Listed { id: id.0, bound, created_ms })
 }
 
-/// The caller knows queues by name.
+/// Rewrites an unknown-topic error to name the queue, because the caller does not know its id.
 fn by_name(to: &To, error: Error) -> Error {
     let gone = Rejection::UnknownTopic { topic: TopicId(0) }.code();
     match to {

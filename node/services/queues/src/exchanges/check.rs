@@ -1,5 +1,4 @@
-//! What a table or a filter can't be made of is refused before the catalog is asked: what is in
-//! the catalog is followed by every node.
+//! Validates a binding before it is proposed, because every node must be able to compile it.
 
 use kontiki_routing::{Declaration, Kind, Table};
 use kontiki_shards::{Code, Error, Kind as ErrorKind, filters};
@@ -7,11 +6,10 @@ use kontiki_state::catalog::{Bind, CreateExchange, Destination, ExchangeKind};
 
 use crate::exchanges::compiled::{compiled, declaration, refused};
 
-/// Whether a binding of an exchange of this kind can be followed.
+/// Checks that a binding compiles for an exchange of this kind.
 ///
 /// # Errors
-/// A key that is no pattern or no weight, arguments that ask for nothing that can be, or a filter
-/// that can't be compiled; with the place in its text.
+/// Invalid pattern, weight, arguments or filter; the error gives the position in the text.
 pub(super) fn check(bind: &Bind, kind: &ExchangeKind) -> Result<(), Error> {
     let source = CreateExchange::new(&bind.route.source, kind.clone()).at(0);
     let mut table = Table::new(0);

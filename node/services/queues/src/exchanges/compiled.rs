@@ -1,7 +1,7 @@
 //! The exchanges and bindings of the catalog, compiled for routing.
 //!
-//! Changed by the catalog's replica alone, in the order of its log; everybody else reads. The lock
-//! is held while one message is routed, and not while filters are evaluated.
+//! Only the catalog's replica writes, in log order. The read lock is held during the table lookup
+//! for one message, but not while filters are evaluated.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, RwLock};
@@ -20,17 +20,16 @@ use kontiki_storage::id::TopicId;
 
 use crate::exchanges::unknown::unknown_exchange;
 
-/// A queue's number in the table that stands for one binding with a filter; the rest of it is the
-/// binding's number. Ids of topics are counted from 1 and don't come here. A binding with a filter
-/// to an exchange is a gate in the table, with the binding's number.
+/// Flag in a routing table queue id: the other bits are the id of a filtered binding to a queue.
+/// Topic ids count from 1 and never reach this bit. A filtered binding to an exchange is a gate in
+/// the table instead, with the binding's id.
 const FILTERED: u64 = 1 << 63;
-/// Memory for routing that is kept for the next ones who route.
+/// Maximum number of scratch buffers cached for reuse.
 const SCRATCHES_MAX: usize = 64;
-/// What finding a message or one of its queues is worth, in steps of filters: others have the
-/// thread after a thousand of them.
+/// Cost, in filter steps, of routing one message or finding one of its queues: the task yields
+/// after 1,000 of these.
 const FOUND_STEPS: u64 = TURN_STEPS / 1_000;
 
-/// See the module.
 pub(crate) struct Compiled {
     routing: RwLock<Routing>,
     scratches: Mutex<Vec<Scratch>>,
@@ -39,29 +38,29 @@ pub(crate) struct Compiled {
 
 struct Routing {
     table: Table,
-    /// Filters by the numbers of their bindings.
+    /// Filters by binding id.
     filters: HashMap<u64, Filtered>,
 }
 
 struct Filtered {
-    /// Where it decides about a queue. Otherwise it is the gate of an exchange.
+    /// The destination queue; `None` for a binding to an exchange.
     queue: Option<TopicId>,
-    /// `None`: this release can't compile it. It matches nothing.
+    /// `None`: this release cannot compile the filter, so it matches nothing.
     filter: Option<Filter>,
 }
 
-/// What routing one message needs.
+/// Reusable buffers for routing one message.
 #[derive(Default)]
 struct Scratch {
     routed: Routed,
-    /// For random exchanges: the same in all rounds of one message.
+    /// Random number for random exchanges; constant across all routing rounds of one message.
     draw: u64,
-    /// By the numbers of bindings.
+    /// Filter results by binding id.
     verdicts: HashMap<u64, Verdict>,
     pending: Vec<(u64, Option<Filter>)>,
 }
 
-/// What bindings look at in a message.
+/// The parts of a message that bindings and their filters can match on.
 #[derive(Clone, Copy)]
 pub(crate) struct Content<'a> {
     pub(crate) headers: &'a [Header],
@@ -71,36 +70,36 @@ pub(crate) struct Content<'a> {
     pub(crate) priority: u8,
 }
 
-/// Where a message goes.
+/// The destinations of a message.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ways {
     /// The queues, in the order of their ids. Some may have been deleted meanwhile.
     pub(crate) queues: Vec<TopicId>,
-    /// Filters of bindings that could not be evaluated on it.
+    /// Number of binding filters that failed to evaluate on the message.
     pub(crate) filter_errors: u64,
 }
 
 impl Compiled {
-    /// Without exchanges. `seed` is that of hash tables, which nobody outside should guess.
+    /// Creates an empty table. `seed` seeds the hash tables and must be unpredictable.
     pub(crate) fn new(seed: u64) -> Self {
         let routing = RwLock::new(Routing::new(seed));
         Self { routing, scratches: Mutex::new(Vec::new()), seed }
     }
 
-    /// Compiles all of them anew: the catalog was loaded from its rows.
+    /// Recompiles all exchanges and bindings after the catalog was loaded from storage.
     pub(crate) fn replace(&self, routes: &Routes) {
         let mut routing = Routing::new(self.seed);
         routes.exchanges().for_each(|exchange| routing.declare(exchange));
         routes.bindings_after(catalog::BindingId(0)).for_each(|binding| routing.bind(binding));
-        *self.routing.write().expect("an invariant of the table is broken") = routing;
+        *self.routing.write().expect("no routing table update panics") = routing;
     }
 
-    /// Follows changes of the catalog.
+    /// Applies routing changes from the catalog.
     pub(crate) fn change(&self, changes: Vec<RoutingChange>) {
         if changes.is_empty() {
             return;
         }
-        let mut routing = self.routing.write().expect("an invariant of the table is broken");
+        let mut routing = self.routing.write().expect("no routing table update panics");
         for change in changes {
             match change {
                 RoutingChange::ExchangeCreated(exchange) => routing.declare(&exchange),
@@ -112,10 +111,10 @@ impl Compiled {
         }
     }
 
-    /// Finds the queues that a message goes to, each once however many of its keys lead there.
+    /// Returns the destination queues of a message, each once even if several keys match it.
     ///
     /// # Errors
-    /// No such exchange, or a routing key that is too long.
+    /// Unknown exchange, or a routing key that is too long.
     pub(crate) async fn route(
         &self,
         exchange: &str,
@@ -147,7 +146,7 @@ impl Compiled {
         scratch.verdicts.clear();
         scratch.draw = scratch.draw.wrapping_add(self.seed | 1);
         let mut filter_errors = 0;
-        // Each round decides about filters that no round before has met, so there is a last one.
+        // The loop terminates: each round evaluates only filters that no earlier round reached.
         let mut queues = loop {
             if let Some(queues) = self.choose(exchange, keys, content, scratch)? {
                 break queues;
@@ -164,8 +163,8 @@ impl Compiled {
         Ok(Ways { queues, filter_errors })
     }
 
-    /// Goes through the table as far as the verdicts allow: either that is the end, or the filters
-    /// that have to be asked are pending.
+    /// Routes with the filter results known so far. Returns the queues, or `None` after adding the
+    /// filters that must be evaluated first to `pending`.
     fn choose(
         &self,
         exchange: &str,
@@ -176,10 +175,10 @@ impl Compiled {
         let Scratch { routed, draw, verdicts, pending } = scratch;
         routed.draw(*draw);
         pending.clear();
-        let routing = self.routing.read().expect("an invariant of the table is broken");
+        let routing = self.routing.read().expect("no routing table update panics");
         let accept = |candidate: Candidate| {
             let Some(binding) = filtered(candidate) else { return Verdict::Accepted };
-            // Asked once: several keys may lead here in one round.
+            // Queue each filter only once, although several keys may reach it in one round.
             *verdicts.entry(binding).or_insert_with(|| {
                 let filtered = routing.filters.get(&binding);
                 pending.push((binding, filtered.and_then(|filtered| filtered.filter.clone())));
@@ -201,13 +200,12 @@ impl Compiled {
 }
 
 impl Scratch {
-    /// Asks pending filters about a message, for so many steps. Answers how many it took, and how
-    /// many filters could not tell.
+    /// Evaluates pending filters for about `left` steps. Returns the steps used and the number of
+    /// filters that failed.
     ///
-    /// The body is parsed anew each time, so that no parsed one is kept while others have the
-    /// thread: it may be a hundred times as large as what it was parsed from. Where that took
-    /// longer than all of the time that there was, filters have as much again, so that parsing is
-    /// at most half of all work.
+    /// Each call parses the body again, so that no parsed body (up to 100 times the original size)
+    /// is held across a yield. If parsing exceeds the budget, filters get as many steps as parsing
+    /// took, so parsing is at most half of the work.
     fn decide(&mut self, exchange: &str, content: Content<'_>, left: u64) -> (u64, u64) {
         let meta = Meta {
             topic: exchange,
@@ -224,7 +222,7 @@ impl Scratch {
             let asked = filter.map(|filter| filter.evaluate_counted(&message));
             let (matches, taken) = asked.map_or((Ok(false), 0), |it| (it.matches, it.steps));
             errors += u64::from(matches.is_err());
-            // One that ends at once isn't for nothing.
+            // Charge at least one step, even for a filter that returns at once.
             steps += taken + 1;
             self.verdicts.insert(binding, matches.unwrap_or(false).into());
         }
@@ -239,19 +237,19 @@ impl Routing {
 
     fn declare(&mut self, exchange: &Exchange) {
         if let Err(error) = self.table.declare_exchange(&exchange.name, declaration(exchange)) {
-            tracing::warn!(exchange = exchange.name, %error, "this release can't follow it");
+            tracing::warn!(exchange = exchange.name, %error, "failed to compile exchange");
         }
     }
 
     fn alter(&mut self, exchange: &Exchange) {
         if let Err(error) = self.table.set_alternate(&exchange.name, exchange.alternate.as_deref())
         {
-            tracing::warn!(exchange = exchange.name, %error, "this release can't follow it");
+            tracing::warn!(exchange = exchange.name, %error, "failed to set alternate exchange");
         }
     }
 
     fn delete(&mut self, exchange: &Exchange) {
-        // Only the default exchange can't be, and it is not in the catalog.
+        // Fails only for the default exchange, which is not in the catalog.
         let _ = self.table.delete_exchange(&exchange.name);
     }
 
@@ -262,7 +260,7 @@ impl Routing {
         if let Some(filter) = &binding.filter {
             let compiled = filters::compile(filter);
             if let Err(error) = &compiled {
-                tracing::warn!(binding = binding.id.0, %error, "its filter matches nothing");
+                tracing::warn!(binding = binding.id.0, %error, "invalid filter matches nothing");
             }
             let queue = match &binding.route.destination {
                 Destination::Queue(topic) => Some(*topic),
@@ -272,7 +270,7 @@ impl Routing {
         }
         let bound = compiled(&binding.route, filter_of(binding), |one| self.table.bind(one));
         if let Err(error) = bound {
-            tracing::warn!(binding = binding.id.0, %error, "this release can't follow it");
+            tracing::warn!(binding = binding.id.0, %error, "failed to compile binding");
         }
     }
 
@@ -289,12 +287,12 @@ fn is_suspended(binding: &catalog::Binding) -> bool {
     matches!(binding.route.destination, Destination::Suspended(_))
 }
 
-/// The number under which a binding's filter is known, if it has one.
+/// Returns the key of a binding's filter (the binding's id), if it has a filter.
 fn filter_of(binding: &catalog::Binding) -> Option<u64> {
     binding.filter.is_some().then_some(binding.id.0)
 }
 
-/// The binding whose filter decides about a candidate; without one it may be chosen.
+/// Returns the binding whose filter guards a candidate; `None`: the candidate is unfiltered.
 fn filtered(candidate: Candidate) -> Option<u64> {
     match candidate {
         Candidate::Queue(QueueId(queue)) => (queue & FILTERED != 0).then_some(queue & !FILTERED),
@@ -302,7 +300,7 @@ fn filtered(candidate: Candidate) -> Option<u64> {
     }
 }
 
-/// An exchange, as a table takes it.
+/// Converts an exchange to its routing table form.
 pub(super) fn declaration(exchange: &Exchange) -> Declaration {
     let kind = match &exchange.kind {
         ExchangeKind::Direct => Kind::Direct,
@@ -319,7 +317,7 @@ pub(super) fn declaration(exchange: &Exchange) -> Declaration {
     Declaration { kind, internal: exchange.internal, alternate }
 }
 
-/// Shows a route as a table takes it; with the number of its binding where that has a filter.
+/// Calls `take` with a route in routing table form. `filter`: the binding's id, if it is filtered.
 pub(super) fn compiled<T>(
     route: &catalog::Route,
     filter: Option<u64>,
@@ -333,7 +331,7 @@ pub(super) fn compiled<T>(
     let destination = match (&route.destination, filter) {
         (Destination::Queue(topic), None) => End::Queue(QueueId(topic.0)),
         (Destination::Queue(_), Some(binding)) => End::Queue(QueueId(FILTERED | binding)),
-        // Only ever checked; no queue has this id.
+        // Used only for validation; no queue has this id.
         (Destination::Suspended(_), _) => End::Queue(QueueId(0)),
         (Destination::Exchange(name), None) => End::Exchange(name),
         (Destination::Exchange(name), Some(binding)) => End::Gate(GateId(binding), name),
@@ -343,7 +341,7 @@ pub(super) fn compiled<T>(
     take(&Binding { source, destination, key, syntax, arguments })
 }
 
-/// Why a table can't do something, for whoever asked.
+/// Converts a routing table error to a client error.
 pub(super) fn refused(why: &kontiki_routing::Error) -> Error {
     if let kontiki_routing::Error::UnknownExchange { name } = why {
         return unknown_exchange(name);

@@ -80,7 +80,7 @@ async fn a_binding_with_a_filter_takes_what_matches() {
 async fn a_filter_that_fails_is_counted_and_holds_nothing_up() {
     let compiled = table();
     assert_eq!(route(&compiled, "k", "no json").await, (vec![1], 1));
-    // Another binding leads there as well.
+    // A second binding to the same queue still matches.
     assert_eq!(route(&compiled, "f", "no json").await, (vec![2], 1));
 }
 
@@ -98,20 +98,20 @@ async fn the_alternate_exchange_waits_for_the_filters_before_it() {
     let mut late = (*binding(6, "", 8, Some("body.m > 1"))).clone();
     "late".clone_into(&mut late.route.source);
     compiled.change(vec![RoutingChange::Bound(Arc::new(late))]);
-    // Its own filter can't tell, and would be counted.
+    // The alternate's filter would fail on this body, so evaluating it would count an error.
     assert_eq!(route(&compiled, "f", "{\"n\": 2}").await, (vec![2], 0));
     compiled.change(vec![RoutingChange::Unbound(binding(4, "f", 2, Some("headers.kind == 'x'")))]);
     assert_eq!(route(&compiled, "f", "{\"n\": 0}").await, (vec![9], 1));
 }
 
-/// Binds so many queues, from 10 on, with the same filter.
+/// Binds `count` queues, with ids from 10, using the same filter.
 fn bind_many(compiled: &Compiled, count: u64, filter: &str) -> Vec<u64> {
     let bound = (10..10 + count).map(|id| binding(id, "m", id, Some(filter)));
     compiled.change(bound.map(RoutingChange::Bound).collect());
     (10..10 + count).collect()
 }
 
-/// What a filter costs on a body, its parsing left out, and what that costs.
+/// Returns the steps needed to evaluate a filter on a body, and the steps to parse the body.
 fn costs(filter: &str, body: &str) -> (u64, u64) {
     let headers = [("", ""); 0];
     let message = kontiki_filter::Message::new(&headers, None, body.as_bytes(), Meta::default());
@@ -147,7 +147,7 @@ async fn a_filter_that_costs_too_much_matches_nothing_and_is_counted() {
     assert!(steps == COST_MAX && parsing < TURN_STEPS, "{steps} {parsing}");
     let compiled = table();
     bind_many(&compiled, 3, filter);
-    // The alternate exchange has it.
+    // The message falls through to the alternate exchange.
     let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
     assert_eq!((found, yields), ((vec![9], 3), 3));
 }
@@ -166,7 +166,7 @@ async fn a_large_body_is_not_parsed_for_each_filter() {
     let all = bind_many(&compiled, 100, filter);
     let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
     assert_eq!(found, (all, 0));
-    // Filters have as much of each turn as parsing has.
+    // In each time slice, filters get as many steps as parsing took.
     let turns = (100 * (steps + 1)).div_ceil(parsing);
     assert!((2..=turns).contains(&yields), "{yields} yields, {turns} turns");
 }
@@ -225,7 +225,7 @@ async fn a_filter_stands_between_two_exchanges() {
     assert_eq!(route(&compiled, "g", "{\"n\": 10}").await, (vec![], 0), "big was chosen");
     assert_eq!(route(&compiled, "g", "{\"n\": 1}").await, (vec![9], 0), "the alternate");
     assert_eq!(route(&compiled, "g2", "{\"n\": 2}").await, (vec![9], 0));
-    // Behind a filter that fails nothing is asked; the alternate is.
+    // A failed filter skips the exchange behind it, and the alternate exchange is used.
     assert_eq!(route(&compiled, "g", "no json").await, (vec![9], 1));
     let RoutingChange::Bound(gone) = onward(6, "g", "big", Some("body.n > 1")) else { panic!() };
     compiled.change(vec![RoutingChange::Unbound(gone)]);

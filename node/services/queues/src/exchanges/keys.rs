@@ -1,7 +1,7 @@
-//! The routing keys of a message: its own, and further ones (AMQP's CC and BCC headers).
+//! The routing keys of a message: its primary key, and AMQP's CC and BCC keys.
 //!
-//! CC keys stay with the message, each in a header of its own; BCC keys are looked at once, when it
-//! is published, and kept nowhere.
+//! Each CC key is stored in a header of the message. BCC keys are used only when the message is
+//! published, and are not stored.
 
 use bytes::Bytes;
 use kontiki_records::Header;
@@ -11,25 +11,25 @@ use kontiki_shards::options::bounds::FURTHER_KEYS_MAX;
 
 use crate::exchanges::publish::Publication;
 
-/// The header that says through which exchange a message came.
+/// Header with the exchange that a message was published to.
 pub(crate) const EXCHANGE: &str = "kontiki.exchange";
-/// The header that says with which routing key a message was published.
+/// Header with the routing key that a message was published with.
 pub(crate) const ROUTING_KEY: &str = "kontiki.routing-key";
 
-/// The header that says with which further key a message was published; one for each CC key.
+/// Header with a CC key; repeated for each key.
 pub(crate) const CC: &str = "kontiki.cc";
 
 impl Publication {
-    /// All keys by which it is routed.
+    /// Returns the routing key, followed by the CC and BCC keys.
     pub(super) fn keys(&self) -> Vec<&str> {
         let further = self.cc.iter().chain(&self.bcc);
         std::iter::once(&self.routing_key).chain(further).map(String::as_str).collect()
     }
 
-    /// Whether its keys may be.
+    /// Validates the routing keys.
     ///
     /// # Errors
-    /// One that is too long, or too many.
+    /// A key is too long, or there are too many keys.
     pub(super) fn check_keys(&self) -> Result<(), Error> {
         check_length("routing_key", &self.routing_key)?;
         let further = self.cc.len() + self.bcc.len();
@@ -54,7 +54,7 @@ fn check_length(field: &str, key: &str) -> Result<(), Error> {
     Err(Error::invalid(&format!("the length of {field}"), length, &expected))
 }
 
-/// The CC keys that a message keeps, in their order.
+/// Returns the CC keys stored in a message's headers, in order.
 pub(crate) fn kept(headers: &[Header]) -> Vec<String> {
     let kept = headers.iter().filter(|header| header.name == CC.as_bytes());
     let text = |value: &Bytes| String::from_utf8_lossy(value).into_owned();

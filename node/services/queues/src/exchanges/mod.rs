@@ -1,15 +1,15 @@
 //! Exchanges: declare, bind, publish.
 //!
-//! What is declared and bound is in the catalog, on every node. Each node compiles it for itself
-//! (`compiled`), as it changes, and routes what is published through it; a message is stored in
-//! every queue that it is led to, and answered for then.
+//! Exchanges and bindings are stored in the catalog. Each node compiles them as they change and
+//! routes the messages published through it. A publish is confirmed once the message is stored in
+//! every destination queue.
 //!
-//! * `admin`: create, delete, look at; `bindings`: bind, unbind, list
-//! * `publish`: route messages and send them to their queues; `keys`: the keys that count
+//! * `admin`: create, delete, describe; `bindings`: bind, unbind, list
+//! * `publish`: routes messages and sends them to their queues; `keys`: routing, CC and BCC keys
 //! * `route`: default, built-in and declared exchanges; `streams`: topics as destinations
-//! * `publisher`: many such calls, in their order
-//! * `compiled`: the table, and the filters of bindings beside it
-//! * `check`: what can't be compiled is refused before it is asked for
+//! * `publisher`: pipelines one client's publishes in order
+//! * `compiled`: the routing table and the binding filters
+//! * `check`: validates a binding before it is proposed
 
 mod admin;
 mod bindings;

@@ -1,5 +1,5 @@
-//! Publishes messages: routes them, and sends each queue all that it gets in as few batches as can
-//! be. What a queue refuses, other queues may have.
+//! Publishes messages: routes them and sends them to each queue in as few batches as possible. A
+//! publish is not atomic: one queue may reject a message that others store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,9 +29,9 @@ use crate::message::{Outgoing, Sent};
 use crate::send;
 use crate::state::Queues;
 
-/// Queues that one call sends to at a time.
+/// Maximum number of queues that one call sends to concurrently.
 const QUEUES_AT_ONCE: usize = 64;
-/// Copies of messages that one call may store: each message once for each of its queues.
+/// Maximum message copies that one call may store; a message counts once per destination.
 const COPIES_MAX: usize = 100_000;
 
 /// A message to be published.
@@ -39,55 +39,54 @@ const COPIES_MAX: usize = 100_000;
 pub struct Publication {
     /// The routing key; at most 255 bytes. With the default exchange, the name of the queue.
     pub routing_key: String,
-    /// Further keys (AMQP's CC header): it goes wherever one of its keys leads, once to each queue.
-    /// Receivers see them.
+    /// Additional routing keys (AMQP's CC header), visible to consumers. A queue that matches
+    /// several keys gets one copy.
     pub cc: Vec<String>,
-    /// The same for keys that nobody sees (BCC); with CC at most [`bounds::FURTHER_KEYS_MAX`].
+    /// Routing keys hidden from consumers (BCC); with CC at most [`bounds::FURTHER_KEYS_MAX`].
     pub bcc: Vec<String>,
-    /// A failure where no queue gets it; otherwise it is dropped, and counted.
+    /// Whether an unroutable message fails; otherwise it is dropped and counted.
     pub mandatory: bool,
     /// The message.
     pub message: Outgoing,
 }
 
-/// Messages for one exchange.
+/// A request to publish messages to one exchange.
 #[derive(Debug, Clone)]
 pub struct Publish {
-    /// The exchange; empty is the default one.
+    /// The exchange's name; empty: the default exchange.
     pub exchange: String,
-    /// 1 to [`crate::MESSAGES_MAX`].
+    /// The messages, 1 to [`crate::MESSAGES_MAX`].
     pub messages: Vec<Publication>,
-    /// How long it may take.
+    /// Timeout for the whole request.
     pub timeout: Duration,
 }
 
-/// A message that is stored in every queue that it was led to.
+/// The result for a message that was stored in all its destination queues.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Published {
-    /// What it is in each of them. Empty: no queue gets it.
+    /// One entry per destination queue. Empty: the message was unroutable.
     pub copies: Vec<Sent>,
 }
 
-/// What became of a call: one for each message, in order; or why it was refused as a whole.
+/// The result of a publish: one entry per message, in order, or an error for the whole request.
 pub(super) type Outcome = Result<Vec<Result<Published, Error>>, Error>;
 
-/// A queue, and the messages that go there, by their place in the call.
+/// A destination and the indexes of the request's messages that are routed to it.
 struct Delivery {
     to: Destination,
     messages: Vec<usize>,
 }
 
-/// What became of a message, by its place in the call, in one queue.
+/// A message's index in the request, and its result for one queue.
 type Delivered = (usize, Result<Sent, Error>);
 
 impl Queues {
-    /// Publishes messages to an exchange; answers when a quorum of each queue that a message is led
-    /// to has it on disk, one answer for each message. A failure of one message names the queue
-    /// that did not take it; others may have it.
+    /// Publishes messages to an exchange. Returns one result per message, once a quorum of each
+    /// destination queue has it on disk. A message's error names the queue that rejected it; other
+    /// queues may have stored it.
     ///
     /// # Errors
-    /// No such exchange, one that is internal, a number of messages out of bounds, or a limit of
-    /// the node: nothing was stored then.
+    /// Unknown or internal exchange, message count out of range, or node limit; nothing is stored.
     pub async fn publish(
         self: &Arc<Self>,
         publish: Publish,
@@ -98,7 +97,7 @@ impl Queues {
 }
 
 impl Publish {
-    /// When it is to be answered, if it has come now.
+    /// Returns the deadline for a request that arrives now.
     pub(super) fn deadline(&self) -> Instant {
         let timeout_max = Duration::from_millis(bounds::TIMEOUT_MS_MAX.into());
         Instant::now() + self.timeout.min(timeout_max)
@@ -106,8 +105,8 @@ impl Publish {
 }
 
 impl Queues {
-    /// Publishes what it is the turn of. The next one in the line may begin when all of these
-    /// messages have their places in their queues.
+    /// Publishes a request in its publisher's order. The next request may start once all messages
+    /// of this one have their position in their queues.
     pub(super) async fn publish_in_line(
         self: &Arc<Self>,
         publish: Publish,
@@ -134,7 +133,7 @@ impl Queues {
             let checked = checked.map_err(|error| error.about(format_args!("messages[{at}]")));
             let ways = match checked {
                 Ok(()) if Instant::now() >= deadline => Err(late()),
-                // Filters may take their time.
+                // Filters can be slow, so enforce the deadline.
                 Ok(()) => {
                     let ways = queues.ways(&exchange, publication, now_ms, &mut turn);
                     timeout_at(deadline, ways).await.unwrap_or_else(|_| Err(late()))
@@ -152,7 +151,7 @@ impl Queues {
         }
         let (at_once, share) = line.room(queues, &messages, deliveries.len(), deadline).await?;
         let share = Arc::new(share);
-        // It is asked for the next one where less than the limit are under way.
+        // Lazy: the stream pulls the next delivery only while fewer than `at_once` are in flight.
         let begun = std::iter::from_fn(|| {
             let (_, delivery) = deliveries.pop_first()?;
             let sent = queues.deliver(delivery, &messages, deadline, &share).boxed();
@@ -166,7 +165,7 @@ impl Queues {
             for (at, outcome) in sent {
                 match (outcome, &mut results[at]) {
                     (Ok(sent), Ok(published)) => published.copies.push(sent),
-                    // The queue was deleted meanwhile: it is not routed there.
+                    // The queue was deleted meanwhile: treat it as not matched.
                     (Err(error), _) if error.kind == Kind::NotFound => {}
                     (Err(error), result @ Ok(_)) => *result = Err(error),
                     (Ok(_) | Err(_), Err(_)) => {}
@@ -179,7 +178,7 @@ impl Queues {
     }
 }
 
-/// Tells a message how it is published.
+/// Adds the exchange, routing key and CC headers to a message.
 fn mark(publication: &mut Publication, exchange: &str) {
     let Publication { routing_key, cc, message, .. } = publication;
     let mut own = |name: &'static str, text: &str| {
@@ -190,7 +189,7 @@ fn mark(publication: &mut Publication, exchange: &str) {
     cc.iter().for_each(|key| own(keys::CC, key));
 }
 
-/// Delays a message by its header `x-delay`. Its own time to live begins after the delay.
+/// Applies a message's `x-delay` header. The message's time to live starts after the delay.
 fn delay(message: &mut Outgoing) {
     let header = message.headers.iter().find(|header| header.name == b"x-delay"[..]);
     let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());
@@ -202,27 +201,27 @@ fn delay(message: &mut Outgoing) {
     }
 }
 
-/// Whether a queue may refuse a message, for a limit or for its times. A batch is stored
-/// whole or not at all, so such a message is a call of its own. Calls still share commands.
+/// Whether a queue may reject this message alone, for a limit or for its delay or time to live.
+/// Batches are atomic, so such a message gets its own call. Calls are still coalesced.
 fn may_be_refused(message: &Outgoing, settings: &QueueSettings) -> bool {
     let is_delayed = message.delay_ms.is_some() || message.deliver_at_ms.is_some();
     let may_be_invalid = |lives_ms| lives_ms > HORIZON_MS_MAX || settings.delay_ms > 0;
     settings.admits_singly() || is_delayed || message.time_to_live_ms.is_some_and(may_be_invalid)
 }
 
-/// The catalog has this queue, and its shard has not opened it.
+/// The error for a queue that is in the catalog but not yet open on its shard.
 fn being_made(queue: &str) -> Error {
     let detail = format!("queue {queue} is being created: try again");
     Error { retry_after_ms: 100, ..Error::new(Kind::Unavailable, Code::NOT_READY, detail) }
 }
 
-/// Keeps the number of copies within its limit.
+/// Adds a message's destinations to `copies`. Fails if the total would exceed the limit.
 fn few(ways: Ways, copies: &mut usize) -> Result<Ways, Error> {
     let all = *copies + ways.queues.len();
     if all > COPIES_MAX {
         let detail = format!(
-            "the messages of this call would go to {all} queues in all, at most {COPIES_MAX} are \
-             allowed: publish fewer at a time"
+            "request would store {all} message copies, exceeding the limit of {COPIES_MAX}: \
+             publish fewer messages per request"
         );
         return Err(Error::new(Kind::Throttled, Code::THROTTLED, detail));
     }
@@ -239,14 +238,14 @@ impl Queues {
         let known = self.exchange_info(exchange)?;
         if known.internal {
             let detail = format!(
-                "exchange {exchange:?} is internal: publish to one that leads to it instead"
+                "exchange {exchange:?} is internal: publish to an exchange that is bound to it"
             );
             return Err(Error::new(Kind::Denied, Code::INTERNAL_EXCHANGE, detail));
         }
         Ok(known.delayed)
     }
 
-    /// Where a message goes.
+    /// Returns the destinations of a message.
     async fn ways(
         &self,
         exchange: &str,
@@ -266,7 +265,7 @@ impl Queues {
         self.route(exchange, &keys, content, turn).await
     }
 
-    /// Adds a message to what its queues get. Queues that are gone get nothing.
+    /// Adds message `at` to the delivery of each of its queues, skipping deleted queues.
     fn group(&self, at: usize, queues: Vec<TopicId>, all: &mut BTreeMap<TopicId, Delivery>) {
         let most = if mutant::is(Mutant::PublishToOne) { 1 } else { usize::MAX };
         for queue in queues.into_iter().take(most) {
@@ -279,7 +278,7 @@ impl Queues {
         }
     }
 
-    /// How many queues are sent to at a time, and the memory for that.
+    /// Reserves memory for a publish. Returns how many queues it may send to concurrently.
     pub(super) fn share(
         &self,
         messages: &[Publication],
@@ -298,7 +297,7 @@ impl Queues {
         }
     }
 
-    /// Sends a queue what it gets. All of it has its place in the queue when this returns.
+    /// Sends a queue its messages. Their order in the queue is fixed when this function returns.
     fn deliver(
         self: &Arc<Self>,
         delivery: Delivery,
@@ -313,7 +312,7 @@ impl Queues {
         let mut is_open = false;
         for at in messages {
             let message = &all[at].message;
-            // One that this queue can't have must not keep others from it.
+            // Validate each message separately, so that an invalid one does not fail the batch.
             if let Some(settings) = &settings
                 && let Err(error) = send::check(message, settings)
             {
@@ -361,7 +360,7 @@ impl Queues {
         }
     }
 
-    /// What a message's publisher is told.
+    /// Updates metrics and returns a message's final result: an error if mandatory and unroutable.
     fn end(
         &self,
         exchange: &str,
@@ -381,8 +380,8 @@ impl Queues {
                         count => format!(" (and {count} further keys)"),
                     };
                     let detail = format!(
-                        "exchange {exchange:?} leads a message with routing key {key:?}{further} \
-                         to no queue; it is not stored: bind a queue, or publish without mandatory"
+                        "exchange {exchange:?} routes key {key:?}{further} to no queue, so the \
+                         message was not stored: bind a queue, or publish without mandatory"
                     );
                     return Err(Error::new(Kind::NotFound, Code::RETURNED, detail));
                 }

@@ -1,9 +1,8 @@
-//! Publishes for one client in the order of its calls, many of which are under way.
+//! Pipelines one client's publishes while preserving their order.
 //!
-//! A call routes its messages and gives them their places in their queues, and then the next call
-//! does: what was sent to a queue before is stored there before (see `queues::pool`). No call waits
-//! until an earlier one is stored, so a queue that can't store now holds up nothing but its own
-//! messages.
+//! Each call routes its messages and enqueues them before the next call starts, and a queue stores
+//! messages in that order (see `pending_calls`). No call waits for an earlier one to be stored, so
+//! a stalled queue delays only its own messages.
 
 use std::sync::Arc;
 
@@ -15,18 +14,18 @@ use tokio::time::{Instant, timeout_at};
 use crate::exchanges::publish::{Outcome, Publication, Publish};
 use crate::state::Queues;
 
-/// Publishes in order: in each queue, the messages of a call come behind those of the calls before
-/// it, whatever exchanges they were published to. What fails or is refused leaves a gap.
+/// An ordered publisher: in each queue, a call's messages follow those of earlier calls, across all
+/// exchanges. A message that fails or is rejected leaves a gap.
 pub struct Publisher {
     queues: Arc<Queues>,
-    /// Whose turn it is. It is given in the order in which it was asked for.
+    /// FIFO lock that orders the calls.
     turn: Arc<Mutex<()>>,
-    /// Calls that have a share of the node's memory.
+    /// Number of calls that hold a memory reservation.
     holders: Arc<watch::Sender<usize>>,
 }
 
 impl Queues {
-    /// A publisher. What it has under way is bounded by whoever calls it.
+    /// Creates an ordered publisher. The caller must bound its number of in-flight calls.
     #[must_use]
     pub fn publisher(self: &Arc<Self>) -> Publisher {
         let holders = Arc::new(watch::Sender::new(0));
@@ -35,17 +34,16 @@ impl Queues {
 }
 
 impl Publisher {
-    /// Publishes messages: as [`Broker::publish`]. The call has its place when this returns. Where
-    /// the node has no memory for it, it waits for earlier calls, and is refused only if there are
-    /// none.
+    /// Publishes like [`Broker::publish`]. The call's order is fixed when this function returns. If
+    /// the node is out of memory, the call waits for earlier calls, and fails if there are none.
     ///
-    /// A future that is dropped has not been waited for: what it was to publish may be stored.
+    /// Dropping the future does not cancel the publish: the messages may still be stored.
     pub fn publish(&self, publish: Publish) -> impl Future<Output = Outcome> + Send + use<> {
         let queues = Arc::clone(&self.queues);
         let deadline = publish.deadline();
         let holders = Arc::clone(&self.holders);
         let mut turn = Box::pin(Arc::clone(&self.turn).lock_owned());
-        // Its place is that of its first poll, which must not be put off.
+        // The first poll fixes the position in the lock's queue, so it must happen now.
         let at_once = tokio::task::unconstrained(&mut turn).now_or_never();
         async move {
             let turn = match at_once {
@@ -60,17 +58,17 @@ impl Publisher {
     }
 }
 
-/// A call's place among those of its publisher.
+/// A call's position in its publisher's order.
 pub(super) struct Line {
-    /// Those behind it wait for that.
+    /// The lock that later calls wait for.
     turn: Option<OwnedMutexGuard<()>>,
     holders: Option<Arc<watch::Sender<usize>>>,
-    /// It is one of them.
+    /// Whether this call is counted in `holders`.
     holds: bool,
 }
 
 impl Line {
-    /// Of a call that has none before it and none behind it.
+    /// Returns a ticket for a call that is not ordered with other calls.
     pub(super) fn alone() -> Self {
         Self { turn: None, holders: None, holds: false }
     }
@@ -80,10 +78,10 @@ impl Line {
         self.turn = None;
     }
 
-    /// See [`Queues::share`]; waits for earlier calls where they have what it needs.
+    /// Calls [`Queues::share`], waiting for earlier calls to free memory if necessary.
     ///
     /// # Errors
-    /// THROTTLED, if there are none or they don't end in time.
+    /// THROTTLED, if no earlier call holds memory or none finishes in time.
     pub(super) async fn room(
         &mut self,
         queues: &Queues,
@@ -94,7 +92,7 @@ impl Line {
         let Some(holders) = &self.holders else { return queues.share(messages, targets) };
         let mut ends = holders.subscribe();
         loop {
-            // Before it is tried: who ends after that is heard of.
+            // Read the count before the attempt, so that no later release is missed.
             let others = *ends.borrow_and_update();
             match queues.share(messages, targets) {
                 Ok(room) => {

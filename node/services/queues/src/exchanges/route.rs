@@ -9,10 +9,10 @@ use crate::exchanges::compiled::{Content, Ways};
 use crate::state::Queues;
 
 impl Queues {
-    /// The queues and streams that a message goes to.
+    /// Returns the queues and streams that a message is routed to.
     ///
     /// # Errors
-    /// No such exchange, or a routing key that is too long.
+    /// Unknown exchange, or a routing key that is too long.
     pub(crate) async fn route(
         &self,
         exchange: &str,
@@ -29,7 +29,7 @@ impl Queues {
             return Ok(Ways { queues, filter_errors: 0 });
         }
         match self.exchanges.route(exchange, keys, content, turn).await {
-            // Nothing was ever bound to it.
+            // A built-in exchange is not in the table until its first binding.
             Err(error)
                 if error.kind == Kind::NotFound && Exchange::built_in(exchange).is_some() =>
             {
@@ -40,7 +40,7 @@ impl Queues {
     }
 }
 
-/// Where a default exchange leads a routing key. Only those of virtual hosts lead to streams.
+/// Routes a key through a default exchange. Only those of virtual hosts route to streams.
 fn named(catalog: &Catalog, exchange: &str, key: &str) -> Option<TopicId> {
     let Some(host) = host::of_default_exchange(exchange) else {
         return catalog.topic_named(key).filter(|it| it.queue.is_some()).map(|it| it.topic);

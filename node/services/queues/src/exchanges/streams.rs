@@ -12,7 +12,7 @@ use crate::receipt::Ids;
 use crate::state::Queues;
 
 impl Queues {
-    /// Appends messages as one batch. They have their place in the partition when this returns.
+    /// Appends messages as one batch. Their order is fixed when this function returns.
     pub(super) fn append(
         &self,
         place: Place,
@@ -30,7 +30,7 @@ impl Queues {
         self.append_records(place, records.iter().collect(), deadline)
     }
 
-    /// The same for messages that are records already.
+    /// Appends records as one batch. Their order is fixed when this function returns.
     pub(crate) fn append_records(
         &self,
         place: Place,
@@ -52,7 +52,7 @@ impl Queues {
             let answer = timeout_at(deadline, &mut proposed).await;
             let reply = decode_outcome(&answer.unwrap_or_else(|_| Err(proposed.late()))?)??;
             let shard::Reply::Partition(partition::Reply::Appended(appended)) = reply else {
-                return Err(Error::internal(format!("an append was answered with {reply:?}")));
+                return Err(Error::internal(format!("unexpected reply to Append: {reply:?}")));
             };
             let ids = Ids::without_eras(partition);
             let id = |number| ids.message_id(Offset(appended.base_offset.0 + number));

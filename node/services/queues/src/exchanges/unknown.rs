@@ -1,14 +1,14 @@
-//! What is said of exchanges that are not there.
+//! Errors for exchange operations.
 
 use kontiki_shards::Error;
 
-/// There is no such exchange, as the catalog would say it.
+/// Returns the catalog's error for an exchange that does not exist.
 pub(super) fn unknown_exchange(name: &str) -> Error {
     let refusal = kontiki_state::rejection::ExchangeRefusal::Unknown { name: name.to_owned() };
     kontiki_state::Rejection::from(refusal).into()
 }
 
-/// The catalog has said something that is no answer to what it was asked.
+/// Returns the error for a catalog reply of the wrong type.
 pub(super) fn other_answer(name: &str) -> Error {
-    Error::internal(format!("exchange {name:?}: the catalog's answer is that to another question"))
+    Error::internal(format!("exchange {name:?}: unexpected reply from the catalog"))
 }

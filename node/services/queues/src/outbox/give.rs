@@ -1,5 +1,5 @@
-//! Brings messages to all of their queues, and then lets them go. Those that a queue doesn't take
-//! are parked.
+//! Transfers messages to all their targets, then removes them from the source. Messages that a
+//! target rejects are parked: set aside for a later retry.
 
 use std::sync::Arc;
 
@@ -23,14 +23,13 @@ use crate::requests::waits_until;
 use crate::send::{asked, may_be_one};
 use crate::state::Queues;
 
-/// How long the outbox waits for a queue that can't be reached; then its messages are parked.
+/// How long the outbox retries an unreachable target before it parks the messages.
 const PATIENCE_MS: i64 = 5_000;
 
-/// A queue that has not got messages. `None`: others that wait for it come first.
+/// A target that did not get the messages. `None`: skipped, since it has earlier parked messages.
 type Refusal = (PartitionId, Option<Error>);
 
-/// Hands over messages, all of them or the first one, or has them wait for the queues that don't
-/// take them.
+/// Transfers all messages or only the first, or parks them for the targets that reject them.
 pub(super) async fn deliver(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -41,12 +40,12 @@ pub(super) async fn deliver(
     let mut refusals = give(queues, source, way, &run, is_queue).await?;
     let may_be_one = |(_, error): &Refusal| error.as_ref().is_some_and(may_be_one);
     if run.messages.len() > 1 && refusals.iter().any(may_be_one) {
-        // Some of them have arrived before: one by one, those are passed over. Or there is no room
-        // for so many, or only one of them is refused.
+        // Retry with one message: the batch may contain duplicates of an earlier transfer, exceed
+        // the target's capacity, or have a single invalid message.
         let others = run.messages.split_off(1);
         let again = give(queues, source, way, &run, is_queue).await?;
         if refusals.iter().all(|(queue, _)| again.iter().any(|(other, _)| other == queue)) {
-            // The same queues don't take even one.
+            // The same targets reject even one message, so handle the whole batch together.
             run.messages.extend(others);
         }
         refusals = again;
@@ -59,9 +58,9 @@ pub(super) async fn deliver(
         (refusals.iter()).position(|(_, error)| error.as_ref().is_some_and(|error| !waits(error)))
     {
         let (_, error) = refusals.swap_remove(at);
-        return Err(error.unwrap_or_else(|| Error::internal("it was refused for no reason")));
+        return Err(error.unwrap_or_else(|| Error::internal("transfer rejected without an error")));
     }
-    // Streams come last, when nothing is to be repeated for the sake of a queue.
+    // Streams do not deduplicate, so write to them last, once no queue can force a retry.
     for refusal in give(queues, source, way, &run, |target| target.is_stream).await? {
         match refusal {
             (_, Some(error)) if !parks => return Err(error),
@@ -74,7 +73,7 @@ pub(super) async fn deliver(
     if let Some((_, Some(error))) = refusals.first() {
         tracing::warn!(
             queue = source.name, %error,
-            "messages wait for a queue that doesn't take them, and hold up no others"
+            "target did not accept messages; parking them so that other transfers continue"
         );
     }
     let shared = (run.targets.len() > refusals.len()).then_some(Shared::Yes);
@@ -83,13 +82,13 @@ pub(super) async fn deliver(
     source.park(queues, way, &messages, refused, shared).await
 }
 
-/// Whether what a queue refuses is to wait for it. It may have it all the same: then it knows.
+/// Whether to park messages after this error. If they did arrive, the target deduplicates them.
 fn is_to_wait(error: &Error, waited_ms: i64) -> bool {
     let is_full = error.kind == Kind::Throttled && error.code.is_of_a_state_machine();
     is_full || error.is_retryable() && waited_ms > PATIENCE_MS
 }
 
-/// Brings messages to some of their targets. Returns those that have not got them.
+/// Sends messages to the targets that match `chosen`. Returns the targets that did not get them.
 async fn give(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -112,19 +111,19 @@ async fn give(
         }));
     }
     let given = stream::iter(given).buffer_unordered(PROPOSALS_AT_ONCE);
-    // All of them are tried: what has arrived need not be brought again.
+    // Try every target even if one fails, so that only the failed ones need a retry.
     refusals.extend(given.filter_map(std::future::ready).collect::<Vec<_>>().await);
     Ok(refusals)
 }
 
-/// Whether messages stay until it is said that they have arrived. Otherwise, where the other queue
-/// is on the same shard, they leave in the command in which that gets them.
+/// Whether messages stay in the source until a `Transferred` command. Otherwise, if the target is
+/// on the same shard, the command that enqueues them also removes them from the source.
 fn stays(way: &Way, run: &Run) -> Option<Shared> {
     let has_stream = run.targets.iter().any(|target| target.is_stream);
     (has_stream || run.targets.len() > 1 || way.parked.is_some()).then_some(Shared::Yes)
 }
 
-/// Messages have arrived everywhere, or are to go nowhere.
+/// Removes messages from the source after they reached all targets, or if they have no target.
 async fn depart(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -158,14 +157,14 @@ async fn depart(
     let reply = queues.node.ask_queue(source.shard.id(), command, Vec::new(), deadline).await?;
     let Reply::Transferred { removed } = reply else { return Err(misunderstood(&reply)) };
     if way.parked.is_some() && dropped.is_none() {
-        // Those that other queues are to have as well count with the last one.
+        // A message with several targets is counted when it reaches the last one.
         counter.inc_by(removed);
     }
     if run.goes_round {
         queues.metrics.queue.went_round.inc_by(removed);
         tracing::warn!(
             queue = source.name, offset = %first.outgoing.offset, count = removed,
-            "dead letters that went round between queues by themselves are dropped"
+            "dropped dead letters caught in a dead-letter cycle"
         );
     } else if dropped.is_some() {
         queues.metrics.unroutable_dead_letters.inc_by(removed);
@@ -190,14 +189,15 @@ async fn give_one(
     let Place { partition, shard, .. } = target.place;
     for (number, (message, record)) in (0..).zip(&run.messages) {
         let own = &message.outgoing.message;
-        // This queue may have had no use for what the other one has.
+        // Read the headers: the source may not have stored a priority or group that the target
+        // uses.
         let (priority, group) = asked(&record.headers);
         let priority = priority.unwrap_or(u8::MAX - own.class);
         let group = group.or(own.group).filter(|_| target.grouped);
-        // Only what comes back doesn't begin anew.
+        // Only a message that returns to its own queue keeps its expiry time.
         let expires_at_ms = match message.outgoing.transfer.wanted() {
             _ if partition == source.queue => own.expires_ms,
-            // A request is worked on for as long as its caller waits.
+            // A redriven request expires at its caller's deadline.
             Some(_) => waits_until(&record.headers).map(|at| queues.node.raft.time_at_wall_ms(at)),
             None => None,
         };

@@ -1,12 +1,12 @@
-//! Messages of a queue on their way to others: what is in its outbox, and what is parked because
-//! its target doesn't take it.
+//! Transfers from a queue to other queues. Outgoing messages are in the queue's outbox, or are
+//! parked (set aside) while their target does not accept them.
 //!
-//! * `plan`: their records, and the queues that are to get them
-//! * `give`: brings them there, and lets them go
-//! * `parked`: those that wait for one queue
+//! * `plan`: loads the records and resolves their targets
+//! * `transfer`: sends them to the targets and removes them from the source
+//! * `parked`: retries the messages parked for one target
 //!
-//! The outbox goes in order, and is not held up for long: what can't be handed over is parked, and
-//! so is what comes behind it for the same queue. So each queue gets messages in their order.
+//! The outbox is processed in order and never blocks for long: messages that cannot be transferred
+//! are parked, as are later ones for the same target. Each target thus gets messages in order.
 
 mod give;
 mod parked;
@@ -32,21 +32,21 @@ use crate::lookup::misunderstood;
 use crate::outbox::plan::Told;
 use crate::state::Queues;
 
-/// Messages that are handed over in one command.
+/// Maximum number of messages that one command transfers.
 pub(super) const MOVED_AT_ONCE: usize = 256;
 
-/// The queue whose messages they are.
+/// The source queue of a transfer.
 struct Source<'a> {
     shard: &'a Shard,
     queue: PartitionId,
     topic: TopicId,
     name: String,
     settings: Arc<QueueSettings>,
-    /// It only drains, and its name may belong to another queue by now.
+    /// Whether the queue is deleted and only draining; a new queue may have its name.
     is_deleted: bool,
 }
 
-/// Where messages are to go.
+/// The destination of a transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Goal {
     Queue(String),
@@ -54,35 +54,35 @@ enum Goal {
         name: String,
         key: Option<String>,
     },
-    /// The queue that it is in: it can go nowhere else. If that is deleted, it is dropped.
+    /// The source queue itself, as a last resort. If it is deleted, the messages are dropped.
     Back,
 }
 
-/// A message, and how its deliveries failed where that is written down.
+/// A message to transfer, with its failure history if one was recorded.
 #[derive(Debug, Clone)]
 struct Leaving {
-    /// Its sequence in the outbox, or its number among those that are parked.
+    /// The message's sequence in the outbox, or its number among the parked messages.
     number: u64,
-    /// The same as its target knows it.
+    /// The sequence or number by which the target deduplicates the message.
     known_as: u64,
     outgoing: Outgoing,
     history: Option<History>,
 }
 
-/// The way that some messages take.
+/// The destination and transfer options that a group of messages shares.
 struct Way {
     goal: Goal,
-    /// The queue that they are parked for; `None`: they are in the outbox.
+    /// The target that the messages are parked for; `None`: they are in the outbox.
     parked: Option<PartitionId>,
-    /// Their targets know them by the numbers that they were parked under.
+    /// Whether targets deduplicate the messages by parked number instead of outbox sequence.
     renumbered: bool,
-    /// Other queues get them too: they go to this one or nowhere.
+    /// Whether the messages also go to other queues, so they cannot be rerouted to a new target.
     shared: bool,
-    /// What redrives change, by their numbers.
+    /// The header edits of redrives, by redrive number.
     edits: BTreeMap<u64, RedriveSpec>,
 }
 
-/// Messages that go the same way, and what they have in common besides.
+/// Consecutive messages with the same destination and the same `kind`.
 struct Same<K> {
     goal: Goal,
     edits: BTreeMap<u64, RedriveSpec>,
@@ -90,12 +90,12 @@ struct Same<K> {
     kind: K,
 }
 
-/// What a look at an outbox, or at parked messages, has come to.
+/// The outcome of one step on an outbox or on parked messages.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Step {
-    /// Something was done, and there may be more to do.
+    /// Whether the step made progress, so more work may remain.
     pub(super) more: bool,
-    /// Messages wait for a queue for which none of this one may have waited before.
+    /// Whether messages were parked, possibly for a new target.
     pub(super) parked: bool,
 }
 
@@ -105,7 +105,7 @@ impl Step {
     }
 }
 
-/// Hands over what is at the head of a queue's outbox, or parks it.
+/// Transfers or parks the messages at the head of a queue's outbox.
 pub(super) async fn one(
     queues: &Arc<Queues>,
     shard: &Shard,
@@ -130,7 +130,7 @@ pub(super) async fn one(
             };
             tracing::warn!(
                 queue = source.name, target = name, offset = %left[0].outgoing.offset, %error,
-                "what was on its way to another queue can't get there, and is put back"
+                "redrive target is missing or rejects the messages; returning them to the source"
             );
             let way = Way { goal: Goal::Back, ..way };
             plan::bring(queues, &source, &way, left, Told::Nothing).await
@@ -138,12 +138,11 @@ pub(super) async fn one(
         _ if is_missing(&error) && queues.node.is_at(FeatureLevel::PARKING) => {
             tracing::warn!(
                 queue = source.name, %error,
-                "dead letters can't go anywhere yet; they are kept until they can"
+                "dead-letter destination does not exist; keeping the messages until it does"
             );
             source.park(queues, &way, &messages, vec![NOWHERE], None).await
         }
-        // Better without what is told about it than not at all: then it is no larger than what has
-        // been taken once.
+        // Retry without dead-letter headers: the record is then no larger than when it was sent.
         _ if error.kind == Kind::Invalid => {
             plan::bring(queues, &source, &way, vec![head], Told::Nothing).await
         }
@@ -151,17 +150,17 @@ pub(super) async fn one(
     }
 }
 
-/// Whether there is no such queue or exchange, as far as this node knows.
+/// Whether the error means that the target queue or exchange is not in the local catalog.
 fn is_missing(error: &Error) -> bool {
     error.kind == Kind::NotFound || error.code == Code::NOT_A_QUEUE
 }
 
-/// Whether the queue that a redrive moves to is none any more.
+/// Whether a redrive's target queue no longer exists.
 async fn is_gone(queues: &Queues, name: &str, error: &Error) -> Result<bool, Error> {
     if !matches!(error.kind, Kind::NotFound | Kind::Invalid) {
         return Ok(false);
     }
-    // This node's copy of the catalog may be old.
+    // The local copy of the catalog may be stale, so confirm with the catalog's leader.
     let deadline = Instant::now() + crate::limits::ASKED;
     match queues.node.known_topic(name, deadline, |topic| topic.queue.is_some()).await {
         Ok(is_queue) => Ok(!is_queue),
@@ -171,7 +170,7 @@ async fn is_gone(queues: &Queues, name: &str, error: &Error) -> Result<bool, Err
 }
 
 impl<'a> Source<'a> {
-    /// `None`: it is led elsewhere by now, or this node's catalog doesn't know it (yet).
+    /// `None`: another node leads the queue now, or it is not in the local catalog (yet).
     fn of(queues: &Queues, shard: &'a Shard, queue: PartitionId) -> Option<Self> {
         if !leads(shard) {
             return None;
@@ -184,7 +183,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// The messages at the head of the outbox that go the same way.
+    /// Returns the messages at the head of the outbox that have the same destination.
     fn head(&self) -> Result<Option<(Way, Vec<Leaving>)>, Error> {
         let (view, space) = self.shard.view();
         let Some(state) = rows::queue(view.as_ref(), space, self.queue)? else { return Ok(None) };
@@ -200,15 +199,15 @@ impl<'a> Source<'a> {
         }))
     }
 
-    /// Of some messages the first ones that go the same way and are of the same kind, with all that
-    /// their records will need.
+    /// Returns the leading messages that have the same destination and kind, with the failure
+    /// history and header edits needed to build their records.
     fn same_way<K: PartialEq + Copy>(
         &self,
         messages: Vec<(Leaving, K)>,
     ) -> Result<Option<Same<K>>, Error> {
         let (queue, (view, space)) = (self.queue, self.shard.view());
         let Some((head, kind)) = messages.first() else { return Ok(None) };
-        // Where there is nowhere to go any more, they are dropped: by a tick, those of the outbox.
+        // Messages without a destination are dropped; a tick does that for those in the outbox.
         let Some(goal) = self.goal(&head.outgoing) else { return Ok(None) };
         let kind = *kind;
         let mut edits = BTreeMap::new();
@@ -224,7 +223,8 @@ impl<'a> Source<'a> {
                 && let Entry::Vacant(place) = edits.entry(redrive)
             {
                 let task = rows::redrive(view.as_ref(), space, queue, redrive)?;
-                let lost = || Error::internal(format!("the headers of redrive {redrive} are lost"));
+                let lost =
+                    || Error::internal(format!("header edits of redrive {redrive} not found"));
                 place.insert(task.ok_or_else(lost)?.spec);
             }
             same.push(message);
@@ -248,8 +248,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Whether messages of the outbox have to wait, for there are parked ones that come first: then
-    /// for which queue.
+    /// Returns the target for which outbox messages must be parked because earlier messages are
+    /// already parked for it.
     fn is_behind(
         &self,
         queues: &Queues,
@@ -274,7 +274,7 @@ impl<'a> Source<'a> {
         Ok(!first.is_empty())
     }
 
-    /// Has messages wait for queues that don't take them. `shared`: others have them already.
+    /// Parks messages for the given targets. `shared`: other targets already have them.
     async fn park(
         &self,
         queues: &Arc<Queues>,

@@ -1,5 +1,5 @@
-//! Messages of a queue that wait for one other queue: they are handed over when that takes them, or
-//! go on where another one is to have them by now.
+//! Retries the messages that a queue has parked (set aside) for one target: transfers them once the
+//! target accepts them, or reroutes them if their destination has changed.
 
 use std::sync::Arc;
 
@@ -15,21 +15,21 @@ use crate::outbox::plan::Told;
 use crate::outbox::{Goal, Leaving, NOWHERE, Same, Source, Step, Way, is_gone, is_missing, plan};
 use crate::state::Queues;
 
-/// Where to look for the messages that a queue has parked for another one.
+/// A position in the messages that a queue has parked for one target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct From {
-    /// The queue that they wait for.
+    /// The target that the messages are parked for.
     pub(crate) target: PartitionId,
-    /// There are none with lower numbers.
+    /// Lower bound on the numbers of the remaining messages.
     pub(crate) number: u64,
-    /// Messages that are tried at a time.
+    /// Number of messages to try in one attempt.
     pub(crate) at_once: usize,
 }
 
-/// Hands over the first messages that wait for a queue. Returns where to look next as well.
+/// Transfers the first messages parked for a target. Also returns the number to resume from.
 ///
 /// # Errors
-/// The queue doesn't take them yet.
+/// The target does not accept the messages yet.
 pub(crate) async fn one(
     queues: &Arc<Queues>,
     shard: &Shard,
@@ -55,7 +55,7 @@ pub(crate) async fn one(
         return Ok((Step::done(), number + 1));
     };
     let Same { goal, edits, messages, kind: (is_wanted, renumbered, shared) } = same;
-    // What waits for its own queue can go nowhere else.
+    // Messages parked for their own queue are being returned to it.
     let goal = if from.target == queue { Goal::Back } else { goal };
     let parked = Some(from.target);
     let way = Way { goal, parked, renumbered, shared, edits };
@@ -73,7 +73,7 @@ pub(crate) async fn one(
             };
             tracing::warn!(
                 queue = source.name, target = name, offset = %head.outgoing.offset, %error,
-                "what was on its way to another queue can't get there, and is put back"
+                "redrive target is missing or rejects the messages; returning them to the source"
             );
             source.park(queues, &way, left, vec![queue], None).await?
         }
@@ -83,8 +83,7 @@ pub(crate) async fn one(
             }
             source.park(queues, &way, &messages, vec![NOWHERE], None).await?
         }
-        // Better without what is told about it than not at all: then it is no larger than what has
-        // been taken once.
+        // Retry without dead-letter headers: the record is then no larger than when it was sent.
         Err(error) if error.kind == Kind::Invalid => {
             let head = messages.into_iter().take(1).collect();
             plan::bring(queues, &source, &way, head, Told::Nothing).await?
@@ -95,7 +94,7 @@ pub(crate) async fn one(
 }
 
 impl Source<'_> {
-    /// Dead letters of a queue that has no use for them any more.
+    /// Drops a parked dead letter after its queue's dead-letter destination was unset.
     async fn drop_parked(
         &self,
         queues: &Arc<Queues>,

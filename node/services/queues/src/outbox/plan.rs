@@ -1,4 +1,4 @@
-//! Where messages go that leave a queue, and what they are told on their way.
+//! Plans a transfer: loads the messages' records, adds headers and resolves the targets.
 
 use std::sync::Arc;
 
@@ -25,45 +25,45 @@ use crate::receive::records_of;
 use crate::send::asked;
 use crate::state::Queues;
 
-/// Bytes of messages that are handed over in one command.
+/// Maximum bytes of messages that one command transfers.
 const MOVED_BYTES: usize = 1 << 20;
-/// What a record batch has besides its records, and more.
+/// Upper bound on the size of a record batch without its records.
 const BATCH_BYTES: usize = 128;
-/// How a message was published before it was moved for the first time.
+/// Headers with the exchange and routing key of a message before its first move.
 const ORIGINAL_EXCHANGE: &str = "kontiki.dlq.original-exchange";
 const ORIGINAL_ROUTING_KEY: &str = "kontiki.dlq.original-routing-key";
-/// CC keys that counted until the message got another routing key.
+/// Header with a CC key that applied until the message's routing key was replaced.
 const ORIGINAL_CC: &str = "kontiki.dlq.original-cc";
 
-/// What messages are told about their move.
+/// Whether a transfer adds dead-letter headers to its messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Told {
     Everything,
     Nothing,
 }
 
-/// A queue or stream that gets messages.
+/// A queue or stream that receives transferred messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) name: String,
     pub(super) place: Place,
-    /// Whether it has groups.
+    /// Whether the target uses message groups (FIFO or fair groups).
     pub(super) grouped: bool,
-    /// It is a topic, which doesn't recognize a message that it is given twice.
+    /// Whether the target is a topic, which does not deduplicate a retried transfer.
     pub(super) is_stream: bool,
     bytes_max: usize,
 }
 
-/// Messages that go to the same queues, one after the other.
+/// Consecutive messages that have the same targets.
 pub(super) struct Run {
     pub(super) messages: Vec<(Leaving, Record)>,
-    /// None: they are dropped.
+    /// Empty: the messages are dropped.
     pub(super) targets: Vec<Target>,
-    /// They would have targets, but have come from there by themselves.
+    /// Whether all targets were excluded because the messages would form a dead-letter cycle.
     pub(super) goes_round: bool,
 }
 
-/// Hands over as many of the messages as go together.
+/// Transfers as many of the leading messages as fit in one batch to the same targets.
 pub(super) async fn bring(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -72,17 +72,17 @@ pub(super) async fn bring(
     told: Told,
 ) -> Result<Step, Error> {
     let loaded = load(queues, source, way, messages, told).await?;
-    // An old copy of the catalog may lack some of the bindings.
+    // A stale copy of the catalog may lack bindings.
     queues.node.ensure_current_catalog(Instant::now() + ASKED).await?;
     let mut run = plan(queues, source, way, loaded.clone()).await?;
     if run.targets.is_empty() && !run.goes_round {
-        // Before anything is dropped: this node's copy of the catalog may be old.
+        // Before dropping messages, make sure that the local catalog is up to date.
         queues.node.catalog_barrier(Instant::now() + ASKED).await?;
         run = plan(queues, source, way, loaded).await?;
     }
     let targets: Vec<PartitionId> = run.targets.iter().map(|one| one.place.partition).collect();
     match way.parked {
-        // Others are to have them by now.
+        // The destination has changed: park the messages for the new targets.
         Some(parked) if !targets.is_empty() && targets != [parked] => {
             let messages: Vec<Leaving> = run.messages.into_iter().map(|(one, _)| one).collect();
             source.park(queues, way, &messages, targets, None).await
@@ -91,7 +91,7 @@ pub(super) async fn bring(
     }
 }
 
-/// The messages with their records.
+/// Reads the messages' records and prepares their headers for the transfer.
 async fn load(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -119,7 +119,7 @@ async fn load(
         crate::serve::load_here(&queues.node, source.shard, deadline, queue, delivered).await;
     let (found, payloads) = loaded?;
     if found.len() != messages.len() {
-        return Err(Error::internal("the outbox has messages whose records are not there"));
+        return Err(Error::internal("records of outbox messages not found"));
     }
     let records = records_of(&found, &payloads)?;
     let ids = queues.ids(queue);
@@ -146,7 +146,7 @@ async fn load(
     Ok(wrapped.collect())
 }
 
-/// The first of the messages, as many as go to the same queues and fit into one batch.
+/// Returns the leading messages that have the same targets and fit in one batch.
 async fn plan(
     queues: &Queues,
     source: &Source<'_>,
@@ -156,7 +156,7 @@ async fn plan(
     let mut run = Run { messages: Vec::new(), targets: Vec::new(), goes_round: false };
     let mut sum = BATCH_BYTES;
     let mut turn = Turn::default();
-    // One queue for all of them, unless an exchange says where they go.
+    // All messages have the same target, unless an exchange routes them.
     let fixed = match &way.goal {
         _ if way.shared => None,
         Goal::Queue(name) => Some((queues.queue(name)?.0.topic, name)),
@@ -205,14 +205,14 @@ fn target(queues: &Queues, topic: TopicId) -> Option<Target> {
     Some(Target { name, place, grouped, is_stream: settings.is_none(), bytes_max })
 }
 
-/// The same by its partition.
+/// Looks up a target by its partition.
 fn target_at(queues: &Queues, queue: PartitionId) -> Option<Target> {
     let topic =
         queues.node.catalog.look(|catalog| catalog.partition(queue).map(|found| found.topic));
     topic.and_then(|topic| target(queues, topic))
 }
 
-/// Tells a record which exchange it goes through. Returns the routing keys that count there.
+/// Sets a record's headers for routing through an exchange. Returns the routing keys to use.
 fn stamp(
     source: &Source<'_>,
     (exchange, key): (&str, Option<&str>),
@@ -240,7 +240,7 @@ fn stamp(
     std::iter::once(key).chain(cc).collect()
 }
 
-/// The queues to which an exchange leads a message.
+/// Returns the targets to which an exchange routes a message.
 async fn routed(
     queues: &Queues,
     source: &Source<'_>,
@@ -258,13 +258,13 @@ async fn routed(
     let all: Vec<&str> = keys.iter().map(String::as_str).collect();
     let ways = queues.route(exchange, &all, content, turn).await?;
     queues.metrics.binding_filter_errors.inc_by(ways.filter_errors);
-    // Not where it comes from: it would go round for ever.
+    // Exclude the source queue unless its settings allow it: the message would loop forever.
     let to_self = source.settings.rejected_may_return;
     let others = ways.queues.into_iter().filter(|queue| to_self || *queue != source.topic);
     Ok(others.filter_map(|queue| target(queues, queue)).collect())
 }
 
-/// With another routing key, the CC keys don't count any more. They stay as what they were.
+/// Renames the CC headers, so that they no longer route the message but are still recorded.
 fn retire_cc(headers: &mut [Header]) {
     for header in headers.iter_mut().filter(|header| header.name == keys::CC.as_bytes()) {
         header.name = Bytes::from_static(ORIGINAL_CC.as_bytes());

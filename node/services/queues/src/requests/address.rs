@@ -1,24 +1,23 @@
-//! Where a reply goes: text that a request carries with it, and that means the same on every node.
+//! Reply addresses: the text in a request that routes its reply from any node.
 //!
-//! * `node:2:000102030405060708090a0b0c0d0e0f`: to who waits on node 2 under that token
-//! * `queue:answers`: to that queue
+//! * `node:2:000102030405060708090a0b0c0d0e0f`: the caller that waits on node 2 with that token
+//! * `queue:answers`: the queue named `answers`
 
 use std::fmt;
 
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::NodeId;
 
-/// See the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Address {
-    /// To a caller.
+    /// A caller that is waiting for the reply.
     Caller {
-        /// The node on which it waits.
+        /// The node on which the caller waits.
         node: NodeId,
-        /// Which one, of those that wait there.
+        /// Identifies the caller on that node.
         token: [u8; 16],
     },
-    /// To a queue.
+    /// A reply queue.
     Queue(String),
 }
 
@@ -35,7 +34,7 @@ impl fmt::Display for Address {
 
 impl Address {
     /// # Errors
-    /// It is none: shortened, changed, or from somewhere else.
+    /// The text is not a valid address.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let found = match text.split_once(':') {
             Some(("queue", name)) if !name.is_empty() => Some(Self::Queue(name.to_owned())),
@@ -45,8 +44,8 @@ impl Address {
         found.ok_or_else(|| {
             let shown: String = text.chars().take(64).collect();
             let detail = format!(
-                "reply_to is {shown:?}, which is no address: hand back the request's header \
-                 kontiki.reply-to, unchanged, or say queue:NAME"
+                "reply_to is {shown:?}, which is not a valid address: pass the request's \
+                 kontiki.reply-to header unchanged, or use queue:NAME"
             );
             Error::new(Kind::Invalid, Code::INVALID_FIELD, detail)
         })

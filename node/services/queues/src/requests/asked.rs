@@ -1,5 +1,5 @@
-//! A request on its way, for as long as its caller waits: whoever drops it takes the message back,
-//! unless a worker has it.
+//! A guard for a request whose caller is waiting. Dropping it withdraws the request's message from
+//! the queue, unless a worker has leased it.
 
 use std::sync::Arc;
 
@@ -15,14 +15,13 @@ use crate::state::Queues;
 
 type Sending = BoxFuture<'static, Result<Vec<Sent>, Error>>;
 
-/// See the module.
 pub(super) struct Asked {
     queues: Arc<Queues>,
     place: Place,
-    /// Until it is known whether the message is stored.
+    /// The send, while it is in flight.
     sending: Option<Sending>,
     sent: Vec<Sent>,
-    /// A node that stops waits until it is taken back: its callers are gone with it.
+    /// Delays node shutdown until the message is withdrawn, since shutdown ends all callers.
     in_order: Option<Open>,
 }
 
@@ -35,7 +34,7 @@ impl Asked {
     /// Resolves once, when the message is stored.
     ///
     /// # Errors
-    /// It is not, or it isn't known.
+    /// The send failed, or its outcome is unknown.
     pub(super) async fn sent(&mut self) -> Result<(), Error> {
         let Some(sending) = &mut self.sending else { return std::future::pending().await };
         let sent = sending.await;
@@ -44,7 +43,7 @@ impl Asked {
         Ok(())
     }
 
-    /// The message stays: who has replied settles it, or its time is over.
+    /// Disarms the guard: the replier settles the message, or the message expires.
     pub(super) fn leave(mut self) {
         (self.sending, self.sent) = (None, Vec::new());
     }
@@ -56,7 +55,7 @@ impl Drop for Asked {
         if sending.is_none() && sent.is_empty() {
             return;
         }
-        // None: the process ends.
+        // No runtime: the process is exiting.
         let Ok(runtime) = Handle::try_current() else { return };
         let (queues, place, in_order) =
             (Arc::clone(&self.queues), self.place, self.in_order.take());
@@ -66,7 +65,7 @@ impl Drop for Asked {
                 None => sent,
             };
             if let Err(error) = withdraw(&queues, place, &sent).await {
-                tracing::debug!(%error, "a request without a caller stays until its time is over");
+                tracing::debug!(%error, "failed to withdraw an abandoned request; it will expire");
             }
             drop(in_order);
         });

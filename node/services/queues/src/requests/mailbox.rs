@@ -11,7 +11,7 @@ use crate::requests::address::Address;
 use crate::requests::waiting::{Answer, PROBE, Token};
 use crate::state::Queues;
 
-/// See the module. The address is valid until this is dropped.
+/// A reply address on this node and its buffered replies. The address is valid until dropped.
 pub struct Mailbox {
     queues: Arc<Queues>,
     token: Token,
@@ -19,7 +19,7 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// The `reply_to` of replies for it.
+    /// Returns the address to use as `reply_to`.
     #[must_use]
     pub fn address(&self) -> String {
         Address::Caller { node: self.queues.node.id, token: self.token }.to_string()
@@ -38,7 +38,7 @@ impl Drop for Mailbox {
 }
 
 impl Queues {
-    /// Opens a mailbox on this node. The caller bounds their number.
+    /// Opens a mailbox on this node. The caller must bound the number of mailboxes.
     #[must_use]
     pub fn mailbox(self: &Arc<Self>) -> Mailbox {
         let token = self.node.random();

@@ -1,9 +1,8 @@
-//! Requests that are answered: a message of a queue, and a reply that finds its way back.
+//! Request/reply messaging: a request is a queue message, and its reply is routed to the caller.
 //!
-//! The node that is asked keeps the caller in a table (`waiting`) under a random token, and sends
-//! the request as a message with an address (`address`) that names this node and the token. Any
-//! node takes the reply, and passes it to the one that the address names. What waits is in memory
-//! only: a caller whose node dies has to ask again.
+//! The node that gets a request registers the caller (`callers`) under a random token, and sends
+//! the message with a reply address (`address`) of this node and the token. Any node accepts the
+//! reply and forwards it. Callers are in memory only: if their node fails, they must retry.
 
 mod address;
 mod asked;
@@ -29,38 +28,38 @@ pub use crate::requests::waiting::Answer;
 use crate::send::Send;
 use crate::state::Queues;
 
-/// The header of a request that says where its reply goes.
+/// Request header with the reply address.
 pub const REPLY_TO: &str = "kontiki.reply-to";
-/// The header of a request, and of a reply in a queue, that says which request it is.
+/// Header that identifies a request; also set on a reply that is sent to a queue.
 pub const CORRELATION_ID: &str = "kontiki.correlation-id";
-/// The header of a reply in a queue that says why the request could not be done.
+/// Header of a reply in a queue, with the error text if the request failed.
 pub const REPLY_ERROR: &str = "kontiki.reply-error";
 
-/// Something to be done and answered.
+/// A request that expects a reply.
 #[derive(Debug, Clone, Default)]
 pub struct Request {
-    /// The queue of those who do it.
+    /// The queue to send the request to.
     pub queue: String,
-    /// The message. How long it lives, and the nodes' own headers, are set here.
+    /// The message. Its time to live and reply headers are set by the broker.
     pub message: Outgoing,
-    /// How long the reply is waited for.
+    /// How long to wait for the reply.
     pub timeout: Duration,
-    /// What it takes of the node's memory until the message is stored.
+    /// Memory reservation, held until the message is stored.
     pub room: Option<Arc<Share>>,
 }
 
 /// A reply to a request.
 #[derive(Debug, Clone, Default)]
 pub struct Reply {
-    /// What the request's header [`REPLY_TO`] says, or `queue:` and a name.
+    /// The value of the request's [`REPLY_TO`] header, or `queue:` and a queue name.
     pub reply_to: String,
-    /// Its body.
+    /// The body.
     pub body: Bytes,
-    /// Its headers, in order.
+    /// The headers, in order.
     pub headers: Vec<Header>,
-    /// Why it could not be done.
+    /// The error text, if the request failed.
     pub error: Option<String>,
-    /// Of the request; only used where the reply goes to a queue.
+    /// The request's correlation id; used only if the reply goes to a queue.
     pub correlation_id: String,
 }
 
@@ -68,7 +67,7 @@ impl Queues {
     /// Sends a request to a queue, and waits for its reply.
     ///
     /// # Errors
-    /// As [`Broker::send`]; too many wait on this node; no reply in time.
+    /// As [`Broker::send`]; too many pending requests on this node; or no reply in time.
     pub async fn request(self: &Arc<Self>, request: Request) -> Result<Answer, Error> {
         let Request { queue, mut message, timeout, mut room } = request;
         let timeout = timeout.min(Duration::from_millis(bounds::TIMEOUT_MS_MAX.into()));
@@ -87,22 +86,22 @@ impl Queues {
         message.time_to_live_ms = Some(left);
         let (at, settings) = self.queue(&queue)?;
         if message.deduplication_id.is_empty() {
-            // Two requests with the same body are two requests, whatever the queue thinks of that.
+            // Requests with the same body are distinct, so bypass content-based deduplication.
             if settings.deduplication == kontiki_state::queue::Deduplication::Content {
                 message.deduplication_id.clone_from(&correlation_id);
             }
         }
         let send = Send { queue: queue.clone(), messages: vec![message], timeout };
-        // Whoever gives up takes it back: nobody is to work for nobody.
+        // If the caller cancels, the guard withdraws the message so that no worker processes it.
         let mut asked = Asked::new(self, at, Box::pin(self.send(send)));
-        // Why it isn't known whether the request was sent; that it was, where there is no reason.
+        // The send's error, if its outcome is unknown.
         let mut unsure = None;
         let mut sent = false;
         loop {
             tokio::select! {
                 biased;
                 reply = &mut place.reply => {
-                    let reply = reply.map_err(|_| Error::internal("a caller was forgotten"))?;
+                    let reply = reply.map_err(|_| Error::internal("reply channel closed"))?;
                     asked.leave();
                     return Ok(Answer { correlation_id, ..reply });
                 }
@@ -111,7 +110,7 @@ impl Queues {
                     drop(room.take());
                     match done {
                         Ok(()) => {}
-                        // It may have been: then there will be a reply.
+                        // The message may have been stored, so a reply may still arrive.
                         Err(error) if error.kind == Kind::Unknown => unsure = Some(error),
                         Err(error) => return Err(error),
                     }
@@ -125,11 +124,11 @@ impl Queues {
         }
     }
 
-    /// Takes a reply to wherever it is waited for.
+    /// Delivers a reply to its address.
     ///
     /// # Errors
-    /// An address that is none, nobody who waits any more, a node that can't be reached, and what
-    /// sending to a queue fails with.
+    /// Invalid address, the caller is no longer waiting, its node is unreachable, or the send to
+    /// the reply queue fails.
     pub async fn reply(self: &Arc<Self>, reply: Reply) -> Result<(), Error> {
         let Reply { reply_to, body, headers, error, correlation_id } = reply;
         let address = Address::parse(&reply_to)?;
@@ -170,7 +169,7 @@ impl Queues {
         if node == self.node.id {
             return self.callers.complete(token, answer);
         }
-        // A node that has left took its callers with it.
+        // If the node has left the cluster, its callers are gone too.
         let mut peer = self.node.router.peer(node).ok_or_else(waiting::nobody_waits)?;
         let within = Duration::from_millis(self.node.options.route.timeout_ms);
         let mut request = tonic::Request::new(waiting::pass_on(token, answer));
@@ -182,17 +181,17 @@ impl Queues {
                 return failure.map_or(Ok(()), |failure| Err(failure.into()));
             }
             Ok(Err(status)) => status.message().to_owned(),
-            Err(_) => "no answer in time".to_owned(),
+            Err(_) => "timed out".to_owned(),
         };
         let detail = format!(
-            "node {node}, where the caller waits, can't be reached ({why}); it can't be told \
-             whether it has the reply: reply again, which does no harm"
+            "the caller's node {node} is unreachable ({why}), so the reply may not have arrived: \
+             it is safe to send the reply again"
         );
         Err(Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail))
     }
 }
 
-/// Until when the caller of a request waits, in milliseconds since 1970; `None`: it is none.
+/// Returns the caller's deadline in milliseconds since 1970; `None`: not a request with a caller.
 pub(crate) fn waits_until(headers: &[Header]) -> Option<i64> {
     let text = |name: &str| {
         let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;
@@ -224,17 +223,16 @@ fn no_reply(queue: &str, timeout: Duration, sent: bool) -> Error {
         return Error::outcome_unknown(&format!("queue {queue}"));
     }
     let detail = format!(
-        "queue {queue} has the request, and nobody replied within {ms} ms; it is delivered to \
-         nobody any more, but may have been worked on: see whether somebody receives from the \
-         queue, or wait for longer"
+        "no reply within {ms} ms to the request in queue {queue}; it has expired, but may have \
+         been processed: check that the queue has consumers, or increase the timeout"
     );
     Error::new(Kind::Unknown, Code::NO_REPLY, detail)
 }
 
 fn abandoned(queue: &str) -> Error {
     let detail = format!(
-        "this node is stopping, and a reply would come to it; the request to queue {queue} may be \
-         worked on now, later or never: ask again through another node"
+        "this node is stopping and cannot receive the reply; the request to queue {queue} may or \
+         may not be processed: retry on another node"
     );
     Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
 }

@@ -1,4 +1,4 @@
-//! Who waits on this node for a reply. In memory only: a caller is gone with its node.
+//! The callers that wait on this node for a reply. In memory only: lost if the node stops.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -10,29 +10,29 @@ use kontiki_shards::memory::{Memory, Purpose, Share};
 use kontiki_shards::{Code, Error, Kind};
 use tokio::sync::{mpsc, oneshot};
 
-/// What a caller gets.
+/// A reply as its caller receives it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Answer {
     /// The reply's body.
     pub body: Bytes,
-    /// Its headers, in order.
+    /// The reply's headers, in order.
     pub headers: Vec<Header>,
-    /// Why it could not be done, in words of whoever replied.
+    /// The replier's error text, if the request failed.
     pub error: Option<String>,
-    /// Of the request.
+    /// The request's correlation id.
     pub correlation_id: String,
 }
 
 pub(super) type Token = [u8; 16];
 
-/// A reply with this header only asks whether somebody waits. Clients can't set it.
+/// Header of a probe, which only checks whether a caller is waiting. Clients cannot set it.
 pub(super) const PROBE: &str = "kontiki.probe";
-/// Replies that wait in one mailbox.
+/// Maximum number of unread replies in one mailbox.
 const MAILBOX_REPLIES_MAX: usize = 65_536;
-/// What a reply in a mailbox takes beside its body and headers.
+/// Memory overhead of a reply in a mailbox, excluding its body and headers.
 const REPLY_BYTES: usize = 256;
 
-/// The way into a mailbox.
+/// The sending side of a mailbox.
 #[derive(Debug, Clone)]
 struct Slot {
     replies: mpsc::Sender<(Answer, Share)>,
@@ -47,15 +47,15 @@ impl Slot {
         let share = share.ok_or_else(|| self.memory.refusal(bytes, Purpose::Open))?;
         self.replies.try_send((answer, share)).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => {
-                Error::throttled("unread replies of one caller", MAILBOX_REPLIES_MAX, 100)
+                Error::throttled("unread replies per caller", MAILBOX_REPLIES_MAX, 100)
             }
             mpsc::error::TrySendError::Closed(_) => nobody_waits(),
         })
     }
 }
 
-/// See the module. Memory: some 200 bytes for each who waits, of whom there are at most
-/// `broker.requests.waiting_max`, and a reply until it is on its way to its caller.
+/// Waiting callers and mailboxes, by token. Memory: about 200 bytes per caller, at most
+/// `broker.requests.waiting_max` callers, plus each reply until its caller takes it.
 #[derive(Debug)]
 pub(crate) struct Callers {
     callers: Mutex<HashMap<Token, oneshot::Sender<Answer>>>,
@@ -63,7 +63,7 @@ pub(crate) struct Callers {
     limit: usize,
 }
 
-/// A place among those who wait; whoever drops it waits no more.
+/// A registered caller. Dropping it removes the registration.
 pub(super) struct Place<'a> {
     waiting: &'a Callers,
     token: Token,
@@ -75,7 +75,7 @@ impl Callers {
         Self { callers: Mutex::default(), mailboxes: Mutex::default(), limit }
     }
 
-    /// Takes any number of replies under a token, until it is closed.
+    /// Opens a mailbox that accepts any number of replies for a token until it is closed.
     pub(super) fn open(
         &self,
         token: Token,
@@ -92,7 +92,7 @@ impl Callers {
     }
 
     /// # Errors
-    /// As many wait as may.
+    /// The limit on waiting callers is reached.
     pub(super) fn begin(&self, token: Token, retry_after_ms: u32) -> Result<Place<'_>, Error> {
         let (sender, reply) = oneshot::channel();
         let mut callers = self.callers.lock().expect("nothing panics under this lock");
@@ -104,12 +104,13 @@ impl Callers {
         Ok(Place { waiting: self, token, reply })
     }
 
-    /// Hands a reply to its caller. The first one counts, except in a mailbox.
+    /// Delivers a reply to its caller. Only the first reply is accepted, except by a mailbox.
     ///
     /// # Errors
-    /// Nobody waits for it (any more).
+    /// No caller is waiting for the reply.
     pub(super) fn complete(&self, token: Token, answer: Answer) -> Result<(), Error> {
-        let slot = self.mailboxes.lock().expect("nothing panics under it").get(&token).cloned();
+        let slot =
+            self.mailboxes.lock().expect("nothing panics under this lock").get(&token).cloned();
         if answer.headers.first().is_some_and(|header| header.name == PROBE.as_bytes()) {
             let callers = self.callers.lock().expect("nothing panics under this lock");
             let waits = slot.is_some() || callers.contains_key(&token);
@@ -123,7 +124,7 @@ impl Callers {
         if handed { Ok(()) } else { Err(nobody_waits()) }
     }
 
-    /// A reply that another node has taken.
+    /// Delivers a reply that another node forwarded.
     pub(crate) fn take_over(&self, request: PassReplyRequest) -> Result<(), Error> {
         let PassReplyRequest { token, body, headers, error } = request;
         let token = Token::try_from(token.as_ref()).map_err(|_| {
@@ -146,12 +147,12 @@ impl Drop for Place<'_> {
 }
 
 pub(super) fn nobody_waits() -> Error {
-    let detail = "nobody waits for this reply any more: the caller's time is over, it has gone, or \
-                  has a reply already; acknowledge the request";
+    let detail = "no caller is waiting for this reply (it timed out, disconnected or already has a \
+                  reply): acknowledge the request";
     Error::new(Kind::NotFound, Code::NOBODY_WAITS, detail)
 }
 
-/// The same reply for another node.
+/// Builds the request that forwards a reply to another node.
 pub(super) fn pass_on(token: Token, answer: Answer) -> PassReplyRequest {
     let Answer { body, headers, error, .. } = answer;
     let header =
@@ -178,7 +179,7 @@ mod tests {
     #[tokio::test]
     async fn the_first_reply_counts_and_later_ones_are_told_so() {
         let waiting = Callers::new(1);
-        let mut place = waiting.begin(TOKEN, 100).expect("there is room");
+        let mut place = waiting.begin(TOKEN, 100).expect("below the limit");
         let passed = pass_on(TOKEN, answer());
         assert_eq!(waiting.take_over(passed.clone()), Ok(()));
         assert_eq!(waiting.take_over(passed).unwrap_err().code, Code::NOBODY_WAITS);
@@ -188,8 +189,8 @@ mod tests {
     #[test]
     fn whoever_goes_makes_room_and_is_not_waited_for() {
         let waiting = Callers::new(1);
-        let place = waiting.begin(TOKEN, 250).expect("there is room");
-        let error = waiting.begin([8; 16], 250).err().expect("there is none");
+        let place = waiting.begin(TOKEN, 250).expect("below the limit");
+        let error = waiting.begin([8; 16], 250).err().expect("the limit is reached");
         assert_eq!((error.kind, error.retry_after_ms), (Kind::Throttled, 250));
         assert!(error.detail.contains("broker.requests.waiting_max = 1"), "{error}");
         drop(place);
