@@ -1,4 +1,4 @@
-//! Commands: to the leader of a shard, wherever it is, and back with its reply.
+//! Sends commands to the leader of a shard, on whichever node, and decodes the replies.
 
 use bytes::Bytes;
 use kontiki_state::catalog::{self, Catalog, FeatureLevel};
@@ -13,31 +13,31 @@ use crate::node::Node;
 use crate::route::{ProposeOptions, Retries, Routing};
 
 impl Node {
-    /// Whether the cluster has come to a feature level: then all nodes know what it brings.
+    /// Whether the cluster has reached a feature level, so that all nodes support its features.
     #[must_use]
     pub fn is_at(&self, level: FeatureLevel) -> bool {
         let now = self.catalog.look(|catalog| catalog.cluster().map(|one| one.feature_level));
         now.is_some_and(|now| now >= level)
     }
 
-    /// The cluster's feature level, as this node knows it.
+    /// The cluster's feature level, according to this node's copy of the catalog.
     #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
         let level = |catalog: &Catalog| catalog.cluster().map(|cluster| cluster.feature_level);
         self.catalog.look(level).unwrap_or(FeatureLevel::OLDEST)
     }
 
-    /// The level that data shards are to follow, if it is one that they know of: before, nodes may
-    /// run a release that doesn't understand the command.
+    /// The feature level that data shards should adopt. `None` while the level is so low that nodes
+    /// may run a release that does not support the `Follow` command.
     #[must_use]
     pub fn shard_level(&self) -> Option<FeatureLevel> {
         Some(self.feature_level()).filter(|level| *level >= FeatureLevel::QUEUE_SETTINGS)
     }
 
-    /// Asks the partitions of a shard.
+    /// Proposes a partition command to a shard, and returns the reply.
     ///
     /// # Errors
-    /// They refuse, or can't be asked.
+    /// The command is rejected, or the shard is unavailable.
     pub async fn ask_partitions(
         &self,
         shard: ShardId,
@@ -52,12 +52,12 @@ impl Node {
             | shard::Reply::Queue(_)
             | shard::Reply::Group(_)
             | shard::Reply::Restored(_) => {
-                Err(Error::internal("a partition's answer was expected"))
+                Err(Error::internal("unexpected reply to a partition command"))
             }
         }
     }
 
-    /// The same within the time that a call has which says none.
+    /// Proposes a partition command with the default deadline.
     ///
     /// # Errors
     /// As [`ask_partitions`](Self::ask_partitions).
@@ -69,10 +69,10 @@ impl Node {
         self.ask_partitions(shard, command, self.default_deadline()).await
     }
 
-    /// Asks the catalog.
+    /// Proposes a command to the catalog, and returns the reply.
     ///
     /// # Errors
-    /// It refuses, or can't be asked.
+    /// The command is rejected, or the catalog is unavailable.
     pub async fn ask_catalog(
         &self,
         command: catalog::Command,
@@ -80,14 +80,14 @@ impl Node {
     ) -> Result<catalog::Reply, Error> {
         let options = ProposeOptions::applied_by(deadline).impatient();
         let reply = self.ask_catalog_so(command, options).await;
-        // Clients take "already exists" for success, and go on to use the object on any node.
+        // Clients treat "already exists" as success, and may use the object on any node next.
         if reply.as_ref().is_err_and(|error| error.kind == Kind::Exists) {
             Box::pin(self.catalog_everywhere()).await;
         }
         reply
     }
 
-    /// The same, in a way of its own.
+    /// Proposes a command to the catalog with explicit options.
     ///
     /// # Errors
     /// As [`ask_catalog`](Self::ask_catalog).
@@ -103,13 +103,13 @@ impl Node {
             | shard::Reply::Queue(_)
             | shard::Reply::Group(_)
             | shard::Reply::Restored(_) => {
-                Err(Error::internal("the catalog's answer was expected"))
+                Err(Error::internal("unexpected reply to a catalog command"))
             }
         }
     }
 
-    /// Asks a queue of a shard. The command has its place in the order of the shard when this
-    /// returns.
+    /// Proposes a queue command to a shard. The command's order in the shard is fixed when this
+    /// function returns, before the future is polled.
     pub fn ask_queue(
         &self,
         shard: ShardId,
@@ -121,7 +121,7 @@ impl Node {
         self.ask_queue_so(shard, command, payloads, options)
     }
 
-    /// The same, in a way of its own.
+    /// Proposes a queue command with explicit options.
     pub fn ask_queue_so(
         &self,
         shard: ShardId,
@@ -139,14 +139,14 @@ impl Node {
                 | shard::Reply::Catalog(_)
                 | shard::Reply::Group(_)
                 | shard::Reply::Restored(_) => {
-                    Err(Error::internal("a queue's answer was expected"))
+                    Err(Error::internal("unexpected reply to a queue command"))
                 }
             }
         }
     }
 
-    /// Asks a consumer group of a shard that this node leads. The command has its place in the
-    /// order of the shard when this returns.
+    /// Proposes a consumer group command to a shard that this node leads. The command's order in
+    /// the shard is fixed when this function returns, before the future is polled.
     pub fn ask_group(
         &self,
         shard: ShardId,
@@ -164,16 +164,16 @@ impl Node {
                 | shard::Reply::Catalog(_)
                 | shard::Reply::Queue(_)
                 | shard::Reply::Restored(_) => {
-                    Err(Error::internal("a group's answer was expected"))
+                    Err(Error::internal("unexpected reply to a consumer group command"))
                 }
             }
         }
     }
 
-    /// Asks a shard, or the catalog, to take something of a backup. Asking again does no harm.
+    /// Proposes a step of a backup restore to a data shard or the catalog. Idempotent.
     ///
     /// # Errors
-    /// It refuses, or can't be asked.
+    /// The command is rejected, or the shard is unavailable.
     pub async fn ask_to_restore(
         &self,
         shard: ShardId,
@@ -189,15 +189,15 @@ impl Node {
             | shard::Reply::Catalog(_)
             | shard::Reply::Group(_)
             | shard::Reply::Queue(_) => {
-                Err(Error::internal("the answer to a restore was expected"))
+                Err(Error::internal("unexpected reply to a restore command"))
             }
         }
     }
 
-    /// Where the queues of a shard end, once it has all parts of a backup.
+    /// Returns the end offsets of a shard's queues, once all parts of a backup are restored.
     ///
     /// # Errors
-    /// No leader in time.
+    /// No leader responded in time.
     pub async fn ask_queue_ends(
         &self,
         shard: ShardId,
@@ -208,7 +208,7 @@ impl Node {
         let command = shard::Command::from(Restore::QueueEnds { backup }).encode();
         let reply = self.ask(shard, command, Vec::new(), options).await?;
         let shard::Reply::Queue(queue::Reply::Ends(ends)) = reply else {
-            return Err(Error::internal("the ends of the queues were expected"));
+            return Err(Error::internal("unexpected reply to a request for queue end offsets"));
         };
         Ok(ends)
     }
@@ -235,7 +235,7 @@ impl Node {
     }
 }
 
-/// Whether a command may be committed twice: then it is proposed again where an answer is lost.
+/// Whether a command is idempotent, and may therefore be retried after a lost response.
 fn served(command: &partition::Command) -> Retries {
     use partition::Command;
     match command {
@@ -250,7 +250,7 @@ fn served(command: &partition::Command) -> Retries {
         | Command::ForgetDeleted { .. }
         | Command::ForgetOrigins(_)
         | Command::Follow { .. } => Retries::Safe,
-        // They only rise; a reset with a generation is done once.
+        // Positions only increase, and a reset with a generation is applied only once.
         Command::CommitPositions(positions) => {
             let once =
                 |position: &partition::CommitPosition| position.reset && position.generation == 0;

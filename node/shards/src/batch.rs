@@ -1,4 +1,4 @@
-//! Record batches: of the node's own making, and what the state machines have to know of any.
+//! Builds record batches on the node, and extracts the batch metadata that the state machines need.
 
 use bytes::Bytes;
 use kontiki_records::{Batch, BatchBuilder, Compression, Header, Limits, TimestampType};
@@ -9,10 +9,10 @@ use kontiki_storage::id::ProducerId;
 use crate::error::{Code, Error};
 use crate::options::ProduceOptions;
 
-/// What the records of a batch may expand to, where the topic's own limit is small.
+/// The smallest limit on a batch's decompressed size, however small the topic's message limit is.
 const EXPANDED_BYTES_LEAST: u32 = 10 << 20;
 
-/// What was stored was checked against the limits of its time.
+/// Permissive limits for parsing stored batches, which were validated when they were written.
 pub const ANY: Limits = Limits {
     batch_bytes_max: 1 << 30,
     decompressed_bytes_max: i32::MAX.cast_unsigned(),
@@ -21,20 +21,20 @@ pub const ANY: Limits = Limits {
     zstd_window_log_max: 27,
 };
 
-/// A plain record.
+/// A record that is not yet part of a batch.
 #[derive(Debug, Clone, Default)]
 pub struct Record {
-    /// Its key, if it has one.
+    /// The key, if any.
     pub key: Option<Bytes>,
-    /// Its value; none is a tombstone.
+    /// The value; `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers, in order.
+    /// The headers, in order.
     pub headers: Vec<Header>,
     /// Milliseconds since 1970; 0 is replaced by the node's time.
     pub timestamp_ms: i64,
 }
 
-/// The limits of a batch for a topic with these settings.
+/// Returns the batch limits for a topic with these settings.
 #[must_use]
 pub fn limits(options: &ProduceOptions, settings: &Settings) -> Limits {
     let expanded = settings.message_bytes_max.saturating_mul(10).max(EXPANDED_BYTES_LEAST);
@@ -47,11 +47,10 @@ pub fn limits(options: &ProduceOptions, settings: &Settings) -> Limits {
     }
 }
 
-/// One batch of the node's own making, within the limits of its topic: headers may have its
-/// reserved names.
+/// Builds a batch within the limits of its topic. Reserved header names are allowed.
 ///
 /// # Errors
-/// It is larger than its topic permits.
+/// The batch exceeds the topic's limits.
 pub fn own<'a>(
     records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
     options: &ProduceOptions,
@@ -60,11 +59,12 @@ pub fn own<'a>(
     built(records, limits(options, settings)).map_err(|error| too_large(error, settings))
 }
 
-/// One batch of records that a queue has taken before. The limits of those who send don't hold for
-/// it: it can't be sent in another way, and nodes have added headers to it.
+/// Builds a batch of records that a queue has already accepted, for transfer to another queue.
+/// Producer limits do not apply: the records cannot be resent differently, and nodes have added
+/// headers to them.
 ///
 /// # Errors
-/// It is larger than anything may be.
+/// The batch exceeds the absolute size limit.
 pub fn moved<'a>(
     records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
 ) -> Result<(BatchHeader, Bytes), Error> {
@@ -88,7 +88,7 @@ fn built<'a>(
     Ok((header(&batch), batch.into_bytes()))
 }
 
-/// Says by the name that a client knows which limit was exceeded.
+/// Adds the topic's `message_bytes_max` setting to a "batch too large" error.
 #[must_use]
 pub fn too_large(error: Error, settings: &Settings) -> Error {
     if error.code != Code::BATCH_TOO_LARGE {
@@ -101,7 +101,7 @@ pub fn too_large(error: Error, settings: &Settings) -> Error {
     Error { detail, ..error }
 }
 
-/// How a topic wants its batches to be compressed.
+/// Returns the codec for a topic's compression setting.
 #[must_use]
 pub fn codec(wanted: settings::Compression) -> Compression {
     match wanted {
@@ -123,7 +123,7 @@ fn of_codec(codec: Compression) -> settings::Compression {
     }
 }
 
-/// What the state machine has to know of a batch.
+/// Returns the batch metadata that the state machine needs.
 #[must_use]
 pub fn header(batch: &Batch) -> BatchHeader {
     let header = batch.header();

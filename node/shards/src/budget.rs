@@ -1,9 +1,9 @@
-//! Bytes that clients have written and that are not answered yet.
+//! A byte budget for in-flight client data.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// So many bytes may be taken at a time.
+/// Limits the number of bytes that are reserved at the same time.
 #[derive(Debug)]
 pub struct Budget {
     used: AtomicUsize,
@@ -11,14 +11,14 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// One of which nothing is taken.
+    /// Creates a budget of `limit` bytes with nothing reserved.
     #[must_use]
     pub fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self { used: AtomicUsize::new(0), limit })
     }
 
-    /// Takes bytes; given back when the share is dropped. Whoever comes to an empty budget gets
-    /// what it needs.
+    /// Reserves bytes until the share is dropped; `None` if that exceeds the limit. An unused
+    /// budget grants a reservation of any size.
     #[must_use]
     pub fn take(self: &Arc<Self>, bytes: usize) -> Option<Share> {
         let before = self.used.fetch_add(bytes, Ordering::AcqRel);
@@ -27,7 +27,7 @@ impl Budget {
     }
 }
 
-/// Bytes of a budget.
+/// Bytes reserved from a budget; released on drop.
 #[derive(Debug)]
 pub struct Share {
     budget: Arc<Budget>,

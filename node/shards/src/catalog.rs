@@ -1,4 +1,4 @@
-//! This node's copy of the catalog, for whoever wants to look at it.
+//! This node's in-memory copy of the catalog.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -16,11 +16,11 @@ use tokio::time::Instant;
 
 use crate::error;
 
-/// How often the node checks for its open streams whether the lease has expired.
+/// The interval at which the node checks for lease expiry on behalf of its open streams.
 const LEASE_CHECK: Duration = Duration::from_millis(400);
 
-/// The catalog as far as it has been applied here. It may be old: a shard's leader checks again
-/// that an object exists, and its absence counts only while [`is_current`](Self::is_current).
+/// The catalog as applied on this node. It may be stale: a shard's leader rechecks that an object
+/// exists, and an object's absence is reliable only while [`is_current`](Self::is_current).
 pub struct CatalogCopy {
     held: RwLock<Held>,
     version: watch::Sender<CatalogVersion>,
@@ -34,8 +34,8 @@ pub struct CatalogCopy {
 
 struct Held {
     machine: ShardMachine,
-    /// What the replica before this one knew, as long as this one knows less: one that is made anew
-    /// begins empty. Without it, users would be refused and links to other nodes cut meanwhile.
+    /// The state of the previous replica, served until a rebuilt replica, which starts empty, has
+    /// caught up. Without it, users would be denied and peer connections closed in the meantime.
     earlier: Option<Box<ShardMachine>>,
 }
 
@@ -45,7 +45,7 @@ impl Held {
         machine.catalog().expect("shard 0 holds the catalog")
     }
 
-    /// Shows the replica's own state once it is as new. Says whether it does so from now on.
+    /// Switches to the replica's own state once that has caught up. Returns whether it switched.
     fn catch_up(&mut self) -> bool {
         let own = self.machine.catalog().map(Catalog::version);
         let earlier = self.earlier.as_ref().and_then(|earlier| earlier.catalog());
@@ -57,25 +57,25 @@ impl Held {
     }
 }
 
-/// Where a partition of a topic is.
+/// The ids that locate a partition: its topic, partition and shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Place {
-    /// The topic, or queue.
+    /// The topic or queue.
     pub topic: TopicId,
-    /// The partition.
+    /// The partition's cluster-wide id.
     pub partition: PartitionId,
-    /// The shard that it is in.
+    /// The shard that hosts the partition.
     pub shard: ShardId,
 }
 
 impl CatalogCopy {
-    /// An empty copy: the replica of shard 0 fills it when it is opened. Nothing is read before, so
-    /// that damage in a row costs that replica and not the node.
+    /// Creates an empty copy, which the replica of shard 0 fills when it is opened. Nothing is read
+    /// before that, so that a corrupt row fails only that replica and not the node.
     ///
     /// # Errors
-    /// Of storage.
+    /// Storage fails.
     pub fn new(view: &dyn View) -> Result<Arc<Self>, Error> {
-        // States begin with generation 1.
+        // State generations start at 1, so generation 0 has no rows.
         let nothing = Space { shard: ShardId::CATALOG, generation: 0 };
         let held = Held { machine: ShardMachine::load(view, nothing)?, earlier: None };
         let version = watch::channel(CatalogVersion(0)).0;
@@ -97,20 +97,21 @@ impl CatalogCopy {
     }
 
     fn held_mut(&self) -> RwLockWriteGuard<'_, Held> {
-        self.held.write().expect("an invariant of the catalog is broken")
+        self.held.write().expect("a panic while updating the catalog is fatal")
     }
 
-    /// Looks at it. Not to be called from within itself.
+    /// Runs a closure on the catalog under a read lock. Not reentrant.
     pub fn look<T>(&self, look: impl FnOnce(&Catalog) -> T) -> T {
         look(self.held().shown())
     }
 
-    /// Changes it: for the state machine of shard 0 alone.
+    /// Runs a closure under the write lock. Only for the state machine of shard 0.
     pub fn change<T>(&self, change: impl FnOnce(&mut ShardMachine) -> T) -> T {
         change(&mut self.held_mut().machine)
     }
 
-    /// A replica begins with this state. What was known before is shown until it is as new.
+    /// Installs the state of a new replica. The previous state is served until the new one has
+    /// caught up.
     pub(crate) fn load(&self, loaded: ShardMachine) {
         let mut held = self.held_mut();
         let before = std::mem::replace(&mut held.machine, loaded);
@@ -118,17 +119,18 @@ impl CatalogCopy {
         held.catch_up();
     }
 
-    /// Whether something else is shown than the replica's own state.
+    /// Whether the previous replica's state is still being served.
     pub(crate) fn is_behind(&self) -> bool {
         self.held().earlier.is_some()
     }
 
-    /// The replica has applied something. Says whether its own state is shown from now on.
+    /// Called after the replica has applied entries. Returns whether readers have just switched to
+    /// its state.
     pub(crate) fn catch_up(&self) -> bool {
         self.is_behind() && self.held_mut().catch_up()
     }
 
-    /// The node begins anew: what it knew is of the past.
+    /// Clears the copy and its lease, when the node rejoins the cluster without its data.
     pub fn forget(&self) {
         self.lease_end_ms.store(0, Ordering::Release);
         let mut held = self.held_mut();
@@ -159,10 +161,10 @@ impl CatalogCopy {
         }
     }
 
-    /// [`is_current`](Self::is_current) as a result.
+    /// Returns an error unless [`is_current`](Self::is_current).
     ///
     /// # Errors
-    /// Unavailable.
+    /// [`Unavailable`](error::Kind::Unavailable): the copy may be stale.
     pub fn require_current(&self) -> Result<(), error::Error> {
         if self.is_current() {
             return Ok(());
@@ -196,7 +198,7 @@ impl CatalogCopy {
     /// Looks up an object. "Not found" is reported only by a current copy.
     ///
     /// # Errors
-    /// Those of `find`, or unavailable.
+    /// Any error of `find`, or unavailable if the copy may be stale.
     pub fn look_up<T>(
         &self,
         find: impl Fn(&Catalog) -> Result<T, error::Error>,
@@ -204,14 +206,14 @@ impl CatalogCopy {
         match self.look(&find) {
             Err(error) if error.kind == error::Kind::NotFound => {
                 self.require_current()?;
-                // The copy may have become current after the first look.
+                // The copy may have become current after the first lookup.
                 self.look(&find)
             }
             found => found,
         }
     }
 
-    /// What has been applied is in the engine.
+    /// Notifies watchers of the new version. Called once applied entries are written to the engine.
     pub fn publish(&self) {
         let version = self.look(Catalog::version);
         self.version.send_if_modified(|known| std::mem::replace(known, version) != version);
@@ -219,20 +221,20 @@ impl CatalogCopy {
         self.streams_version.send_if_modified(|known| std::mem::replace(known, streams) != streams);
     }
 
-    /// Changes with durable subscriptions, and with topics that are not queues.
+    /// Watches for changes of durable subscriptions, and of topics that are not queues.
     pub fn watch_streams(&self) -> watch::Receiver<CatalogVersion> {
         self.streams_version.subscribe()
     }
 
-    /// Changes with the copy.
+    /// Watches the catalog version of this copy.
     pub fn watch(&self) -> watch::Receiver<CatalogVersion> {
         self.version.subscribe()
     }
 
-    /// Where a partition is.
+    /// Returns the location of a partition, by topic name and partition number.
     ///
     /// # Errors
-    /// No such topic or partition, or no catalog yet.
+    /// The topic or partition does not exist, or the node has no catalog yet.
     pub fn place(&self, topic: &str, partition: u32) -> Result<Place, error::Error> {
         self.look_up(|catalog| {
             if catalog.cluster().is_none() {
@@ -247,7 +249,7 @@ impl CatalogCopy {
         })
     }
 
-    /// What a topic is set to.
+    /// Returns a topic's settings, or the defaults if the topic does not exist.
     #[must_use]
     pub fn settings_of(&self, topic: TopicId) -> Settings {
         self.look(|catalog| catalog.topic(topic).map(|topic| topic.settings())).unwrap_or_default()

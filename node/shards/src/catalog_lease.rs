@@ -1,4 +1,4 @@
-//! Leases that tell a node that its catalog copy has every acknowledged change.
+//! Leases that guarantee to a node that its catalog copy has every acknowledged change.
 //!
 //! A node renews its lease in the background with a read barrier at the catalog's leader, and
 //! reports its applied index with each request. A change is acknowledged only when every node has
@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::node::Node;
 
 /// The length of a lease, from the moment its request is sent. It outlasts an election, and bounds
-/// how long changes wait after a node has failed. Not a setting: all nodes must agree on it.
+/// how long changes wait after a node has failed. Not configurable: all nodes must agree on it.
 pub(crate) const LEASE: Duration = Duration::from_secs(2);
 /// The part of a lease that its holder uses; the rest allows for clock drift.
 const LEASE_USED: Duration = Duration::from_millis(1_800);
@@ -36,7 +36,8 @@ struct Grants {
 }
 
 struct Holder {
-    /// Committed, so every later lease covers it too, even after a restart.
+    /// The holder's applied index. It is committed, so every later lease covers it, even after a
+    /// restart.
     applied: u64,
     expires: Instant,
 }
@@ -94,11 +95,11 @@ impl LeaseTable {
 }
 
 impl Node {
-    /// Returns when this node's copy has every change that was acknowledged before the call. Asks
-    /// the catalog's leader only if the lease has expired.
+    /// Returns when this node's copy has every change that was acknowledged before the call.
+    /// Contacts the catalog's leader only if the lease has expired.
     ///
     /// # Errors
-    /// The lease has expired, and no leader has answered in time.
+    /// The lease has expired, and no leader responded in time.
     pub async fn ensure_current_catalog(&self, deadline: Instant) -> Result<(), Error> {
         if self.catalog.is_current() {
             return Ok(());
@@ -123,7 +124,7 @@ impl Node {
         let lease = Some(CatalogLease { node: self.id.0, applied_index });
         let request = BarrierRequest { lease, ..BarrierRequest::default() };
         let index = self.catalog_index(request, sent + LEASE).await?;
-        // A replica that is stuck asks for no further lease, which would delay every change.
+        // A stuck replica must not request further leases: each would delay every change.
         loop {
             let reached = timeout(RENEW_INTERVAL, replica.wait_applied(LogIndex(index))).await;
             self.is_catalog_replica(&replica).then_some(())?;

@@ -1,4 +1,4 @@
-//! What is shown while a replica of the catalog is made anew.
+//! Tests of the catalog copy: replica rebuilds, feature levels and lease expiry.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -19,7 +19,7 @@ use super::*;
 use crate::hub::Hub;
 use crate::machine::{Machines, QueueEvents};
 
-/// The exchanges that publishers have been told of.
+/// Records the exchange names that are reported through [`QueueEvents`].
 #[derive(Default)]
 struct Told(Mutex<Vec<String>>);
 
@@ -32,7 +32,7 @@ impl QueueEvents for Told {
     fn routes_changed(&self, changes: Vec<RoutingChange>) {
         for change in changes {
             let RoutingChange::ExchangeCreated(exchange) = change else {
-                panic!("nothing else was done")
+                panic!("the test only creates exchanges")
             };
             self.0.lock().unwrap().push(exchange.name.clone());
         }
@@ -78,7 +78,7 @@ fn commands() -> [Command; 3] {
     [Command::InitCluster(init), exchange("a"), exchange("b")]
 }
 
-/// A replica with a disk of its own.
+/// A catalog replica with its own disk.
 struct Replica {
     machine: Box<dyn Machine>,
     engine: Arc<dyn Engine>,
@@ -101,7 +101,7 @@ impl Replica {
         let bytes = shard::Command::from(command.clone()).encode();
         let mut batch = WriteBatch::new();
         let reply = self.machine.apply(self.engine.as_ref(), stamp, &bytes, &[], &mut batch);
-        shard::decode_outcome(&reply.unwrap()).unwrap().expect("it isn't refused");
+        shard::decode_outcome(&reply.unwrap()).unwrap().expect("the command is accepted");
         self.engine.write(batch).unwrap();
         self.machine.written();
     }
@@ -137,20 +137,22 @@ fn what_is_known_stays_while_a_replica_is_made_anew() {
     assert_eq!((exchanges(), *catalog.watch().borrow()), (all.clone(), version));
     second.apply(&b);
     assert_eq!(exchanges(), all);
-    assert!(!catalog.is_behind(), "its own state is shown");
+    assert!(!catalog.is_behind(), "the rebuilt replica's state is served");
 
     catalog.extend_lease(tokio::time::Instant::now() + std::time::Duration::from_secs(3_600));
     assert!(catalog.is_current());
     catalog.forget();
     assert!(!catalog.is_current());
     Replica::begin(&machines);
-    assert!(catalog.look(|catalog| catalog.cluster().is_none()), "it begins anew");
+    assert!(catalog.look(|catalog| catalog.cluster().is_none()), "a reset clears the copy");
 }
 
 #[test]
 fn an_unknown_feature_level_stops_a_replica_by_log_and_by_snapshot() {
     let level = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
-    let [Command::InitCluster(mut init), ..] = commands() else { panic!("it is the first") };
+    let [Command::InitCluster(mut init), ..] = commands() else {
+        panic!("the first command initializes the cluster")
+    };
     (init.feature_level, init.nodes[0].features.newest) = (level, level);
     let follow = kontiki_state::partition::Command::Follow { level };
     for (id, command) in [

@@ -1,15 +1,15 @@
-//! What one side begins, or the other gives up: never both. So whoever gives up knows that it isn't
-//! done, and won't be.
+//! Decides a race between starting an operation and canceling it: exactly one side wins. A caller
+//! that wins the cancellation knows that the operation has not run and never will.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Shared by both sides.
+/// A one-time flag shared by the side that starts an operation and the side that cancels it.
 #[derive(Debug, Clone, Default)]
 pub struct Claim(Arc<AtomicBool>);
 
 impl Claim {
-    /// Whether the other side hasn't taken it; it can't any more.
+    /// Takes the claim. Returns `true` only for the first caller.
     pub fn take(&self) -> bool {
         !self.0.swap(true, Ordering::AcqRel)
     }

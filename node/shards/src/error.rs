@@ -1,7 +1,7 @@
-//! What a caller of the broker is told when something was not (surely) done.
+//! The broker's error type, for requests that failed or have an unknown outcome.
 //!
-//! Not for what a peer or the disk said: that is translated here, once. A gateway maps the eleven
-//! kinds to its wire in one exhaustive match and shows code and detail as they are.
+//! Errors from peers and storage are translated into it here, once. A gateway maps the eleven kinds
+//! to its wire protocol in one exhaustive match, and passes code and detail on unchanged.
 
 use std::time::Duration;
 
@@ -14,35 +14,35 @@ mod wire;
 
 pub use code::Code;
 
-/// What kind of failure it is; decides what a caller may do next.
+/// The category of an error, which determines what a caller may do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// The request breaks a rule or a limit; sending it again can't help.
+    /// The request violates a rule or a limit; a retry cannot succeed.
     Invalid,
     /// The topic, partition, node, shard or offset does not exist.
     NotFound,
-    /// The thing to be created is already there.
+    /// The object to create already exists.
     Exists,
-    /// The caller may not do this.
+    /// The caller lacks permission.
     Denied,
     /// A newer producer epoch has taken over; this producer must stop.
     Fenced,
-    /// The state is not the one that the request assumes.
+    /// The current state conflicts with the request.
     Conflict,
-    /// Another node leads. Not done.
+    /// Another node is the leader. The request was not applied.
     NotLeader,
-    /// A limit is reached for now. Not done.
+    /// A limit is temporarily reached. The request was not applied.
     Throttled,
-    /// Not done, and may succeed later.
+    /// The request was not applied, and may succeed later.
     Unavailable,
-    /// It can't be told whether it was done.
+    /// The request may or may not have been applied.
     Unknown,
-    /// A fault of this node; nothing wrong was stored and nothing wrong was returned.
+    /// A fault in this node; no incorrect data was stored or returned.
     Internal,
 }
 
 impl Kind {
-    /// All of them, in the order of their numbers.
+    /// All kinds, in the order of their numbers.
     pub const ALL: [Self; 11] = [
         Self::Invalid,
         Self::NotFound,
@@ -57,7 +57,7 @@ impl Kind {
         Self::Internal,
     ];
 
-    /// Its name in metrics and logs.
+    /// Returns the kind's name in metrics and logs.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -75,7 +75,7 @@ impl Kind {
         }
     }
 
-    /// Its number between nodes, which is also that of `kontiki.v1.ErrorKind`.
+    /// Returns the kind's number between nodes, which is also its number in `kontiki.v1.ErrorKind`.
     #[must_use]
     pub fn number(self) -> u32 {
         match self {
@@ -93,122 +93,127 @@ impl Kind {
         }
     }
 
-    /// The kind of a number; one that a newer release may have added is [`Kind::Internal`].
+    /// Returns the kind for a number. Unknown numbers, as from a newer release, map to
+    /// [`Kind::Internal`].
     #[must_use]
     pub fn from_number(number: u32) -> Self {
         Self::ALL.into_iter().find(|kind| kind.number() == number).unwrap_or(Self::Internal)
     }
 }
 
-/// A failure, for whoever asked.
+/// An error returned to a client or another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]
 pub struct Error {
-    /// What kind it is.
+    /// The category of the error.
     pub kind: Kind,
-    /// A stable number for programs.
+    /// The stable, machine-readable error code.
     pub code: Code,
-    /// For people: what happened, to which thing, what to do.
+    /// The human-readable message: what failed, for which object, and what to do.
     pub detail: String,
-    /// With [`Kind::NotLeader`]: the node that leads, where it is known.
+    /// With [`Kind::NotLeader`]: the current leader, if known.
     pub leader: Option<NodeId>,
-    /// With [`Kind::Throttled`] and [`Kind::Unavailable`]: when to try again, in milliseconds; 0
-    /// where there is nothing to say.
+    /// With [`Kind::Throttled`] and [`Kind::Unavailable`]: the suggested retry delay in
+    /// milliseconds; 0 if there is none.
     pub retry_after_ms: u32,
 }
 
 impl Error {
-    /// A failure without hints.
+    /// Creates an error without a leader hint or retry delay.
     #[must_use]
     pub fn new(kind: Kind, code: Code, detail: impl Into<String>) -> Self {
         Self { kind, code, detail: detail.into(), leader: None, retry_after_ms: 0 }
     }
 
-    /// A field of the request is out of bounds.
+    /// A request field has an invalid value.
     #[must_use]
     pub fn invalid(field: &str, value: impl std::fmt::Display, expected: &str) -> Self {
-        let detail = format!("{field} is {value}, expected {expected}: correct it and ask again");
+        let detail = format!("{field} is {value}, expected {expected}");
         Self::new(Kind::Invalid, Code::INVALID_FIELD, detail)
     }
 
-    /// There is no topic of that name.
+    /// The topic does not exist.
     #[must_use]
     pub fn unknown_topic(name: &str) -> Self {
         let detail = format!("topic {name} does not exist: create it, or correct the name");
         Self::new(Kind::NotFound, Code::UNKNOWN_TOPIC, detail)
     }
 
-    /// The topic has fewer partitions.
+    /// The partition number is out of range for the topic.
     #[must_use]
     pub fn unknown_partition(topic: &str, partition: u32, count: usize) -> Self {
         let detail = format!(
-            "topic {topic} has no partition {partition}: it has {count}, counted from 0; add \
+            "topic {topic} has no partition {partition}: it has {count}, numbered from 0; add \
              partitions, or correct the number"
         );
         Self::new(Kind::NotFound, Code::UNKNOWN_PARTITION, detail)
     }
 
-    /// A limit of the node is reached; nothing was done.
+    /// A limit of this node is reached; the request was not applied.
     #[must_use]
     pub fn throttled(limit_name: &str, limit: usize, retry_after_ms: u32) -> Self {
         let detail = format!(
-            "this node is at its limit {limit_name} = {limit}: try again after {retry_after_ms} \
-             ms, and send less at a time if it happens often"
+            "this node has reached its limit {limit_name} = {limit}: retry after {retry_after_ms} \
+             ms, and reduce the load if this happens often"
         );
         Self { retry_after_ms, ..Self::new(Kind::Throttled, Code::THROTTLED, detail) }
     }
 
-    /// Another node leads; nothing was done.
+    /// This node is not the leader; the request was not applied.
     #[must_use]
     pub fn not_leader(thing: &str, leader: Option<NodeId>) -> Self {
         let detail = match leader {
-            Some(node) => format!("this node doesn't lead {thing}: ask node {node}"),
-            None => format!("this node doesn't lead {thing}, and no leader is known: try again"),
+            Some(node) => {
+                format!("this node is not the leader of {thing}: send the request to node {node}")
+            }
+            None => {
+                format!("this node is not the leader of {thing}, and no leader is known: retry")
+            }
         };
         Self { leader, ..Self::new(Kind::NotLeader, Code::NOT_LEADER, detail) }
     }
 
-    /// Time was up before anything was done.
+    /// The deadline passed before a leader accepted the request; it was not applied.
     #[must_use]
     pub fn not_done_in_time(thing: &str) -> Self {
         let detail = format!(
-            "{thing} had no leader that answered in time; nothing was done: try again, and look at \
-             the state of the cluster if it goes on"
+            "no leader responded in time for {thing}; the request was not applied: retry, and run \
+             `kontiki cluster health` if this persists"
         );
         Self::new(Kind::Unavailable, Code::NO_LEADER, detail)
     }
 
-    /// Time was up, or the connection broke, when it may have been done.
+    /// The request timed out or its connection failed after it was sent; it may have been applied.
     #[must_use]
     pub fn outcome_unknown(thing: &str) -> Self {
         let detail = format!(
-            "{thing} was asked and did not answer in time; the request may be done now, later or \
-             never: an idempotent producer may send it again, others have to look first"
+            "timed out waiting for {thing}; the request may have been applied, or may still be: an \
+             idempotent producer can retry, other clients must check the result first"
         );
         Self::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
     }
 
-    /// The node is stopping; nothing was done.
+    /// The node is shutting down; the request was not applied.
     #[must_use]
     pub fn stopping() -> Self {
-        let detail = "this node is stopping; nothing was done: ask another node";
+        let detail = "this node is shutting down; the request was not applied: use another node";
         Self::new(Kind::Unavailable, Code::STOPPING, detail)
     }
 
-    /// What a client may do isn't what it was when a stream began.
+    /// The client's credentials or permissions have changed since its stream started.
     #[must_use]
     pub fn rights_changed() -> Self {
-        let detail = "the login has ended or its rights have changed: retry the call";
+        let detail = "the login has ended or its permissions have changed: retry the request";
         Self::new(Kind::Unavailable, Code::RIGHTS_CHANGED, detail)
     }
 
-    /// A fault of this release.
+    /// An internal error, which indicates a bug.
     #[must_use]
     pub fn internal(detail: impl Into<String>) -> Self {
         Self::new(Kind::Internal, Code::INTERNAL, detail)
     }
 
-    /// The same with the thing that it is about in front.
+    /// Prefixes the message with the object that it concerns.
     #[must_use]
     pub fn about(mut self, thing: impl std::fmt::Display) -> Self {
         self.detail = format!("{thing}: {}", self.detail);
@@ -234,8 +239,8 @@ impl Error {
         }
     }
 
-    /// Whether the request was not applied for lack of a working leader. Routing retries only this
-    /// subset of the retryable errors: limits and a full disk must reach the client as
+    /// Whether the request was not applied because there was no working leader. Routing retries
+    /// only this subset of the retryable errors: limits and a full disk must reach the client as
     /// backpressure.
     pub(crate) fn is_failover(&self) -> bool {
         let codes = [
@@ -248,7 +253,7 @@ impl Error {
         self.kind == Kind::NotLeader || self.kind == Kind::Unavailable && codes.contains(&self.code)
     }
 
-    /// When to try again.
+    /// Returns the suggested retry delay, if any.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         (self.retry_after_ms > 0).then(|| Duration::from_millis(self.retry_after_ms.into()))

@@ -1,4 +1,4 @@
-//! Tests of what callers are told.
+//! Tests of error kinds, codes and messages.
 
 use std::collections::BTreeSet;
 
@@ -120,7 +120,7 @@ fn every_refusal_keeps_its_code_and_words_and_has_its_kind() {
         let error = Error::from(rejection.clone());
         assert_eq!(error.kind, kind, "{rejection:?}");
         assert_eq!(error.code, Code(rejection.code().into()));
-        assert!(error.code < Code::INVALID_FIELD, "{rejection:?} has a code of the broker");
+        assert!(error.code < Code::INVALID_FIELD, "{rejection:?} has a code in the broker's range");
         if [103, 224, 226, 228].contains(&error.code.0) {
             // These apply to queues as well.
             assert_eq!(error.detail.contains("topic"), error.detail.contains("queue"), "{error}");
@@ -130,7 +130,7 @@ fn every_refusal_keeps_its_code_and_words_and_has_its_kind() {
         assert_eq!((error.leader, error.retry_after_ms), (None, 0));
         assert!(codes.insert(rejection.code()), "{rejection:?} is in the tables twice");
     }
-    assert_eq!(codes.len(), 44, "a refusal is missing in the tables, or new");
+    assert_eq!(codes.len(), 44, "a rejection is missing from the tables");
 }
 
 #[test]
@@ -172,16 +172,15 @@ fn a_failure_travels_between_nodes_unchanged() {
 #[test]
 fn what_is_said_names_the_thing_and_what_to_do() {
     let error = Error::invalid("limit", 0, "at least 1").about("topic a");
-    assert_eq!(
-        error.to_string(),
-        "topic a: limit is 0, expected at least 1: correct it and ask again"
-    );
+    assert_eq!(error.to_string(), "topic a: limit is 0, expected at least 1");
     assert_eq!(
         Error::throttled("broker.x", 3, 250).retry_after(),
         Some(Duration::from_millis(250))
     );
     assert_eq!(Error::stopping().retry_after(), None);
-    assert!(Error::not_leader("shard 2", Some(NodeId(5))).detail.contains("ask node 5"));
+    assert!(
+        Error::not_leader("shard 2", Some(NodeId(5))).detail.contains("send the request to node 5")
+    );
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Filters and patterns of bindings, subscriptions and redrives, compiled; and how long they may
-//! have a thread.
+//! Compiles the filters and patterns of bindings, subscriptions and redrives, and limits how long
+//! their evaluation may occupy a thread.
 
 use kontiki_filter::limits::COST_MAX;
 use kontiki_filter::{Filter, FilterError, Scope};
@@ -7,20 +7,20 @@ use kontiki_records::Header;
 use kontiki_routing::Syntax;
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
-/// Steps (as filters count them) for which a call has the thread to itself: some 1 ms, for a step
-/// takes up to 40 ns. Calls of filters come many at a time, and a thread that they hold serves
-/// nobody else meanwhile: heartbeats and elections of Raft least of all. One filter may exceed it,
-/// by its own limit, [`COST_MAX`]: some 10 ms.
+/// The filter steps that a task evaluates before it yields: about 1 ms, at up to 40 ns a step.
+/// Filters are evaluated in bulk, and would otherwise starve other tasks, including Raft heartbeats
+/// and elections. A single filter may exceed this, up to [`COST_MAX`]: about 10 ms.
 pub const TURN_STEPS: u64 = COST_MAX / 10;
 
-/// What a call has worked since it last let others have the thread.
+/// Counts the filter steps that a task has evaluated since it last yielded.
 #[derive(Debug, Default)]
 pub struct Turn {
     steps: u64,
 }
 
 impl Turn {
-    /// Counts steps, and lets others have the thread when its turn is over. Answers whether it was.
+    /// Adds steps, and yields to the scheduler if the budget is used up. Returns whether it
+    /// yielded.
     pub async fn worked(&mut self, steps: u64) -> bool {
         self.steps = self.steps.saturating_add(steps);
         let is_over = self.steps >= TURN_STEPS;
@@ -31,7 +31,7 @@ impl Turn {
         is_over
     }
 
-    /// Steps that are left to it.
+    /// Returns the steps left before the next yield.
     pub fn left(&self) -> u64 {
         TURN_STEPS - self.steps
     }
@@ -46,7 +46,7 @@ pub fn compile(filter: &FilterText) -> Result<Filter, FilterError> {
     }
 }
 
-/// How a pattern is read.
+/// Converts a stored pattern syntax to that of the pattern matcher.
 pub fn syntax(written: PatternSyntax) -> Syntax {
     match written {
         PatternSyntax::Amqp => Syntax::Amqp,
@@ -54,7 +54,7 @@ pub fn syntax(written: PatternSyntax) -> Syntax {
     }
 }
 
-/// Headers by name; those whose name is no text aren't seen.
+/// Exposes record headers by name to filters and routing. Skips names that are not valid UTF-8.
 pub struct Named<'a>(pub &'a [Header]);
 
 impl kontiki_filter::Headers for Named<'_> {
@@ -73,7 +73,7 @@ impl kontiki_routing::Headers for Named<'_> {
     }
 }
 
-/// What comes of it, and how often it lets others have the thread: for tests of rooms.
+/// Runs a future, and returns its output and the number of times it yielded. For tests.
 #[doc(hidden)]
 pub async fn counting_yields<T>(work: impl Future<Output = T>) -> (T, u64) {
     let mut yields = 0;

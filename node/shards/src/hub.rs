@@ -1,5 +1,5 @@
-//! Who waits for a partition to change, and is told. Hints only: whoever waits looks again from
-//! time to time.
+//! Wakes tasks that wait for a partition to change. Notifications are only hints: waiters also
+//! recheck periodically.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use kontiki_storage::id::PartitionId;
 use tokio::sync::Notify;
 
-/// Locks that partitions are spread over.
+/// The number of locks that the partitions are spread over.
 const PARTS: usize = 16;
 
 type Waiters = HashMap<PartitionId, BTreeMap<u64, Arc<Notify>>>;
 
-/// Waiters by partition. Memory: some 100 bytes for each waiter and partition; how many there
-/// are is limited by those who wait.
+/// Waiters by partition. Uses about 100 bytes for each waiter and partition; callers limit the
+/// number of waiters.
 #[derive(Debug, Default)]
 pub struct Hub {
     parts: [Mutex<Waiters>; PARTS],
@@ -28,7 +28,7 @@ impl Hub {
         part.lock().expect("nothing panics under this lock")
     }
 
-    /// Hears of every change of these partitions from now on.
+    /// Subscribes to all later changes of these partitions.
     pub fn watch(self: &Arc<Self>, partitions: Vec<PartitionId>) -> Watch {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let notify = Arc::new(Notify::new());
@@ -39,7 +39,7 @@ impl Hub {
         Watch { hub: Arc::clone(self), id, notify, partitions }
     }
 
-    /// A partition has grown, shrunk or gone.
+    /// Wakes the waiters of a partition that was appended to, truncated or deleted.
     pub fn changed(&self, partition: PartitionId) {
         if self.waiting.load(Ordering::SeqCst) == 0 {
             return;
@@ -49,7 +49,7 @@ impl Hub {
         }
     }
 
-    /// Anything may have changed: a snapshot came in, or a leadership moved.
+    /// Wakes all waiters, for example after a snapshot is installed or a leader changes.
     pub fn all_changed(&self) {
         for part in &self.parts {
             let part = part.lock().expect("nothing panics under this lock");
@@ -60,7 +60,7 @@ impl Hub {
     }
 }
 
-/// One waiter. Forgotten when it is dropped.
+/// A subscription to partition changes. Unregistered on drop.
 #[derive(Debug)]
 pub struct Watch {
     hub: Arc<Hub>,
@@ -70,7 +70,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Something has changed since the watch began, or since this returned last.
+    /// Waits for a change since the watch was created, or since this last returned.
     pub async fn changed(&self) {
         self.notify.notified().await;
     }

@@ -1,20 +1,20 @@
-//! One node and its shards: what all use cases need, and no use case itself.
+//! One node and its shards: the infrastructure that all services share. Contains no service itself.
 //!
-//! [`Node`] has the copy of the catalog, the way to the leader of each shard, and the budgets for
-//! what is held for clients. A use case proposes commands to a shard ([`Node::ask_queue`] and its
-//! siblings) and reads from its leader ([`Node::read_shard`]), wherever that is. What it keeps for
-//! itself is in its own crate: it hears of changes through [`QueueEvents`], and answers reads
-//! through [`Reads`].
+//! [`Node`] holds the catalog copy, the router to each shard's leader, and the memory budgets for
+//! clients. A service proposes commands to a shard ([`Node::ask_queue`] and similar methods) and
+//! reads from its leader ([`Node::read_shard`]), on whichever node that is. A service keeps its own
+//! state in its own crate: it observes changes through [`QueueEvents`], and serves reads through
+//! [`Reads`].
 //!
-//! * `node`: the node, from its start to its end; `ask`: commands
-//! * [`wire`]: reads as bytes between nodes; `read`: asks a leader; [`reading`]: answers as one
-//! * `route`: to the leader of a shard, in order, through its changes
-//! * `serve`: proposals and reads of other nodes
-//! * `machine`, `catalog`, `hub`: the replicas' state machines, and who hears of what they did
-//! * `spread`, `catalog_lease`: keeping the catalog current on all nodes; `repeat`: asking again
-//! * [`memory`], `budget`, `reads`: what is held for clients; [`options`]: every limit
-//! * [`batch`]: record batches of the node's own making; [`filters`]: filters, compiled
-//! * [`Seen`]: which names a client gets to see; [`error`]: what callers are told
+//! * `node`: startup and shutdown; `commands`: proposing commands
+//! * [`wire`]: read requests between nodes; `read`: sending them; [`reading`]: serving them
+//! * `route`: ordered delivery to a shard's leader, across leader changes
+//! * `serve`: handlers for the proposals and reads of other nodes
+//! * `machine`, `catalog`, `hub`: the replicas' state machines, and change notifications
+//! * `catalog_sync`, `catalog_lease`: keeping the catalog current on all nodes; `retry`: retries
+//! * [`memory`], `budget`, `read_limits`: memory limits for clients; [`options`]: settings
+//! * [`batch`]: building record batches; [`filters`]: compiling filters
+//! * [`Seen`]: the names that a client may see; [`error`]: errors returned to callers
 
 mod ask;
 pub mod batch;

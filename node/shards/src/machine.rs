@@ -1,4 +1,4 @@
-//! The state machine of one replica: the domain's, between Raft and those who wait.
+//! Adapts the domain state machines to Raft, and notifies waiters of the changes that they apply.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,13 +18,13 @@ use kontiki_storage::{Error, View, WriteBatch};
 use crate::catalog::CatalogCopy;
 use crate::hub::Hub;
 
-/// What becomes of queues and exchanges on this node, as its replicas apply it. Nothing here may
-/// wait: the log of a shard stands still meanwhile.
+/// Observes changes of queues and exchanges as this node's replicas apply them. Implementations
+/// must not block: that would stall the shard's log.
 pub trait QueueEvents: Send + Sync {
     /// The catalog was loaded, with these exchanges and bindings.
     fn routes_loaded(&self, routes: &Routes);
 
-    /// Exchanges and bindings have changed.
+    /// Exchanges or bindings have changed.
     fn routes_changed(&self, changes: Vec<RoutingChange>);
 
     /// A replica of a shard was loaded, with these queues.
@@ -33,11 +33,11 @@ pub trait QueueEvents: Send + Sync {
     /// Some queues of a shard have changed; `None`: the replica has no queues at all.
     fn queues_changed(&self, shard: ShardId, queues: Option<&Queues>, ids: BTreeSet<PartitionId>);
 
-    /// A command was submitted to a leader here that may bring receivers something.
+    /// A command that may make messages available to receivers was submitted to a local leader.
     fn submitted(&self, replica: &Shard, brings: Brings);
 }
 
-/// Makes the state machines of a node.
+/// Creates the state machines of a node's replicas.
 pub(crate) struct Machines {
     pub(crate) catalog: Arc<CatalogCopy>,
     pub(crate) hub: Arc<Hub>,
@@ -65,7 +65,7 @@ impl MachineFactory for Machines {
     }
 }
 
-/// Of shard 0: applied straight to the copy that everybody looks at.
+/// The state machine of shard 0. Applies commands directly to the node's shared catalog copy.
 struct CatalogReplica {
     catalog: Arc<CatalogCopy>,
     queues: Arc<dyn QueueEvents>,
@@ -118,22 +118,22 @@ impl Machine for CatalogReplica {
     }
 }
 
-/// Of any other shard.
+/// The state machine of a data shard.
 struct PartitionsReplica {
     shard: ShardId,
     machine: Option<ShardMachine>,
     hub: Arc<Hub>,
     queues: Arc<dyn QueueEvents>,
     effects: Effects,
-    /// Everything is new.
+    /// Whether a restore has replaced the whole state since the last write.
     restored: bool,
     changed: BTreeSet<PartitionId>,
-    /// Queues among them.
+    /// The queues among the `changed` partitions.
     changed_queues: BTreeSet<PartitionId>,
 }
 
 impl PartitionsReplica {
-    /// Nothing that anybody knows of the shard holds any more.
+    /// Notifies all observers that the shard's whole state was replaced.
     fn loaded(&self) {
         if let Some(queues) = self.machine.as_ref().and_then(ShardMachine::queues) {
             self.queues.queues_loaded(self.shard, queues);
@@ -157,7 +157,8 @@ impl Machine for PartitionsReplica {
         payloads: &[PayloadRef],
         batch: &mut WriteBatch,
     ) -> Result<Bytes, Error> {
-        let machine = self.machine.as_mut().expect("loaded before anything is applied");
+        let machine =
+            self.machine.as_mut().expect("the state is loaded before any entry is applied");
         let reply = machine.apply(view, domain(stamp), command, payloads, batch, &mut self.effects);
         check_level(machine)?;
         for effect in self.effects.data.drain(..) {
@@ -198,8 +199,8 @@ fn load(view: &dyn View, space: Space) -> Result<ShardMachine, Error> {
     check_level(&machine).map(|()| machine)
 }
 
-/// At a level that this release doesn't know, it would compute another state than its peers. The
-/// error is not corruption, which would have the replica rebuilt: it ends the process.
+/// Fails at a feature level that this release does not support, where its state would diverge from
+/// its peers'. The error ends the process; it is not corruption, which would trigger a rebuild.
 fn check_level(machine: &ShardMachine) -> Result<(), Error> {
     let newest = FeatureLevel::NEWEST;
     let Some(level) = machine.feature_level().filter(|level| *level > newest) else {

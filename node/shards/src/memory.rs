@@ -1,9 +1,9 @@
-//! Memory that is held for clients: one budget for the whole node.
+//! The node-wide budget for memory that is used on behalf of clients.
 //!
-//! Requests, records that were read, answers that wait to be written, calls and connections: all of
-//! them take a [`Share`] before they take memory, which is given back when it is dropped. What is
-//! short first is refused first: see [`Purpose`]. And where somebody finds no room, answers that
-//! their clients have long stopped reading are given up: see [`Unread`].
+//! Requests, fetched records, unsent responses, streams and connections each reserve a [`Share`]
+//! before they allocate, and release it on drop. [`Purpose`] decides which are rejected first when
+//! memory is low. If a reservation fails, responses that their clients have stopped reading are
+//! aborted: see [`Unread`].
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,26 +20,26 @@ use tokio::time::Instant;
 use crate::error::{Code, Error, Kind};
 use crate::options::MemoryOptions;
 
-/// The budget where nobody says: the server always does.
+/// The budget if none is configured. The server always configures one.
 const CLIENT_BYTES_DEFAULT: usize = 1 << 30;
-/// The least that a reader is offered at a time.
+/// The smallest read size that a reader is limited to.
 const PORTION_MIN: usize = 64 << 10;
-/// A reader is offered this part of what is free.
+/// A reader may read the free memory divided by this number.
 const PORTION_PART: usize = 8;
-/// Unread answers are looked for as often as this.
+/// The minimum interval between scans for unread responses.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What memory is wanted for. Each may use the budget up to a part of it, so that consumers go on
-/// where producers have to wait, and the process doesn't end for want of memory.
+/// The use of a reservation. Each purpose may fill the budget only up to its own limit, so that
+/// consumers continue while producers wait, and the process does not run out of memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Requests that bring records or messages: half of the budget.
+    /// Requests that carry records or messages: half of the budget.
     Write,
     /// New connections and streams: three quarters.
     Open,
-    /// What consumers read: all of it.
+    /// Records read for consumers: the whole budget.
     Read,
-    /// Small requests that bring nothing, as acknowledgements: they are never refused.
+    /// Small requests without records, such as acknowledgments: never rejected.
     Small,
 }
 
@@ -55,26 +55,27 @@ impl Purpose {
 
     fn name(self) -> &'static str {
         match self {
-            Self::Write => "for what producers send half of it",
-            Self::Open => "for new connections and streams three quarters of it",
-            Self::Read | Self::Small => "for what is read all of it",
+            Self::Write => "producers may use half",
+            Self::Open => "new connections and streams may use three quarters",
+            Self::Read | Self::Small => "reads may use all",
         }
     }
 }
 
-/// An answer, or the rest of one, that waits for its client.
+/// A response that its client has not finished reading.
 pub trait Unread: Send + Sync {
-    /// What it takes, and since when nothing of it was taken; `None`: nothing waits.
+    /// Returns the buffered bytes and the time since which the client has read none; `None` if
+    /// nothing is buffered.
     fn waits(&self) -> Option<(usize, Instant)>;
-    /// Ends the call, and gives back what it takes.
+    /// Aborts the call and releases its memory.
     fn give_up(&self);
 }
 
-/// The budget. Sizes in bytes.
+/// The client memory budget. All sizes are in bytes.
 pub struct Memory {
     options: MemoryOptions,
     used: AtomicUsize,
-    /// Those that wait for room.
+    /// The number of tasks that wait for memory.
     waiting: AtomicUsize,
     freed: Notify,
     unread: Mutex<UnreadAnswers>,
@@ -84,12 +85,12 @@ pub struct Memory {
 
 struct UnreadAnswers {
     all: Vec<Weak<dyn Unread>>,
-    /// How many there may be before those that have ended are looked for.
+    /// The length of `all` at which finished responses are removed from it.
     sweep_at: usize,
     looked: Option<Instant>,
 }
 
-/// Some of the budget, until it is dropped.
+/// A reservation from the memory budget; released on drop.
 pub struct Share {
     memory: Arc<Memory>,
     bytes: usize,
@@ -114,13 +115,13 @@ impl Drop for Share {
 }
 
 impl Share {
-    /// What it has.
+    /// Returns the reserved bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Takes more for the same thing; on `false` it has what it had.
+    /// Reserves additional bytes. If it returns `false`, the share is unchanged.
     #[must_use]
     pub fn grow(&mut self, bytes: usize, purpose: Purpose) -> bool {
         let grown = self.memory.try_add(bytes, purpose);
@@ -132,7 +133,7 @@ impl Share {
 }
 
 impl Memory {
-    /// A budget that nobody has taken of.
+    /// Creates a budget with nothing reserved.
     #[must_use]
     pub fn new(options: MemoryOptions) -> Arc<Self> {
         Arc::new(Self {
@@ -153,7 +154,7 @@ impl Memory {
         }
     }
 
-    /// What is taken now.
+    /// Returns the bytes that are currently reserved.
     #[must_use]
     pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
@@ -175,8 +176,8 @@ impl Memory {
         }
     }
 
-    /// Room for this much, if there is. What is read is taken whatever its size where half of the
-    /// budget is free: there is no smaller answer than a batch.
+    /// Reserves `bytes` if they fit. A read of any size succeeds while half of the budget is free,
+    /// because a response cannot be smaller than one batch.
     #[must_use]
     pub fn take(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Option<Share> {
         let bytes = match purpose {
@@ -190,17 +191,18 @@ impl Memory {
         (self.relieve() && self.try_add(bytes, purpose)).then(share)
     }
 
-    /// Counts what is there already, or too small to be refused.
+    /// Reserves `bytes` regardless of the limit: for memory that is already allocated, or too small
+    /// to reject.
     #[must_use]
     pub fn hold(self: &Arc<Self>, bytes: usize) -> Share {
         self.used.fetch_add(bytes, Ordering::SeqCst);
         Share { memory: Arc::clone(self), bytes }
     }
 
-    /// As [`take`](Self::take), but waits for room, for `broker.memory.wait_ms` at most.
+    /// Like [`take`](Self::take), but waits up to `broker.memory.wait_ms` for free memory.
     ///
     /// # Errors
-    /// Throttled; or that it is more than may ever be taken.
+    /// Throttled on timeout; invalid if the reservation can never fit.
     pub async fn room(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Result<Share, Error> {
         if let Some(share) = self.take(bytes, purpose) {
             return Ok(share);
@@ -213,12 +215,12 @@ impl Memory {
         loop {
             let freed = self.freed.notified();
             tokio::pin!(freed);
-            // What is given back from here on is heard.
+            // Registers before the attempt, so that no release is missed.
             freed.as_mut().enable();
             if let Some(share) = self.take(bytes, purpose) {
                 return Ok(share);
             }
-            // Answers that nobody reads are given up by time: nobody tells of that.
+            // Unread responses time out without a notification, so poll as well.
             let again = until.min(Instant::now() + LOOK * 2);
             tokio::select! {
                 () = freed => {}
@@ -231,12 +233,12 @@ impl Memory {
         }
     }
 
-    /// More than will ever be free: something is always taken.
+    /// Whether a reservation can never fit, given that some memory is always in use.
     fn is_too_much(&self, bytes: usize, purpose: Purpose) -> bool {
         bytes > purpose.part(self.limit()) / 16 * 15
     }
 
-    /// What to say to whom there is no room for. Counts it.
+    /// Returns the error for a failed reservation, and counts it in the metrics.
     #[must_use]
     pub fn refusal(&self, bytes: usize, purpose: Purpose) -> Error {
         self.refused.inc();
@@ -244,37 +246,38 @@ impl Memory {
         let option = "broker.memory.client_bytes_max";
         if self.is_too_much(bytes, purpose) {
             let detail = format!(
-                "this takes {bytes} bytes of the node's memory or more, and {option} = {limit} \
-                 permits {}: send less at a time, or raise that option",
+                "the request needs at least {bytes} bytes of memory, too much for {option} = \
+                 {limit} ({}): send less at a time, or raise that setting",
                 purpose.name()
             );
             return Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail);
         }
         let retry_after_ms = self.options.retry_after_ms;
         let detail = format!(
-            "this node holds {used} bytes for its clients, and {option} = {limit} permits {}: try \
-             again after {retry_after_ms} ms, and raise that option if it happens often",
+            "this node is low on client memory: {used} bytes in use, {option} = {limit} ({}); \
+             retry after {retry_after_ms} ms, and raise that setting if this happens often",
             purpose.name()
         );
         Error { retry_after_ms, ..Error::new(Kind::Throttled, Code::THROTTLED, detail) }
     }
 
-    /// Whether more than a quarter of it is taken: what is held now should be easy to give up.
+    /// Whether more than a quarter of the budget is in use. New responses should then be abortable.
     #[must_use]
     pub fn is_in_demand(&self) -> bool {
         self.used() > self.limit() / 4
     }
 
-    /// How much to read at a time for a client that takes `most`: less, where memory is short.
+    /// Returns the read size for a client that accepts up to `most` bytes; smaller if memory is
+    /// low.
     #[must_use]
     pub fn portion(&self, most: u32) -> u32 {
-        // Producers find room as long as readers leave half of it.
+        // Producers can reserve memory only while readers leave half of the budget free.
         let free = (self.limit() / 2).saturating_sub(self.used());
         let portion = (free / PORTION_PART).max(PORTION_MIN);
         most.min(u32::try_from(portion).unwrap_or(u32::MAX))
     }
 
-    /// Adds an answer to those that may be given up.
+    /// Registers a response that may be aborted if its client stops reading it.
     pub fn watch(&self, answer: Weak<dyn Unread>) {
         let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
         if unread.all.len() >= unread.sweep_at {
@@ -284,8 +287,8 @@ impl Memory {
         unread.all.push(answer);
     }
 
-    /// Gives up answers of which nothing was taken for long, the oldest first, until an eighth of
-    /// the budget is free. Says whether there were any.
+    /// Aborts responses that have been unread for too long, oldest first, until an eighth of the
+    /// budget has been released. Returns whether any memory was released.
     fn relieve(&self) -> bool {
         let now = Instant::now();
         let all: Vec<Arc<dyn Unread>> = {
@@ -315,21 +318,21 @@ impl Memory {
         if freed > 0 {
             tracing::warn!(
                 bytes = freed,
-                "memory for clients is short: calls whose answers nobody has read for \
-                 broker.memory.unread_ms are ended"
+                "client memory is low; aborted calls whose responses were unread for \
+                 broker.memory.unread_ms"
             );
         }
         freed > 0
     }
 
-    /// What `/metrics` shows of it.
+    /// Returns the collector of the memory metrics.
     #[must_use]
     pub fn figures(self: &Arc<Self>) -> Figures {
         Figures(Arc::clone(self))
     }
 }
 
-/// Somebody who waits for room.
+/// Counts a task as waiting for memory until it is dropped.
 struct Waits<'a>(&'a Memory);
 
 impl<'a> Waits<'a> {
@@ -345,7 +348,7 @@ impl Drop for Waits<'_> {
     }
 }
 
-/// See [`Memory::figures`].
+/// The Prometheus collector for the client memory budget.
 #[derive(Debug)]
 pub struct Figures(Arc<Memory>);
 
@@ -354,15 +357,16 @@ impl Collector for Figures {
         let memory = &self.0;
         let mut figure = |name, help, metric: &dyn Figure| metric.show(&mut encoder, name, help);
         let used = ConstGauge::new(memory.used() as u64);
-        let help = "Memory held for clients: requests, answers, connections; an estimate";
+        let help = "Estimated memory used for client requests, responses and connections";
         figure("broker_client_memory_bytes", help, &used)?;
         let limit = ConstGauge::new(memory.limit() as u64);
-        figure("broker_client_memory_limit_bytes", "What it may be at most", &limit)?;
+        figure("broker_client_memory_limit_bytes", "Limit on the memory used for clients", &limit)?;
         let refused = ConstCounter::new(memory.refused.get());
-        let help = "Requests, streams and connections refused because that memory was short";
+        let help = "Requests, streams and connections rejected because client memory was low";
         figure("broker_client_memory_refused", help, &refused)?;
         let given_up = ConstCounter::new(memory.given_up.get());
-        let help = "Calls ended because it was short and nobody read their answers";
+        let help =
+            "Calls aborted because client memory was low and their responses were not being read";
         figure("broker_client_memory_unread_ended", help, &given_up)
     }
 }

@@ -1,4 +1,4 @@
-//! Who finds room, who waits, and whose answers are given up.
+//! Tests of the memory budget: limits by purpose, waiting, and aborting unread responses.
 
 use std::sync::atomic::AtomicBool;
 
@@ -13,14 +13,14 @@ fn memory() -> Arc<Memory> {
 #[tokio::test(start_paused = true)]
 async fn producers_are_refused_first_and_readers_last() {
     let memory = memory();
-    let write = memory.take(500, Purpose::Write).expect("half of it");
+    let write = memory.take(500, Purpose::Write).expect("writes may use half");
     assert!(memory.take(1, Purpose::Write).is_none());
-    let open = memory.take(250, Purpose::Open).expect("three quarters");
+    let open = memory.take(250, Purpose::Open).expect("connections may use three quarters");
     assert!(memory.take(1, Purpose::Open).is_none());
-    let read = memory.take(250, Purpose::Read).expect("all of it");
+    let read = memory.take(250, Purpose::Read).expect("reads may use all");
     assert!(memory.take(1, Purpose::Read).is_none());
     assert_eq!(memory.used(), 1_000);
-    // What is there already is counted whatever the limit.
+    // Memory that is already allocated is counted regardless of the limit.
     let held = memory.hold(300);
     assert_eq!(memory.used(), 1_300);
     drop((write, open, read, held));
@@ -41,7 +41,7 @@ async fn a_share_grows_only_where_there_is_room() {
 #[tokio::test(start_paused = true)]
 async fn a_batch_of_any_size_is_read_while_half_is_free() {
     let memory = memory();
-    let large = memory.take(1 << 20, Purpose::Read).expect("there is no smaller answer");
+    let large = memory.take(1 << 20, Purpose::Read).expect("a batch cannot be split");
     assert_eq!(memory.used(), 500);
     let second = memory.take(1 << 20, Purpose::Read).expect("half is free");
     assert!(memory.take(1 << 20, Purpose::Read).is_none());
@@ -59,20 +59,21 @@ async fn who_waits_goes_on_when_something_is_given_back() {
     tokio::task::yield_now().await;
     assert!(!waits.is_finished());
     drop(first);
-    waits.await.expect("no panic").expect("there is room now");
+    waits.await.expect("no panic").expect("memory was released");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_names_the_option_the_limit_and_the_use() {
     let memory = memory();
     let _used = memory.hold(450);
-    let error = memory.room(60, Purpose::Write).await.expect_err("510 are more than half");
+    let error =
+        memory.room(60, Purpose::Write).await.expect_err("510 bytes exceed half of the budget");
     assert_eq!((error.kind, error.code), (Kind::Throttled, Code::THROTTLED));
     assert_eq!(error.retry_after_ms, 100);
-    let wanted = ["holds 450 bytes", "broker.memory.client_bytes_max = 1000"];
+    let wanted = ["450 bytes in use", "broker.memory.client_bytes_max = 1000"];
     assert!(wanted.iter().all(|part| error.detail.contains(part)), "{error}");
-    // What can never be taken isn't to be tried again.
-    let error = memory.room(501, Purpose::Write).await.expect_err("more than half of all");
+    // A reservation that can never fit is not retryable.
+    let error = memory.room(501, Purpose::Write).await.expect_err("501 bytes can never fit");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::BATCH_TOO_LARGE));
     assert_eq!(memory.refused.get(), 2);
 }
@@ -122,11 +123,11 @@ async fn answers_that_nobody_reads_make_room_for_others_after_a_while() {
     let oldest = answer(300);
     tokio::time::sleep(Duration::from_secs(3)).await;
     let (older, newest) = (answer(300), answer(400));
-    assert!(memory.take(200, Purpose::Read).is_none(), "they may still be read");
+    assert!(memory.take(200, Purpose::Read).is_none(), "the responses have not timed out yet");
     tokio::time::sleep(Duration::from_secs(8)).await;
     assert!(memory.take(200, Purpose::Read).is_some());
     let ended = [&oldest, &older, &newest].map(|one| one.ended.load(Ordering::SeqCst));
-    assert_eq!(ended, [true, false, false], "no more than is needed");
+    assert_eq!(ended, [true, false, false], "only as many as needed are aborted");
     assert_eq!(memory.given_up.get(), 1);
 }
 

@@ -1,4 +1,4 @@
-//! One node, from its start to its end.
+//! The node: its shared state, startup and shutdown.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -26,70 +26,70 @@ use crate::read::Reads;
 use crate::reads::Limits;
 use crate::route::{self, Router};
 
-/// How long a node that stops waits for those that have something to end in order.
+/// The longest time that shutdown waits for connections and streams to clean up.
 const IN_ORDER: Duration = Duration::from_secs(2);
 
-/// What a node is made of.
+/// The parameters of [`Node::start`].
 pub struct Start {
-    /// Its number.
+    /// The node id.
     pub node: NodeId,
-    /// Where rows are.
+    /// The storage engine for rows.
     pub engine: Arc<dyn Engine>,
-    /// Where payloads are.
+    /// The payload store.
     pub payloads: Arc<dyn Payloads>,
-    /// How other nodes are reached.
+    /// Opens connections to other nodes.
     pub dialer: Arc<dyn Dialer>,
     /// The node's clock.
     pub clock: Clock,
-    /// Random bytes.
+    /// The source of random bytes.
     pub random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
-    /// What to do when storage has failed.
+    /// Called when storage fails.
     pub fatal: FatalHook,
-    /// Who hears what replicas do; [`NoProbe`](kontiki_raft::NoProbe) in production.
+    /// Observes replica events; [`NoProbe`](kontiki_raft::NoProbe) in production.
     pub probe: Arc<dyn kontiki_raft::Probe>,
-    /// Who hears what becomes of queues and exchanges.
+    /// Observes changes of queues and exchanges.
     pub queues: Arc<dyn QueueEvents>,
-    /// Settings.
+    /// Broker settings.
     pub options: Options,
-    /// Settings of Raft.
+    /// Raft settings.
     pub raft: kontiki_raft::Options,
 }
 
-/// Why a node can't start.
+/// The reason why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting.
+    /// A setting is out of range.
     #[error(transparent)]
     Options(#[from] InvalidOption),
-    /// Storage.
+    /// Storage failed.
     #[error(transparent)]
     Storage(#[from] kontiki_storage::Error),
-    /// Raft.
+    /// Raft failed to start.
     #[error(transparent)]
     Raft(#[from] kontiki_raft::StartError),
 }
 
-/// See the crate.
+/// The state of one node that all services share: replicas, catalog copy, router and budgets.
 pub struct Node {
-    /// Its number.
+    /// The node id.
     pub id: NodeId,
-    /// Settings.
+    /// Broker settings.
     pub options: Options,
-    /// Its replicas.
+    /// The node's Raft replicas.
     pub raft: RaftNode,
-    /// Its copy of the catalog.
+    /// The node's copy of the catalog.
     pub catalog: Arc<CatalogCopy>,
     pub(crate) leases: LeaseTable,
-    /// Who waits for changes of partitions.
+    /// Wakes tasks that wait for partition changes.
     pub hub: Arc<Hub>,
-    /// The way to the leader of each shard.
+    /// Routes requests to the leader of each shard.
     pub router: Router,
-    /// Where payloads are.
+    /// The payload store.
     pub payloads: Arc<dyn Payloads>,
-    /// Memory that is held for clients.
+    /// The memory budget for clients.
     pub memory: Arc<Memory>,
     writes: Arc<Budget>,
-    /// What is read for clients, and who waits for it.
+    /// Limits on the bytes read for clients, and on waiting reads.
     pub reads: Limits,
     pub(crate) queues: Arc<dyn QueueEvents>,
     random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
@@ -97,13 +97,12 @@ pub struct Node {
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
     stopping: watch::Sender<bool>,
-    /// Those that have something to end in order.
+    /// The number of live shutdown guards.
     open: watch::Sender<usize>,
 }
 
-/// Somebody who has something to end in order when the node stops, such as to give back messages.
-/// The node takes commands until this is dropped, for 2 s at most after
-/// [`stopped`](Node::stopped).
+/// Delays shutdown while its holder cleans up, for example by releasing leased messages. The node
+/// accepts commands until this is dropped, for at most 2 s after [`stopped`](Node::stopped).
 pub struct Open(Arc<Node>);
 
 impl Drop for Open {
@@ -113,10 +112,10 @@ impl Drop for Open {
 }
 
 impl Node {
-    /// Prepares a node. Run the committer on a thread of its own.
+    /// Creates a node. The caller must run the committer on a dedicated thread.
     ///
     /// # Errors
-    /// Settings that can't work, or storage.
+    /// A setting is out of range, or storage fails.
     pub fn start(start: Start) -> Result<(Arc<Self>, Committer), StartError> {
         let Start { node, engine, payloads, dialer, options, .. } = start;
         options.validate()?;
@@ -174,12 +173,12 @@ impl Node {
         Ok((Arc::new(started), committer))
     }
 
-    /// Gives it those that answer reads; to be called once, before any can come.
+    /// Sets the read handler. Must be called once, before any read can arrive.
     pub fn attach(&self, rooms: Weak<dyn Reads>) {
-        assert!(self.rooms.set(rooms).is_ok(), "use cases are attached once");
+        assert!(self.rooms.set(rooms).is_ok(), "the read handler is attached only once");
     }
 
-    /// Those that answer reads; `None`: the node has ended.
+    /// Returns the read handler; `None` once the services have been dropped.
     pub(crate) fn rooms(&self) -> Option<Arc<dyn Reads>> {
         self.rooms.get().and_then(Weak::upgrade)
     }
@@ -191,8 +190,8 @@ impl Node {
         tokio::join!(leaders, self.router.watch_quorums(), self.renew_catalog_lease(), expiry);
     }
 
-    /// Ends in order, when its leaderships have moved away: streams give back what they have,
-    /// nothing new is taken, what is under way is finished.
+    /// Shuts down gracefully; call it after transferring leaderships. Streams release their
+    /// messages, new requests are rejected, and in-flight requests finish.
     pub async fn shutdown(&self) {
         self.stopping.send_replace(true);
         self.hub.all_changed();
@@ -201,45 +200,45 @@ impl Node {
         self.raft.shutdown().await;
     }
 
-    /// Resolves when the node is about to end, and its connections have cleaned up.
+    /// Resolves when shutdown has started and all connections have cleaned up.
     pub(crate) async fn drained(&self) {
         self.stopped().await;
         let mut open = self.open.subscribe();
         let ended = open.wait_for(|open| *open == 0);
         if tokio::time::timeout(IN_ORDER, ended).await.is_err() {
-            tracing::debug!("not everything has ended in order");
+            tracing::debug!("timed out waiting for connections to clean up");
         }
     }
 
-    /// Raft between nodes, for the listener for peers.
+    /// Returns the Raft gRPC service, for the peer listener.
     #[must_use]
     pub fn raft_service(&self) -> RaftServer<RaftService> {
         self.raft.service()
     }
 
-    /// Somebody has something to end in order when the node stops.
+    /// Returns a guard that delays shutdown until its holder has cleaned up.
     #[must_use]
     pub fn open(self: &Arc<Self>) -> Open {
         self.open.send_modify(|open| *open += 1);
         Open(Arc::clone(self))
     }
 
-    /// The node is about to end.
+    /// Whether shutdown has started.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
     }
 
-    /// Resolves when the node is about to end.
+    /// Resolves when shutdown starts.
     pub async fn stopped(&self) {
         // The sender lives as long as the node.
         let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
     }
 
-    /// Memory for what a client writes, until that is answered.
+    /// Reserves memory for a client's write, to be held until the response is sent.
     ///
     /// # Errors
-    /// Throttled.
+    /// Throttled: `broker.produce.in_flight_bytes_max` is reached.
     pub fn take_write(&self, bytes: usize) -> Result<Share, Error> {
         let options = &self.options.produce;
         let (name, limit) = ("broker.produce.in_flight_bytes_max", options.in_flight_bytes_max);
@@ -247,58 +246,60 @@ impl Node {
         share.ok_or_else(|| Error::throttled(name, limit, options.retry_after_ms))
     }
 
-    /// The time of the cluster, in milliseconds since 1970: the clock of this node may be wrong.
+    /// The cluster time, in milliseconds since 1970. Unlike the local clock, which may be wrong, it
+    /// never jumps.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.raft.time_ms()
     }
 
-    /// Random bytes.
+    /// Returns 16 random bytes.
     #[must_use]
     pub fn random(&self) -> [u8; 16] {
         (self.random)()
     }
 
-    /// 32 characters that nobody else has.
+    /// Returns a unique name of 32 random hexadecimal digits.
     #[must_use]
     pub fn random_name(&self) -> String {
         format!("{:032x}", u128::from_be_bytes(self.random()))
     }
 
-    /// When a call has to be answered that has no deadline of its own.
+    /// Returns the deadline for a request that does not specify one.
     #[must_use]
     pub fn default_deadline(&self) -> Instant {
         Instant::now() + Duration::from_millis(self.options.route.timeout_ms)
     }
 
-    /// The shards with partitions that this node leads.
+    /// Returns the data shards that this node leads.
     #[must_use]
     pub fn led(&self) -> Vec<Shard> {
         let shards = self.raft.shards().into_iter();
         shards.filter(|shard| shard.id() != ShardId::CATALOG && leads(shard)).collect()
     }
 
-    /// Registers its own metrics, and those of Raft; `broker` has the prefix of the others.
+    /// Registers the fetch and routing metrics. `broker` is the registry with the broker's prefix.
     pub fn register(&self, broker: &mut Registry) {
-        let help = "Fetches that wait for records";
+        let help = "Fetches that are waiting for records";
         broker.register("fetch_waiting", help, self.reads_waiting.clone());
         self.router.register(broker);
     }
 
-    /// Registers the metrics of Raft, and of the memory for clients.
+    /// Registers the Raft and client memory metrics.
     pub fn register_shared(&self, registry: &mut Registry) {
         self.raft_metrics.register(registry);
         registry.register_collector(Box::new(self.memory.figures()));
     }
 }
 
-/// Whether a replica leads its shard, and has all of its log.
+/// Whether a replica is its shard's leader, has applied its whole log, and has not failed.
 #[must_use]
 pub fn leads(shard: &Shard) -> bool {
     shard.role().ready && !shard.has_failed()
 }
 
-/// What the rows say. A replica with damaged rows is taken out of service.
+/// Returns the result of a row read, or `None` on error. Corruption takes the replica out of
+/// service.
 pub async fn sound<T>(shard: &Shard, found: Result<T, kontiki_storage::Error>) -> Option<T> {
     match found {
         Ok(found) => Some(found),
@@ -307,7 +308,7 @@ pub async fn sound<T>(shard: &Shard, found: Result<T, kontiki_storage::Error>) -
             None
         }
         Err(error) => {
-            tracing::warn!(shard = %shard.id(), %error, "rows can't be read");
+            tracing::warn!(shard = %shard.id(), %error, "failed to read rows");
             None
         }
     }

@@ -1,8 +1,7 @@
-//! Every limit and time of the broker, by what it belongs to.
+//! All limits and timeouts of the broker, grouped by subject.
 //!
-//! A limit that is part of the public contract (how many partitions one request may name, how long
-//! a client may wait) is in [`bounds`] and can't be configured; what depends on the machine is
-//! here.
+//! Limits that are part of the public API (such as the partitions in one request, or the longest
+//! wait) are in [`bounds`] and are not configurable. Limits that depend on the machine are here.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,52 +14,54 @@ pub use self::groups::GroupOptions;
 pub use self::memory::MemoryOptions;
 pub use self::subscribe::SubscribeOptions;
 
-/// Settings of the broker. Milliseconds and bytes.
+/// Broker settings. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// Writing.
+    /// Limits on writes.
     pub produce: ProduceOptions,
-    /// Reading.
+    /// Limits on reads.
     pub fetch: FetchOptions,
-    /// Finding leaders, and asking other nodes.
+    /// Leader discovery and request forwarding.
     pub route: RouteOptions,
-    /// What leaders do in the background.
+    /// Background maintenance on shard leaders.
     pub timers: TimerOptions,
-    /// Changes of topics.
+    /// Topic administration.
     pub topics: TopicOptions,
     /// Subscriptions.
     pub subscribe: SubscribeOptions,
     /// Consumer groups.
     pub groups: GroupOptions,
-    /// Requests that wait for replies.
+    /// Request/reply messaging.
     pub requests: RequestOptions,
     /// Queues.
     pub queues: QueueOptions,
-    /// Memory that is held for clients.
+    /// The memory budget for clients.
     pub memory: MemoryOptions,
 }
 
-/// Queues: what shares a command, and what is shown of them.
+/// Queue settings: batching, limits and metrics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueOptions {
-    /// Queues that `/metrics` shows one by one: of those that this node leads, the ones with
-    /// messages and a recent consumer, then the longest. 0 ..= 10,000; default 100.
+    /// Maximum number of queues with their own series in `/metrics`. Of the queues that this node
+    /// leads, those with messages and a recent consumer come first, then the longest. 0 ..= 10,000;
+    /// default 100.
     pub gauges_max: usize,
-    /// Messages of several calls are sent to a queue in one batch, while an earlier one is under
-    /// way, up to this many bytes, and no more than the queue's `message_bytes_max`; 0: each call
-    /// by itself. Default 512 KiB.
+    /// Maximum bytes of messages from several requests that are coalesced into one batch while an
+    /// earlier batch for the queue is in flight; also capped by the queue's `message_bytes_max`. 0:
+    /// no coalescing. Default 512 KiB.
     pub gather_bytes_max: usize,
-    /// Messages that wait to be sent to queues, and as many that wait to be settled, while earlier
-    /// ones are under way; over it, calls are refused as throttled. At least 1; default 200,000.
+    /// Maximum number of messages that wait for earlier batches, counted separately for sending and
+    /// settling; further requests are throttled. At least 1; default 200,000.
     pub waiting_max: usize,
-    /// Messages that one command stores or settles for several calls. 1 ..= 100,000; default 4,096.
+    /// Maximum number of messages from several requests that one command stores or settles. 1 ..=
+    /// 100,000; default 4,096.
     pub gather_messages_max: usize,
-    /// Bytes of messages in one answer to a receive or a peek, but at least one message; what was
-    /// leased beyond it is given back at once, and that is no attempt. The answer is some percent
-    /// larger than that: the default fits into the 4 MiB that gRPC clients take if they are not
-    /// told otherwise. 4 KiB ..= 32 MiB; default 3 MiB.
+    /// Maximum bytes of messages in one receive or peek response (at least one message). Messages
+    /// leased beyond it are released at once, without counting as a delivery attempt. The response
+    /// is a few percent larger; the default fits the 4 MiB default limit of gRPC clients. 4 KiB ..=
+    /// 32 MiB; default 3 MiB.
     pub receive_bytes_max: usize,
 }
 
@@ -80,23 +81,24 @@ impl Default for QueueOptions {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProduceOptions {
-    /// Bytes of records that this node has taken from clients and not answered yet; over it,
-    /// requests are refused as throttled. At least one request of any size is taken. 1 MiB up;
-    /// default 128 MiB.
+    /// Maximum bytes of records that this node has accepted from clients and not yet acknowledged;
+    /// further requests are throttled. A single request of any size is always accepted. At least 1
+    /// MiB; default 128 MiB.
     pub in_flight_bytes_max: usize,
-    /// When a client whose request was throttled is asked to try again. 1 ..= 60,000; default 100.
+    /// Retry delay suggested to a throttled client. 1 ..= 60,000; default 100.
     pub retry_after_ms: u32,
-    /// What the records of one batch may be after decompression: ten times the topic's
-    /// `message_bytes_max`, at least 10 MiB, at most this. 10 MiB ..= 2 GiB - 1; default 128 MiB.
+    /// Cap on the decompressed size of one batch. The limit for a topic is ten times its
+    /// `message_bytes_max`, at least 10 MiB, and at most this value. 10 MiB ..= 2 GiB - 1; default
+    /// 128 MiB.
     pub decompressed_bytes_max: u32,
-    /// Records in one batch. At least 1; default 1,000,000.
+    /// Maximum number of records in one batch. At least 1; default 1,000,000.
     pub records_max: u32,
-    /// Headers on one record. Default 1,024.
+    /// Maximum number of headers on one record. Default 1,024.
     pub headers_max: u32,
-    /// Plain records of several requests are gathered into one batch, while an earlier batch of
-    /// the partition is under way, up to this many bytes; 0 turns it off. Default 64 KiB.
+    /// Maximum bytes of unbatched records from several requests that are coalesced into one batch
+    /// while an earlier batch for the partition is in flight. 0: no coalescing. Default 64 KiB.
     pub gather_bytes_max: usize,
-    /// Requests gathered into one batch. At least 1; default 1,024.
+    /// Maximum number of requests coalesced into one batch. At least 1; default 1,024.
     pub gather_requests_max: usize,
 }
 
@@ -118,23 +120,23 @@ impl Default for ProduceOptions {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct FetchOptions {
-    /// Fetches that wait for records of shards that this node leads; over it, a fetch that would
-    /// have to wait is refused as throttled. At least 1; default 30,000.
+    /// Maximum number of fetches waiting for records on the shards that this node leads; further
+    /// fetches that would wait are throttled. At least 1; default 30,000.
     pub waiting_max: usize,
-    /// Bytes of records read for clients and not sent yet; over it, fetches are refused as
-    /// throttled. At least one answer of any size is given. At least 1 MiB; default 256 MiB.
+    /// Maximum bytes of records read for clients and not yet sent; further fetches are throttled. A
+    /// single response of any size is always allowed. At least 1 MiB; default 256 MiB.
     pub response_bytes_max: usize,
-    /// When a client whose request was throttled is asked to try again. 1 ..= 60,000; default 100.
+    /// Retry delay suggested to a throttled client. 1 ..= 60,000; default 100.
     pub retry_after_ms: u32,
-    /// Partitions that one fetch stream may have open. At least 1; default 1,024.
+    /// Maximum number of open partitions in one fetch stream. At least 1; default 1,024.
     pub stream_partitions_max: usize,
-    /// Bytes of records in one message of a fetch stream (at least one batch). At least 4 KiB;
-    /// default 1 MiB.
+    /// Maximum bytes of records in one message of a fetch stream (at least one batch). At least 4
+    /// KiB; default 1 MiB.
     pub stream_message_bytes: u32,
-    /// How often a fetch or a fetch stream that receives nothing makes sure that it still hears of
-    /// new records. At least 100; default 5,000.
+    /// Interval at which an idle fetch or fetch stream rechecks for new records, in case it missed
+    /// a notification. At least 100; default 5,000.
     pub stream_check_ms: u64,
-    /// Batches of one partition that are read at a time. At least 16; default 1,024.
+    /// Maximum number of batches read from one partition at a time. At least 16; default 1,024.
     pub rows_max: usize,
 }
 
@@ -152,41 +154,39 @@ impl Default for FetchOptions {
     }
 }
 
-/// How leaders are found and other nodes asked.
+/// Settings for leader discovery and request forwarding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RouteOptions {
-    /// Proposals that wait for a shard to get a leader; over it, they are refused as throttled.
+    /// Maximum number of proposals (writes) waiting for a shard leader; further ones are throttled.
     /// At least 1; default 4,096.
     pub waiting_max: usize,
-    /// When leadership has moved, proposals wait this long for the answers to those that went to
-    /// the former leader, so that what it refused can be sent again in its order. One that has
-    /// been silent for so long isn't waited for. Default 250.
+    /// After a leader change, the time that new proposals wait for the former leader's responses,
+    /// so that the proposals it rejected can be resent in order. A leader that has already been
+    /// unresponsive for this long is not waited for. Default 250.
     pub settle_ms: u64,
-    /// How long to wait before asking again when it is not known who leads. At least 1; default 50.
+    /// Delay before a retry while a shard's leader is unknown. At least 1; default 50.
     pub retry_ms: u64,
-    /// Proposals sent to one node and not answered; over it, they are refused as throttled.
-    /// At least 1; default 8,192.
+    /// Maximum number of in-flight proposals forwarded to one node; further ones are throttled. At
+    /// least 1; default 8,192.
     pub forward_requests_max: usize,
-    /// Bytes of proposals sent to one node and not answered. At least 1 MiB; default 64 MiB.
+    /// Maximum bytes of in-flight proposals forwarded to one node. At least 1 MiB; default 64 MiB.
     pub forward_bytes_max: usize,
-    /// Reads forwarded to other nodes and not answered; over it, they are refused as throttled.
-    /// Reads that wait for data, short reads and requests of consumer groups each have this limit.
-    /// At least 1; default 30,000.
+    /// Maximum number of in-flight reads forwarded to other nodes; further ones are throttled.
+    /// Applies separately to long polls, short reads and consumer group requests. At least 1;
+    /// default 30,000.
     pub forward_reads_max: usize,
-    /// Forwarded reads on one connection; further ones open another connection. A lower
-    /// `server.peer.streams_max` takes precedence. At least 1; default 1,000.
+    /// Maximum number of forwarded reads on one connection; further ones open another connection. A
+    /// lower `server.peer.streams_max` takes precedence. At least 1; default 1,000.
     pub connection_reads_max: usize,
-    /// The largest message between nodes. At least 64 MiB + 64 KiB; default 80 MiB.
+    /// Maximum size of a message between nodes. At least 64 MiB + 64 KiB; default 80 MiB.
     pub message_bytes_max: usize,
-    /// The longest that a call which has no deadline of its own waits. At least 100; default
-    /// 30,000.
+    /// Timeout for requests that do not specify a deadline. At least 100; default 30,000.
     pub timeout_ms: u64,
-    /// How long opening the stream of proposals to another node may take. At least 50; default
-    /// 2,000.
+    /// Timeout for opening the proposal stream to another node. At least 50; default 2,000.
     pub open_timeout_ms: u64,
-    /// A call that doesn't say how long it may take, or has waited for that long, is refused when
-    /// too few nodes of its shard could be reached for so long. 0 ..= 300,000; default 2,000.
+    /// Time for which a shard must be without a quorum before its requests fail. A request that
+    /// specifies its own timeout or wait time waits that long first. 0 ..= 300,000; default 2,000.
     pub quorum_wait_ms: u64,
 }
 
@@ -208,38 +208,42 @@ impl Default for RouteOptions {
     }
 }
 
-/// What a shard's leader does from time to time.
+/// Settings for the periodic maintenance on shard leaders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimerOptions {
-    /// How often some partitions are looked at for records to remove; all of them are within a
-    /// minute. At least 10; default 5,000.
+    /// Interval between retention checks. Each covers some of the partitions, and all are covered
+    /// within a minute. At least 10; default 5,000.
     pub retention_check_ms: u64,
-    /// Batches removed by one command. 1 ..= 100,000; default 1,000.
+    /// Maximum number of batches that one retention command removes. 1 ..= 100,000; default 1,000.
     pub retention_batches: u32,
-    /// How often shards are looked at for producers to forget. At least 10; default 60,000.
+    /// Interval between checks for idle producers whose state has expired. At least 10; default
+    /// 60,000.
     pub expiry_check_ms: u64,
-    /// Producers forgotten by one command. 1 ..= 100,000; default 1,000.
+    /// Maximum number of producers that one command expires. 1 ..= 100,000; default 1,000.
     pub expiry_producers: u32,
-    /// How often the catalog is compared with what its partitions are. At least 10; default 2,000.
+    /// Interval at which the partitions in a shard are reconciled with the catalog. At least 10;
+    /// default 2,000.
     pub topics_check_ms: u64,
-    /// Rows of a deleted partition removed by one command. 1 ..= 100,000; default 1,000.
+    /// Maximum number of rows of a deleted partition that one command removes. 1 ..= 100,000;
+    /// default 1,000.
     pub purge_rows: u32,
-    /// Partitions looked at before others get their turn. At least 1; default 256.
+    /// Number of partitions that maintenance checks before it yields to other tasks. At least 1;
+    /// default 256.
     pub partitions_at_once: usize,
-    /// The first pause before a queue is offered again what it refused from another queue: a dead
-    /// letter, or what a redrive moves. It doubles. 10 ..= 60,000; default 1,000.
+    /// Initial backoff before a transfer that its target queue rejected (a dead letter or a
+    /// redriven message) is retried. Doubles with each retry. 10 ..= 60,000; default 1,000.
     pub refused_again_ms: u64,
-    /// The longest of these pauses. 10 ..= 600,000; default 8,000.
+    /// Maximum backoff between retries of a rejected transfer. 10 ..= 600,000; default 8,000.
     pub refused_again_ms_max: u64,
-    /// How long a deleted queue keeps its messages in transit while their targets take none, for
-    /// example because they are full. At least 1,000; default 86,400,000 (24 hours).
+    /// Time for which a deleted queue keeps its messages in transit while their targets accept
+    /// none, for example because they are full. At least 1,000; default 86,400,000 (24 hours).
     pub drain_stalled_ms: u64,
-    /// The same where all of them wait for a queue or exchange that doesn't exist. At least 1,000;
-    /// default 600,000 (10 minutes).
+    /// Time for which a deleted queue keeps its messages in transit if none of their target queues
+    /// or exchanges exist. At least 1,000; default 600,000 (10 minutes).
     pub drain_missing_ms: u64,
-    /// How many deleted queues may wait with messages in transit. Each shard has an equal share, at
-    /// least one; beyond it, those that have gone longest without progress are discarded.
+    /// Maximum number of deleted queues that keep messages in transit. Each shard has an equal
+    /// share, at least one; beyond it, those that have gone longest without progress are discarded.
     /// 1 ..= 100,000; default 100,000.
     pub drain_queues_max: u32,
 }
@@ -263,20 +267,21 @@ impl Default for TimerOptions {
     }
 }
 
-/// How changes of topics reach their partitions and all nodes.
+/// Settings for applying topic changes to partitions and nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TopicOptions {
-    /// Partitions that one request creates or changes at a time. 1 ..= 4,096; default 64.
+    /// Number of partitions that one request creates or changes concurrently. 1 ..= 4,096; default
+    /// 64.
     pub partitions_at_once: usize,
-    /// How long a request that has changed the catalog waits for the copies on reachable nodes
-    /// below feature level 8, and a deletion for its shards. 0 ..= 60,000; default 1,000.
+    /// Maximum time that a catalog change waits to reach all reachable nodes (below feature level 8
+    /// only), and that a deletion waits for its shards. 0 ..= 60,000; default 1,000.
     pub visible_ms: u64,
-    /// Producer ids that a node takes from the catalog at a time; those that are left when it
-    /// stops are not used. 1 ..= 1,000,000; default 1,000.
+    /// Number of producer ids that a node reserves from the catalog at a time; unused ones are
+    /// discarded at shutdown. 1 ..= 1,000,000; default 1,000.
     pub producer_ids: u32,
-    /// Topics that `/metrics` shows one by one: the busiest ones of this node. 0 ..= 10,000;
-    /// default 100.
+    /// Maximum number of topics with their own series in `/metrics`: the busiest ones on this node.
+    /// 0 ..= 10,000; default 100.
     pub gauges_max: usize,
 }
 
@@ -286,14 +291,14 @@ impl Default for TopicOptions {
     }
 }
 
-/// Requests that wait for replies.
+/// Settings for request/reply messaging.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RequestOptions {
-    /// Requests that wait for a reply on this node; over it, further ones are refused as throttled.
-    /// Each takes some 200 bytes. At least 1; default 10,000.
+    /// Maximum number of requests waiting for a reply on this node; further ones are throttled.
+    /// Each uses about 200 bytes. At least 1; default 10,000.
     pub waiting_max: usize,
-    /// When a client whose request was throttled is asked to try again. 1 ..= 60,000; default 100.
+    /// Retry delay suggested to a throttled client. 1 ..= 60,000; default 100.
     pub retry_after_ms: u32,
 }
 
@@ -303,17 +308,17 @@ impl Default for RequestOptions {
     }
 }
 
-/// A setting that can't work.
+/// A setting that is out of range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("broker.{field} = {value}: must be {low} to {high}")]
 pub struct InvalidOption {
     /// Name of the setting.
     pub field: &'static str,
-    /// What it is set to.
+    /// The configured value.
     pub value: u64,
-    /// The smallest value.
+    /// The smallest allowed value.
     pub low: u64,
-    /// The largest value.
+    /// The largest allowed value.
     pub high: u64,
 }
 
@@ -321,7 +326,7 @@ impl Options {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
-    /// The first one that is out of it.
+    /// The first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const ANY: u64 = u64::MAX;
         const MIB: u64 = 1 << 20;

@@ -1,4 +1,4 @@
-//! Reads: asked of the leader of a shard, wherever it is.
+//! Sends read requests to the leader of a shard, on whichever node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use crate::node::Node;
 use crate::route::{ProposeOptions, Retries, Routing};
 use crate::wire::{Request, Response};
 
-/// Those that answer reads of the shards that this node leads: each use case its own.
+/// Serves reads of the shards that this node leads, by dispatching them to the services.
 pub trait Reads: Send + Sync {
-    /// Answers, if the replica leads.
+    /// Serves a read, provided that `replica` is the leader.
     fn serve(
         self: Arc<Self>,
         replica: Shard,
@@ -26,10 +26,10 @@ pub trait Reads: Send + Sync {
     ) -> BoxFuture<'static, Result<Answer, Error>>;
 }
 
-/// The answer to a read.
+/// The response to a read, with its payloads.
 #[derive(Debug)]
 pub struct Answer {
-    /// What it says.
+    /// The response message.
     pub response: Response,
     /// Record batches that the response refers to.
     pub payloads: Vec<Bytes>,
@@ -42,10 +42,11 @@ impl From<Response> for Answer {
 }
 
 impl Node {
-    /// Asks the leader of a shard; the record batches of the answer count as read here.
+    /// Reads from the leader of a shard. The returned batches count against this node's read
+    /// budget.
     ///
     /// # Errors
-    /// It refuses, can't be asked in time, or there is no room for its answer.
+    /// The leader rejects the request or does not respond in time, or the read budget is exhausted.
     pub async fn read_shard(
         &self,
         shard: ShardId,
@@ -56,10 +57,11 @@ impl Node {
         Ok((response, payloads?))
     }
 
-    /// The same for those who have to know the answer also where there is no room for its batches.
+    /// Like [`read_shard`](Self::read_shard), but returns the response even if its batches exceed
+    /// the read budget.
     ///
     /// # Errors
-    /// It refuses, or can't be asked in time.
+    /// The leader rejects the request, or does not respond in time.
     pub async fn read(
         &self,
         shard: ShardId,
@@ -67,7 +69,7 @@ impl Node {
         deadline: Instant,
         routing: Routing,
     ) -> Result<(Response, Result<Vec<Bytes>, Error>), Error> {
-        // Consumers that end with the node make way for others.
+        // Consumers must be able to detach during shutdown, so that others can take over.
         if self.is_stopping() && !matches!(request, Request::Consumer(_)) {
             return Err(Error::stopping());
         }
@@ -76,9 +78,9 @@ impl Node {
             Some(rooms) => Arc::clone(rooms).serve(replica, request, deadline),
             None => ready(Err(Error::stopping())).boxed(),
         };
-        // What it has leased, nobody else gets.
+        // A receive must not be retried: messages leased by a lost attempt are blocked for others.
         let retries = if request.is_once() { Retries::Unsafe } else { Retries::Safe };
-        // Whoever asks wants to wait for so long anyway: not longer for a shard without a quorum.
+        // A long poll also waits for a missing quorum, but no longer than its own wait time.
         let wait = Duration::from_millis(request.wait_ms().into());
         let patience = deadline.min(Instant::now() + wait);
         let options = ProposeOptions {
@@ -96,7 +98,7 @@ impl Node {
         Ok((response, if here { Ok(payloads) } else { self.hold(payloads) }))
     }
 
-    /// What another node has sent counts as read here.
+    /// Charges the payloads from another node to this node's read budget.
     fn hold(&self, payloads: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
         if payloads.is_empty() {
             return Ok(payloads);
@@ -105,9 +107,9 @@ impl Node {
         Ok(payloads.into_iter().map(|payload| share.hold(payload)).collect())
     }
 
-    /// The answer to a question is that to another one.
+    /// Returns the error for a response whose type does not match the request.
     #[must_use]
     pub fn misunderstood(shard: ShardId) -> Error {
-        Error::internal(format!("the answer of shard {shard} doesn't fit the question"))
+        Error::internal(format!("unexpected response type from shard {shard}"))
     }
 }

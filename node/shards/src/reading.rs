@@ -1,8 +1,8 @@
-//! What the leader of a shard answers to reads, its own node's and those of others.
+//! Serves reads on the leader of a shard, for local and forwarded requests.
 //!
-//! Rows are read first and the leadership is checked afterwards, so that a pause in between does
-//! no harm. Where the lease doesn't hold, a quorum confirms the leadership, and the rows are read
-//! again: then they have everything that was acknowledged before the question.
+//! Rows are read first and leadership is checked afterwards, so that a pause in between is
+//! harmless. If the leader lease has expired, a quorum confirms the leadership and the rows are
+//! read again; they then include every write that was acknowledged before the request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,29 +23,29 @@ use crate::hub::Watch;
 use crate::node::Node;
 pub use crate::read::Answer;
 
-/// How long a partition that the catalog knows, but its shard doesn't yet, is waited for.
+/// The time to wait for a partition that is in the catalog but not yet in its shard.
 const CREATION: Duration = Duration::from_secs(2);
 
-/// How often something that should be announced is looked at nevertheless.
+/// The polling interval for changes whose notification may be missed.
 pub const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// One read, while it is served.
+/// The context of one read while it is being served.
 pub struct Reading<'a> {
     /// This node.
     pub node: &'a Arc<Node>,
     /// The replica that is read.
     pub replica: &'a Shard,
-    /// Nobody waits for the answer any more then.
+    /// The time at which the caller stops waiting for the response.
     pub deadline: Instant,
-    /// When it began.
+    /// The time at which the read started.
     pub begun: Instant,
 }
 
-/// What rows say.
+/// The result of reading rows from storage.
 pub type Looked<T> = Result<T, kontiki_storage::Error>;
 
 impl Reading<'_> {
-    /// What a look at the rows finds, when this replica is known to lead.
+    /// Runs a linearizable read: `look` reads the rows, and this replica's leadership is confirmed.
     pub async fn current<T>(
         &self,
         look: impl Fn(&dyn View, Space) -> Looked<T>,
@@ -65,7 +65,7 @@ impl Reading<'_> {
         self.sound(found).await
     }
 
-    /// A look at rows of one state: not of two, if a snapshot replaces it meanwhile.
+    /// Reads rows from one consistent state; retries if a snapshot replaces the state meanwhile.
     pub fn look<T>(&self, look: impl Fn(&dyn View, Space) -> Looked<T>) -> Looked<T> {
         loop {
             let (view, space) = self.replica.view();
@@ -76,8 +76,8 @@ impl Reading<'_> {
         }
     }
 
-    /// What was found, unless it is damaged: then this replica answers nothing any more, and
-    /// another one is asked.
+    /// Converts a storage result. Corruption takes this replica out of service, and the returned
+    /// error makes the caller retry on another one.
     pub async fn sound<T>(&self, found: Looked<T>) -> Result<T, Error> {
         match found {
             Ok(found) => Ok(found),
@@ -89,7 +89,7 @@ impl Reading<'_> {
         }
     }
 
-    /// The replica is damaged: it answers nothing any more.
+    /// Takes the replica out of service as corrupt, and returns the error for the caller.
     pub async fn condemned(&self, why: &str) -> Error {
         self.replica.condemn(why).await;
         self.damage_error(why)
@@ -98,20 +98,20 @@ impl Reading<'_> {
     fn damage_error(&self, why: &str) -> Error {
         let shard = self.replica.id();
         let detail = format!(
-            "the replica of shard {shard} on node {} is damaged ({why}); nothing of it was \
-             returned, and it is being replaced: try again",
+            "the replica of shard {shard} on node {} is corrupt ({why}) and is being replaced; no \
+             corrupt data was returned: retry",
             self.node.id
         );
         Error::new(Kind::Unavailable, Code::SHARD_FAILED, detail)
     }
 
-    /// Hears of changes of these partitions.
+    /// Subscribes to changes of these partitions.
     #[must_use]
     pub fn watch(&self, ids: impl Iterator<Item = u64>) -> Watch {
         self.node.hub.watch(ids.map(PartitionId).collect())
     }
 
-    /// Until something has changed, the leadership moves, the node stops or it is time.
+    /// Waits until a watched partition changes, leadership changes, the node stops, or `until`.
     pub async fn wait(&self, watch: &Watch, until: Instant) {
         let mut role = self.replica.watch();
         role.mark_unchanged();
@@ -126,7 +126,8 @@ impl Reading<'_> {
         }
     }
 
-    /// The state of each partition. One that has been created but isn't here yet is waited for.
+    /// Returns the state of each partition. Waits briefly for partitions that are still being
+    /// created.
     pub async fn states(&self, ids: &[u64]) -> Result<Vec<Result<PartitionState, Error>>, Error> {
         let look = |view: &dyn View, space: Space| {
             let states = ids.iter().map(|id| {
@@ -147,35 +148,35 @@ impl Reading<'_> {
                 return Ok(states.collect());
             }
             match &watch {
-                // What happened before the watch is seen by looking once more.
+                // Reads once more, to see changes from before the watch was created.
                 None => watch = Some(self.watch(ids.iter().copied())),
                 Some(watch) => self.wait(watch, Instant::now() + LOOK_AGAIN).await,
             }
         }
     }
 
-    /// Until when a partition that isn't here may still come.
+    /// The deadline for waiting for a partition that is still being created.
     pub fn created_until(&self) -> Instant {
         (self.begun + CREATION).min(self.deadline)
     }
 
-    /// Why a partition isn't here.
+    /// Returns the error for a partition that is not in the shard: deleted, or still being created.
     #[must_use]
     pub fn missing(&self, id: u64) -> Error {
         let known = self.node.catalog.look(|catalog| catalog.partition(PartitionId(id)).is_some());
         if !known {
             return gone();
         }
-        let detail = "it is being created: try again";
+        let detail = "the topic or queue is still being created: retry";
         let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
         Error { retry_after_ms: 200, ..error }
     }
 
-    /// A stored batch as a client gets it: with its offsets, its leader epoch and, where it counts,
-    /// its append time.
+    /// Loads a stored batch for a client, setting its offsets, its leader epoch and, if it uses log
+    /// append time, its timestamp.
     ///
     /// # Errors
-    /// It is damaged, or can't be read.
+    /// The batch is corrupt, or cannot be read.
     pub async fn batch(&self, batch: Batch) -> Result<kontiki_records::Batch, Error> {
         let Batch { base_offset, row } = batch;
         let parsed = match row.payload {
@@ -195,7 +196,7 @@ impl Reading<'_> {
         };
         let batch = match batch.header().timestamp_type {
             TimestampType::Create => batch,
-            // After a step ahead of the wall clocks, only `max_timestamp` has the wall time.
+            // After the wall clocks jump ahead, only `max_timestamp` has the wall time.
             TimestampType::LogAppend => {
                 batch.with_log_append_time(row.append_time.max(row.max_timestamp))
             }
@@ -210,18 +211,18 @@ fn live(state: PartitionState) -> Result<PartitionState, Error> {
     if state.is_live() { Ok(state) } else { Err(gone()) }
 }
 
-/// Whether a partition has no row and can never get one.
+/// Whether a partition is purged: it has no row and can never get one.
 ///
 /// # Errors
-/// Of storage.
+/// Storage fails.
 pub fn is_forgotten(view: &dyn View, space: Space, id: PartitionId) -> Looked<bool> {
     // The floor is read first: a partition may be created, and the floor raised, between two reads.
     Ok(id < read::floor(view, space)? && read::partition(view, space, id)?.is_none())
 }
 
-/// The partition is deleted.
+/// Returns the error for a deleted partition.
 #[must_use]
 pub fn gone() -> Error {
-    let detail = "it is deleted: correct the name, or stop reading it";
+    let detail = "the topic or queue was deleted: correct the name, or stop reading it";
     Error::new(Kind::NotFound, Code::UNKNOWN_PARTITION, detail)
 }

@@ -1,4 +1,5 @@
-//! What all reads of a node share: memory for what is read, and places for those who wait.
+//! Limits shared by all reads of a node: memory for fetched records, and the number of waiting
+//! reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +13,7 @@ use crate::error::Error;
 use crate::memory::{self, Memory, Purpose};
 use crate::options::FetchOptions;
 
-/// See the module.
+/// The node's limits on read memory and on waiting reads.
 #[derive(Debug)]
 pub struct Limits {
     memory: Arc<Memory>,
@@ -27,7 +28,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// `gauge` shows how many reads wait.
+    /// Creates the limits. `gauge` reports the number of waiting reads.
     #[must_use]
     pub fn new(options: &FetchOptions, gauge: Gauge, memory: &Arc<Memory>) -> Self {
         Self {
@@ -43,21 +44,21 @@ impl Limits {
         }
     }
 
-    /// How often a read that waits looks again, although it should hear of what happens.
+    /// The interval at which a waiting read rechecks, in case it missed a notification.
     #[must_use]
     pub fn check(&self) -> Duration {
         self.check
     }
 
-    /// Counts reads, so that they don't all begin with the same partition.
+    /// Returns an increasing counter, so that reads start at different partitions.
     pub fn turn(&self) -> usize {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Room for what is about to be read.
+    /// Reserves memory for records that are about to be read.
     ///
     /// # Errors
-    /// Throttled.
+    /// Throttled: the read budget or the client memory budget is exhausted.
     pub fn take(&self, bytes: u64) -> Result<Held, Error> {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         let name = "broker.fetch.response_bytes_max";
@@ -69,10 +70,10 @@ impl Limits {
         Ok(Held(Arc::new((share, memory))))
     }
 
-    /// A place among those that wait.
+    /// Acquires a permit for a read to wait for records.
     ///
     /// # Errors
-    /// Throttled.
+    /// Throttled: `broker.fetch.waiting_max` is reached.
     pub fn wait(&self) -> Result<Ticket, Error> {
         let before = self.waiting.fetch_add(1, Ordering::AcqRel);
         self.gauge.inc();
@@ -83,7 +84,7 @@ impl Limits {
     }
 }
 
-/// A read that waits.
+/// Counts a read as waiting until it is dropped.
 #[derive(Debug)]
 pub struct Ticket {
     waiting: Arc<AtomicUsize>,
@@ -97,12 +98,12 @@ impl Drop for Ticket {
     }
 }
 
-/// Room for records; given back when everything that it holds is gone.
+/// Memory reserved for fetched records; released when this and all attached buffers are dropped.
 #[derive(Debug, Clone)]
 pub struct Held(Arc<(Share, memory::Share)>);
 
 impl Held {
-    /// These bytes, for as long as anybody has them.
+    /// Attaches the reservation to a buffer, so that it lasts as long as any slice of the buffer.
     pub fn hold(&self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(Owned { bytes, _share: Arc::clone(&self.0) })
     }

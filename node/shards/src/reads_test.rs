@@ -1,4 +1,4 @@
-//! How bytes, and those who wait, are counted.
+//! Tests of the accounting of read memory and waiting reads.
 
 use super::*;
 use crate::options::MemoryOptions;
@@ -12,7 +12,7 @@ fn limits(response_bytes_max: usize, waiting_max: usize) -> Limits {
 #[test]
 fn room_is_given_back_with_the_last_of_the_bytes() {
     let limits = limits(100, 1);
-    let held = limits.take(1_000).expect("whoever is alone gets what it needs");
+    let held = limits.take(1_000).expect("an unused budget grants any size");
     let bytes = held.hold(Bytes::from_static(b"records"));
     drop(held);
     let part = bytes.slice(1..3);
@@ -20,7 +20,7 @@ fn room_is_given_back_with_the_last_of_the_bytes() {
     assert!(limits.take(1).is_err());
     assert_eq!(&part[..], b"ec");
     drop(part);
-    let small = limits.take(60).expect("there is room");
+    let small = limits.take(60).expect("the reservation was released");
     assert!(limits.take(50).is_err());
     assert!(limits.take(40).is_ok());
     drop(small);
@@ -29,9 +29,9 @@ fn room_is_given_back_with_the_last_of_the_bytes() {
 #[test]
 fn no_more_wait_than_may() {
     let limits = limits(1, 2);
-    let first = limits.wait().expect("the first");
-    let _second = limits.wait().expect("the second");
-    let error = limits.wait().expect_err("the third");
+    let first = limits.wait().expect("below the limit");
+    let _second = limits.wait().expect("at the limit");
+    let error = limits.wait().expect_err("over the limit");
     assert_eq!(error.kind, crate::error::Kind::Throttled);
     assert_eq!(limits.gauge.get(), 2);
     drop(first);

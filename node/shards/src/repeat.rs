@@ -1,5 +1,4 @@
-//! Asks again where that helps: after a refusal that passes, and after an answer that failed to
-//! come where the command may be committed twice without harm.
+//! Retries commands after transient errors and, if they are idempotent, after a lost response.
 
 use std::time::Duration;
 
@@ -10,35 +9,36 @@ use tokio::time::Instant;
 use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 
-/// What came of asking, perhaps more than once.
+/// The outcome of a request that may have been retried.
 #[derive(Debug)]
 pub struct Asked<T> {
-    /// The last answer.
+    /// The result of the last attempt.
     pub outcome: Result<T, Error>,
-    /// An earlier attempt may have been done, or may still be.
+    /// Whether an earlier attempt may have been applied, or may still be.
     pub maybe_before: bool,
 }
 
 impl<T> Asked<T> {
-    /// The answer, where it doesn't matter how often it was asked for.
+    /// Returns the result, for callers that do not care about earlier attempts.
     ///
     /// # Errors
-    /// The last one.
+    /// The error of the last attempt.
     pub fn done(self) -> Result<T, Error> {
         self.outcome
     }
 }
 
-/// What is asked again.
+/// The failures after which a command is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Repeat {
-    /// Also what may have been done: doing it twice is no harm, whatever others do in between.
+    /// Also retry after an unknown outcome. Applying the command twice must be harmless, even with
+    /// other commands in between.
     Always,
-    /// Only what surely wasn't done.
+    /// Retry only if the command was definitely not applied.
     IfNotDone,
 }
 
-/// Asks until there is an answer or the time is up.
+/// Retries a request until it has a definite result or the deadline passes.
 pub async fn until_answered<T, F>(
     deadline: Instant,
     pause: Duration,
@@ -57,7 +57,7 @@ where
         // After an unknown outcome, only an idempotent command may be sent again.
         let retry =
             failure.is_failover() || failure.kind == Kind::Unknown && repeat == Repeat::Always;
-        // It was waited for already, and nodes don't come back in a moment.
+        // The attempt has already waited for a quorum, and nodes do not recover that quickly.
         let hopeless = failure.code == Code::NO_QUORUM;
         if retry && !hopeless && Instant::now() + pause < deadline {
             if failure.kind == Kind::Unknown {
@@ -66,7 +66,8 @@ where
             tokio::time::sleep(pause).await;
             continue;
         }
-        // "Not done" is true of the last attempt alone. A refusal that was committed is an answer.
+        // "Not applied" holds only for the last attempt. A committed rejection is a definite
+        // result.
         let maybe_before = maybe.is_some();
         let failure = if failure.is_retryable() { maybe.unwrap_or(failure) } else { failure };
         return Asked { outcome: Err(failure), maybe_before };
@@ -78,7 +79,7 @@ impl Node {
         Duration::from_millis(self.options.route.retry_ms)
     }
 
-    /// Brings a command to the catalog.
+    /// Proposes a command to the catalog, with retries.
     pub async fn propose_to_catalog(
         &self,
         command: catalog::Command,
@@ -90,12 +91,12 @@ impl Node {
         });
         tokio::select! {
             asked = asked => asked,
-            // Connections that end with the node delete their exclusive queues.
+            // Waits for cleanup: closing connections still delete their exclusive queues.
             () = self.drained() => self.given_up(),
         }
     }
 
-    /// Brings a command to a partition that may be committed twice without harm.
+    /// Proposes an idempotent command to a partition, with retries.
     pub async fn propose_to_partition(
         &self,
         shard: ShardId,
@@ -111,9 +112,9 @@ impl Node {
         }
     }
 
-    /// This node stops while a question is under way.
+    /// The outcome of a request that is in flight when this node shuts down.
     fn given_up<T>(&self) -> Asked<T> {
-        let thing = format!("the node that node {} asked before it stopped", self.id);
+        let thing = format!("the leader while node {} was shutting down", self.id);
         Asked { outcome: Err(Error::outcome_unknown(&thing)), maybe_before: true }
     }
 }
@@ -128,7 +129,7 @@ mod tests {
         let mut left_over: VecDeque<_> = answers.iter().cloned().collect();
         let pause = Duration::from_micros(10);
         let asked = until_answered(Instant::now() + left, pause, Repeat::Always, || {
-            std::future::ready(left_over.pop_front().expect("asked too often"))
+            std::future::ready(left_over.pop_front().expect("too many attempts"))
         });
         let asked = asked.await;
         (asked, left_over.len())
@@ -161,7 +162,7 @@ mod tests {
                 std::future::ready(Err(failure))
             })
             .await;
-        assert_eq!(answer.outcome.expect_err("nobody told").kind, Kind::Unknown);
+        assert_eq!(answer.outcome.expect_err("the outcome is unknown").kind, Kind::Unknown);
         assert_eq!(asked, 2);
     }
 
@@ -173,7 +174,7 @@ mod tests {
         let full = Error::new(Kind::Unavailable, Code::DISK_FULL, "full");
         let (asked, left) = run(&[Err(full.clone()), Ok(7)], LONG).await;
         assert_eq!((asked.outcome, left), (Err(full.clone()), 1));
-        // That the disk is full now says nothing of an earlier attempt.
+        // A full disk on the retry does not show that the earlier attempt failed.
         let unknown = Error::outcome_unknown("shard 0");
         let (asked, left) = run(&[Err(unknown.clone()), Err(full), Ok(7)], LONG).await;
         assert_eq!((asked.outcome, left), (Err(unknown), 1));
@@ -212,7 +213,7 @@ mod tests {
                 }
             })
             .await;
-        let failure = asked.outcome.expect_err("it never was answered");
+        let failure = asked.outcome.expect_err("no attempt succeeded");
         assert_eq!((failure.kind, asked.maybe_before, first), (Kind::Unknown, true, false));
     }
 }

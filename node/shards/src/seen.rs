@@ -1,28 +1,28 @@
-//! Which names a client gets to see, where it asks for many.
+//! Restricts list results to the names that a client may see.
 
 use std::fmt;
 use std::sync::Arc;
 
 type Which = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// See the module.
+/// A predicate on the names that a client may see.
 #[derive(Clone, Default)]
 pub struct Seen(Option<Which>);
 
 impl Seen {
-    /// All.
+    /// Allows all names.
     #[must_use]
     pub fn all() -> Self {
         Self(None)
     }
 
-    /// Those of which this says so.
+    /// Allows the names that satisfy the predicate.
     #[must_use]
     pub fn those(which: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(which)))
     }
 
-    /// Whether a name is among them.
+    /// Whether the client may see `name`.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
         self.0.as_ref().is_none_or(|which| which(name))
@@ -31,6 +31,6 @@ impl Seen {
 
 impl fmt::Debug for Seen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "Seen(some)" } else { "Seen(all)" })
+        f.write_str(if self.0.is_some() { "NameFilter(some)" } else { "NameFilter(all)" })
     }
 }

@@ -1,4 +1,4 @@
-//! What other nodes ask of the replicas here: proposals, reads, and how far they are.
+//! Handles the requests of other nodes to the local replicas: proposals, reads and read barriers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,13 +23,13 @@ use crate::read::Answer;
 use crate::wire::Request;
 
 impl Node {
-    /// A proposal of another node goes into the replica here, or is refused: it isn't passed on
-    /// again, for two nodes that take each other for the leader would pass it on for ever.
+    /// Submits a forwarded proposal to the local replica, or rejects it. It is never forwarded
+    /// again: two nodes that each name the other as leader would loop forever.
     pub fn take_proposal(&self, request: ProposeRequest) -> BoxFuture<'static, ProposeResponse> {
         submit(self, request)
     }
 
-    /// The same for a stream of them, which are submitted in their order.
+    /// Handles a stream of forwarded proposals, submitting them in order.
     pub async fn take_proposals(
         self: Arc<Self>,
         mut requests: Streaming<ProposeRequest>,
@@ -48,7 +48,7 @@ impl Node {
                     }
                 }
                 request = requests.message(), if open && under_way.len() < limit => match request {
-                    // Submitted here and now: this is what keeps the order.
+                    // Submitting before the next read from the stream preserves the order.
                     Ok(Some(request)) => under_way.push(submit(&self, request)),
                     Ok(None) => open = false,
                     Err(_) => return,
@@ -57,7 +57,7 @@ impl Node {
         }
     }
 
-    /// Answers a read, as the leader.
+    /// Serves a forwarded read as the leader.
     pub async fn serve_read(&self, request: ReadRequest) -> ReadResponse {
         let ReadRequest { shard, request, timeout_ms } = request;
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
@@ -83,7 +83,7 @@ impl Node {
         rooms.serve(replica, Request::decode(request)?, deadline).await
     }
 
-    /// How far a shard has applied its log, once it is known that its replica here leads.
+    /// Confirms that the local replica leads the shard, and returns its applied index.
     pub async fn serve_barrier(&self, request: BarrierRequest) -> BarrierResponse {
         match self.barrier(request).await {
             Ok(applied_index) => BarrierResponse { failure: None, applied_index },
@@ -172,8 +172,8 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
     })
 }
 
-/// Refuses a move from a purged queue: its target may have forgotten which messages it has. Nothing
-/// is lost, since a queue is purged only after its messages have arrived or were discarded.
+/// Rejects a transfer from a purged queue: the target may have dropped its deduplication state.
+/// Nothing is lost, since a queue is purged only after its messages have arrived or were discarded.
 fn check_source(command: &[u8], is_purged: impl Fn(PartitionId) -> bool) -> Result<(), Error> {
     let Ok(shard::Command::Queue(queue::Command::Enqueue(enqueue))) =
         shard::Command::decode(command)
@@ -183,7 +183,7 @@ fn check_source(command: &[u8], is_purged: impl Fn(PartitionId) -> bool) -> Resu
     let Some(origin) = enqueue.origin.filter(|origin| is_purged(origin.queue)) else {
         return Ok(());
     };
-    let detail = format!("source queue {} is deleted: do not repeat the move", origin.queue);
+    let detail = format!("source queue {} was deleted: do not retry the transfer", origin.queue);
     // Not `Invalid` or `NotFound`, for which an outbox may drop messages.
     Err(Error::new(Kind::Conflict, Code::UNKNOWN_PARTITION, detail))
 }

@@ -1,8 +1,8 @@
-//! What the catalog's leader has answered, brought to the copies on all nodes.
+//! Waits for committed catalog changes to reach the copies on this node or on all nodes.
 //!
-//! A change is committed when its caller hears of it, but each node applies it in its own time. A
-//! client that is told "created" may go to any node next, so the call waits until every node has
-//! applied the change or lost its lease (`catalog_lease`).
+//! Each node applies a committed change at its own pace. A client that receives "created" may use
+//! any node next, so the request waits until every node has applied the change or lost its lease
+//! (`catalog_lease`).
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ use crate::catalog_lease::LEASE;
 use crate::error::Error;
 use crate::node::Node;
 
-/// The first pause between two looks at a node that lags; it doubles up to [`PAUSE_MAX`].
+/// The initial interval for polling a lagging node; it doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 
-/// A leader that doesn't answer for so long is asked for anew: it may have been replaced.
+/// The timeout of a barrier request. It is then retried, because the leader may have changed.
 const BARRIER_MAX: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Waits until no node can answer from a copy that lacks a change committed so far. Call it
-    /// before a change is acknowledged.
+    /// Waits until no node can serve a copy that lacks a change committed so far. Call it before a
+    /// change is acknowledged.
     pub async fn catalog_everywhere(&self) {
         // Without a leader to report on them, the leases have to expire.
         let expired = Instant::now() + LEASE;
@@ -52,19 +52,19 @@ impl Node {
         tokio::join!(here, join_all(there));
     }
 
-    /// Waits until this node's copy has what the catalog has answered so far, as far as the nodes
-    /// that can be reached know of it; but no longer than `topics.visible_ms`.
+    /// Waits until this node's copy is as new as that of any reachable node, for at most
+    /// `topics.visible_ms`.
     pub async fn catalog_here(&self) {
         let limit = self.visible_by();
         let (newest, _) = self.newest_catalog(limit).await;
         self.catalog_reaches(newest, limit).await;
     }
 
-    /// Waits until this node's copy has everything that was answered before the call, as the
-    /// catalog's leader knows it: what is looked up in it then is current.
+    /// Waits until this node's copy has every change that the catalog's leader acknowledged before
+    /// the call, so that later lookups are current.
     ///
     /// # Errors
-    /// No leader has answered in time.
+    /// No leader responded in time.
     pub async fn catalog_barrier(&self, deadline: Instant) -> Result<(), Error> {
         tokio::select! {
             biased;
@@ -75,10 +75,10 @@ impl Node {
         }
     }
 
-    /// Looks at an active topic, in a copy of the catalog that is brought up to date first.
+    /// Brings the catalog copy up to date, then runs a closure on an active topic.
     ///
     /// # Errors
-    /// There is none of that name, or the catalog can't be asked.
+    /// The topic does not exist, or the catalog is unavailable.
     pub async fn known_topic<T>(
         &self,
         name: &str,
@@ -101,7 +101,7 @@ impl Node {
             if let Some(index) = self.catalog_index(request, deadline).await
                 && let Some(replica) = self.raft.shard(ShardId::CATALOG)
             {
-                // Its copy stands still until its disk recovers.
+                // The local copy cannot advance until the stalled disk recovers.
                 if replica.is_withdrawn() && replica.applied().0 < index {
                     return Err(Error::not_caught_up());
                 }
@@ -117,7 +117,7 @@ impl Node {
         }
     }
 
-    /// What the catalog's leader has applied, once it knows that it still leads.
+    /// Returns the applied index of the catalog's leader, after it has confirmed its leadership.
     pub(crate) async fn catalog_index(
         &self,
         request: BarrierRequest,
@@ -140,7 +140,7 @@ impl Node {
             let asked = tokio::select! {
                 biased;
                 asked = tokio::time::timeout_at(limit, client.barrier(request)) => asked,
-                // A silent one is left as soon as another one leads.
+                // Abandon an unresponsive leader as soon as another node leads.
                 _ = self.router.successor(ShardId::CATALOG, leader) => return None,
             };
             asked.ok()?.ok()?.into_inner()
@@ -152,8 +152,8 @@ impl Node {
         Instant::now() + Duration::from_millis(self.options.topics.visible_ms)
     }
 
-    /// The newest index that any node has applied. The leader answers only after it has applied,
-    /// so that it is no older than any answer.
+    /// Returns the highest catalog index that any node has applied, and each peer's index. The
+    /// leader applies a change before it responds, so the index covers every acknowledged change.
     async fn newest_catalog(&self, limit: Instant) -> (u64, Vec<(NodeId, u64)>) {
         let nodes: Vec<NodeId> = self.catalog.look(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
@@ -172,7 +172,7 @@ impl Node {
 
     async fn catalog_reaches(&self, index: u64, limit: Instant) {
         if let Some(replica) = self.raft.shard(ShardId::CATALOG) {
-            // Too late is no failure: what depends on the copy looks again.
+            // A timeout is not an error: users of the copy check again.
             let _ = tokio::time::timeout_at(limit, replica.wait_applied(LogIndex(index))).await;
         }
     }
@@ -186,10 +186,10 @@ impl Node {
                 Some(_) | None => return,
             }
         }
-        tracing::debug!(%node, index, "its copy of the catalog lags; not waited for any longer");
+        tracing::debug!(%node, index, "timed out waiting for a node's catalog copy");
     }
 
-    /// How far a node has applied the catalog; `None` where it doesn't say, or has no copy.
+    /// Returns a node's applied catalog index; `None` if it does not respond or has no copy.
     async fn applied_on(&self, node: NodeId, limit: Instant) -> Option<u64> {
         let mut client = self.router.peer(node)?;
         let asked = tokio::time::timeout_at(limit, client.status(StatusRequest::default())).await;

@@ -1,7 +1,7 @@
-//! The majority's wall time, for absolute times that are exchanged with clients.
+//! The wall time of the majority of nodes, for absolute times that are exchanged with clients.
 //!
-//! It follows a step of the clocks at once. Durations and everything that deletes by age use
-//! [`Node::time_ms`] instead, which never jumps.
+//! This time follows a jump of the wall clocks at once. Durations and everything that deletes by
+//! age use [`Node::time_ms`] instead, which never jumps.
 
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{Append, Command};
@@ -15,8 +15,8 @@ impl Node {
         self.time_ms().saturating_add(self.raft.clock_skew_ms())
     }
 
-    /// The timestamp for a record that has none. It does not follow a step back, since retention
-    /// would delete the record early.
+    /// The timestamp for a record that has none. It does not follow a backward clock jump, since
+    /// retention would delete the record early.
     #[must_use]
     pub fn timestamp_ms(&self) -> i64 {
         let skew_ms = self.raft.clock_skew_ms();

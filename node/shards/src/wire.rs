@@ -1,7 +1,7 @@
-//! Reads and their answers as bytes between nodes: one version byte, then CBOR with numbers that
-//! are only ever appended to.
+//! The encoding of read requests and responses between nodes: one version byte, then CBOR whose
+//! field and variant numbers are append-only.
 
-// Most fields are what their names say.
+// Most field names are self-explanatory.
 #![allow(missing_docs)]
 
 mod select;
@@ -17,60 +17,59 @@ pub use self::select::{
 };
 use crate::error::{Code, Error, Kind};
 
-/// The version byte in front of requests and answers.
+/// The version byte in front of requests and responses.
 const VERSION: u8 = 1;
 
-/// What is asked of the leader of a shard. Partitions are named by their ids.
+/// A read request to the leader of a shard. Partitions are identified by their ids.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Request {
-    /// Records.
+    /// Fetch records.
     #[n(0)]
     Fetch(#[n(0)] Fetch),
-    /// Offsets.
+    /// Look up offsets.
     #[n(1)]
     Offsets(#[n(0)] Vec<OffsetQuery>),
-    /// Where logs begin and end, and how large they are.
+    /// Get the start offset, end offset and size of partitions.
     #[n(2)]
     Sizes(#[n(0)] Vec<u64>),
-    /// Messages of a queue, leased to the caller.
+    /// Lease messages of a queue to the caller.
     #[n(3)]
     Receive(#[n(0)] Receive),
-    /// Messages of a queue, without a lease.
+    /// Read messages of a queue without leasing them.
     #[n(4)]
     Peek(#[n(0)] Peek),
-    /// How many messages queues have.
+    /// Get the message counts of queues.
     #[n(5)]
     Queues(#[n(0)] Vec<u64>),
-    /// Records that match a filter.
+    /// Fetch records that match a filter.
     #[n(8)]
     Select(#[n(0)] Select),
-    /// How far a durable subscription has come.
+    /// Get the committed positions of a durable subscription.
     #[n(9)]
     Positions(#[n(0)] Positions),
-    /// Who is attached to a durable subscription; asked of the catalog's leader.
+    /// Attach to or detach from a durable subscription; sent to the catalog's leader.
     #[n(10)]
     Attach(#[n(0)] Attach),
-    /// Something about a queue's consumers. Earlier releases refuse it; whoever asks goes on.
+    /// Report an event of a queue's consumer. Earlier releases reject it, which callers ignore.
     #[n(6)]
     Consumer(#[n(0)] Consumer),
-    /// The tasks of a queue that move messages to other queues.
+    /// List the redrives of a queue: tasks that move its messages to other queues.
     #[n(11)]
     Redrives(#[n(0)] u64),
-    /// Something about consumer groups of the shard, in their own words. Earlier releases refuse
-    /// it.
+    /// A consumer group request, encoded by the groups service. Earlier releases reject it.
     #[n(12)]
     Group {
-        /// The question.
+        /// The encoded request.
         #[cbor(n(0), with = "minicbor::bytes")]
         asked: Vec<u8>,
-        /// It changes something each time that it is served.
+        /// Whether the request is not idempotent.
         #[n(1)]
         once: bool,
     },
 }
 
 impl Request {
-    /// For how many milliseconds it waits for something to answer.
+    /// Returns the time that the request may wait for data, in milliseconds.
     #[must_use]
     pub fn wait_ms(&self) -> u32 {
         match self {
@@ -89,7 +88,7 @@ impl Request {
         }
     }
 
-    /// It is asked again: it waits for the rest of its time.
+    /// Sets the wait time, so that a retry waits only for the remainder.
     pub(crate) fn set_wait_ms(&mut self, wait_ms: u32) {
         match self {
             Self::Fetch(fetch) => fetch.wait_ms = wait_ms,
@@ -107,80 +106,80 @@ impl Request {
         }
     }
 
-    /// It changes something each time that it is served.
+    /// Whether the request is not idempotent, and must be served at most once.
     pub(crate) fn is_once(&self) -> bool {
         matches!(self, Self::Receive(_) | Self::Group { once: true, .. })
     }
 }
 
-/// See [`Request::Receive`].
+/// A request to lease messages of a queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Receive {
     #[n(0)]
     pub queue: u64,
     #[n(1)]
     pub max: u32,
-    /// 0: as long as the queue says.
+    /// The lease duration; 0 uses the queue's setting.
     #[n(2)]
     pub lease_ms: i64,
     #[n(3)]
     pub wait_ms: u32,
-    /// Whose they are to be, if that is said.
+    /// The consumer that the leases belong to, if any.
     #[n(4)]
     pub consumer: Option<String>,
-    /// That consumer's priority; `None`: 0.
+    /// The consumer's priority; `None` means 0.
     #[n(5)]
     pub priority: Option<i32>,
-    /// Stands for the id under which it can be repeated.
+    /// Identifies the receive attempt, so that a retry returns the same leases.
     #[n(6)]
     pub attempt: Option<u64>,
-    /// It doesn't make the caller a consumer of the queue.
+    /// Whether to receive without registering the caller as a consumer of the queue.
     #[n(7)]
     pub passing: Option<bool>,
-    /// It takes no more than its share while others wait.
+    /// Whether to take only a fair share of the messages while other consumers wait.
     #[n(8)]
     pub evenly: Option<bool>,
-    /// At `in_flight_max` it is refused, instead of getting nothing.
+    /// Whether to fail at `in_flight_max`, instead of returning no messages.
     #[n(9)]
     pub refuse_at_limit: Option<bool>,
-    /// No other consumer may be there.
+    /// Whether the consumer must be the queue's only one.
     #[n(10)]
     pub sole: Option<bool>,
 }
 
-/// See [`Request::Consumer`].
+/// A report on a queue's consumer; see [`Request::Consumer`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Consumer {
     #[n(0)]
     pub queue: u64,
-    /// Its id; nobody's where the queue was declared.
+    /// The consumer id; empty for a queue declaration.
     #[n(1)]
     pub consumer: String,
     #[n(2)]
     pub says: Says,
 }
 
-/// What is said of a consumer.
+/// An event of a queue's consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Says {
-    /// It is there, though it doesn't ask for messages.
+    /// The consumer is alive, although it is not receiving.
     #[n(0)]
     There,
-    /// It has gone.
+    /// The consumer has disconnected.
     #[n(1)]
     Gone,
-    /// The queue was declared by somebody.
+    /// A client has declared the queue.
     #[n(2)]
     Declared,
-    /// It is there, and nobody else may be.
+    /// The consumer is alive, and must be the queue's only one.
     #[n(3)]
     Sole,
-    /// It has gone and won't come back: an `auto_delete` queue doesn't wait for it.
+    /// The consumer has left permanently: an `auto_delete` queue does not wait for it to return.
     #[n(4)]
     Cancelled,
 }
 
-/// See [`Request::Peek`].
+/// A request to read messages of a queue without leasing them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Peek {
     #[n(0)]
@@ -191,7 +190,7 @@ pub struct Peek {
     pub max: u32,
 }
 
-/// One message of an answer. Its record is in one of the answer's payloads.
+/// One message in a response. Its record is in one of the response's payloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Delivered {
     #[n(0)]
@@ -204,24 +203,24 @@ pub struct Delivered {
     pub acquired: u32,
     #[n(4)]
     pub failed: u32,
-    /// When it was stored, in milliseconds since 1970.
+    /// The time at which the message was stored, in milliseconds since 1970.
     #[n(5)]
     pub append_time_ms: i64,
-    /// How it stands; 0 where it is leased to the caller.
+    /// The message's state as a number; 0 if it is leased to the caller.
     #[n(6)]
     pub standing: u8,
-    /// Which payload, a record batch.
+    /// The index of the payload (a record batch) that holds the record.
     #[n(7)]
     pub payload: u32,
-    /// Which record of that batch.
+    /// The index of the record in that batch.
     #[n(8)]
     pub number: u32,
-    /// When it was first delivered, in milliseconds since 1970.
+    /// The time of the first delivery, in milliseconds since 1970.
     #[n(9)]
     pub first_ms: Option<i64>,
 }
 
-/// How many messages a queue has.
+/// The message counts of a queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct QueueCounts {
     #[n(0)]
@@ -234,7 +233,7 @@ pub struct QueueCounts {
     pub moving: u64,
     #[n(4)]
     pub bytes: u64,
-    /// When the oldest message was stored, in milliseconds since 1970; 0: there is none.
+    /// The time at which the oldest message was stored, in milliseconds since 1970; 0 if empty.
     #[n(5)]
     pub oldest_ms: i64,
     /// The offset that the next message gets.
@@ -242,21 +241,21 @@ pub struct QueueCounts {
     pub end_offset: u64,
     #[n(7)]
     pub totals: [u64; 8],
-    /// Missing in answers of earlier releases, and where nothing is known of consumers.
+    /// Absent in responses of earlier releases, and if there is no information on consumers.
     #[n(8)]
     pub consumers: Option<QueueConsumers>,
 }
 
-/// What is known of a queue's consumers.
+/// The state of a queue's consumers.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct QueueConsumers {
-    /// How many there are.
+    /// The number of consumers.
     #[n(0)]
     pub count: u32,
-    /// The one that gets messages, where it is only one.
+    /// The active consumer, if only one receives messages at a time.
     #[n(1)]
     pub active: Option<String>,
-    /// The number of a `BreakerState`.
+    /// The circuit breaker's `BreakerState`, as a number.
     #[n(2)]
     pub breaker: u8,
 }
@@ -270,16 +269,16 @@ pub enum QueuePart {
     Failed(#[n(0)] Failed),
 }
 
-/// See [`Request::Fetch`].
+/// A request to fetch records from partitions of one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Fetch {
     #[n(0)]
     pub partitions: Vec<FetchPart>,
-    /// Wait for this much; 0 is the same as not to wait.
+    /// The number of bytes to wait for; 0 returns immediately.
     #[n(1)]
     pub min_bytes: u32,
-    /// At most this much of all partitions, but at least one batch. 0: no batches at all, only
-    /// offsets; it waits until any partition has something after its offset.
+    /// The size limit over all partitions; at least one batch is returned. 0 returns only offsets,
+    /// after waiting until any partition has records after its requested offset.
     #[n(2)]
     pub max_bytes: u32,
     #[n(3)]
@@ -306,7 +305,7 @@ pub struct OffsetQuery {
     pub at: At,
 }
 
-/// Which offset.
+/// The offset to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum At {
     #[n(0)]
@@ -315,19 +314,20 @@ pub enum At {
     Latest,
     #[n(2)]
     Timestamp(#[n(0)] i64),
-    /// This one, or the first that there is after it: when its batch was appended. Earlier releases
-    /// refuse it.
+    /// This offset, or the next one that exists, with the append time of its batch. Earlier
+    /// releases reject it.
     #[n(3)]
     Offset(#[n(0)] u64),
-    /// The record with the newest timestamp. Earlier releases refuse it, as the next one.
+    /// The record with the newest timestamp. Earlier releases reject this and `EpochEnd`.
     #[n(4)]
     Newest,
-    /// Where the records of a leader epoch end.
+    /// The end offset of a leader epoch.
     #[n(5)]
     EpochEnd(#[n(0)] u64),
 }
 
-/// The answer to a [`Request`] of the same name: one part for each partition, in its order.
+/// The response to the corresponding [`Request`], with one part for each partition, in request
+/// order.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Response {
     #[n(0)]
@@ -342,23 +342,23 @@ pub enum Response {
     Peeked {
         #[n(0)]
         messages: Vec<Delivered>,
-        /// Where to go on; `None`: there is no more.
+        /// The offset to continue from; `None` at the end.
         #[n(1)]
         next: Option<u64>,
     },
     #[n(5)]
     Queues(#[n(0)] Vec<QueuePart>),
-    /// Only of partitions of which there is something to say.
+    /// Omits partitions that have nothing to report.
     #[n(8)]
     Selected(#[n(0)] Vec<SelectedPart>),
-    /// One for each partition; `None`: nothing is noted.
+    /// One position for each partition; `None` if none is committed.
     #[n(9)]
     Positions(#[n(0)] Vec<Option<u64>>),
     #[n(10)]
     Attached(#[n(0)] Attached),
     #[n(6)]
     Noted,
-    /// Oldest first, with their numbers.
+    /// The redrives with their ids, oldest first.
     #[n(11)]
     Redrives(#[n(0)] Vec<(u64, RedriveTask)>),
     #[n(12)]
@@ -374,7 +374,7 @@ pub enum FetchedPart {
     Failed(#[n(0)] Failed),
 }
 
-/// What there is in a partition.
+/// The fetch result of one partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Fetched {
     #[n(0)]
@@ -385,7 +385,7 @@ pub struct Fetched {
     pub leader_epoch: u64,
     #[n(3)]
     pub next_offset: u64,
-    /// How many of the answer's payloads, after those of the parts before, are its batches.
+    /// The number of this partition's batches in the payloads, following those of earlier parts.
     #[n(4)]
     pub batches: u32,
 }
@@ -399,7 +399,7 @@ pub enum FoundPart {
     Failed(#[n(0)] Failed),
 }
 
-/// An offset, if there is one.
+/// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Found {
     #[n(0)]
@@ -419,7 +419,7 @@ pub enum SizePart {
     Failed(#[n(0)] Failed),
 }
 
-/// Where a log begins and ends, and how large it is.
+/// The start offset, end offset and size of a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Size {
     #[n(0)]
@@ -430,7 +430,7 @@ pub struct Size {
     pub bytes: u64,
 }
 
-/// A failure that concerns one partition.
+/// An error that concerns one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Failed {
     #[n(0)]

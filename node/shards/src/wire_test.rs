@@ -1,4 +1,4 @@
-//! The bytes between nodes: nodes of two releases have to understand each other.
+//! Frozen encodings of reads between nodes: nodes of different releases must stay compatible.
 
 use super::*;
 
@@ -22,7 +22,9 @@ fn requests() -> [(Request, &'static str); 3] {
 }
 
 fn responses() -> [(Response, &'static str); 3] {
-    let error = Error::not_leader("it", Some(NodeId(3)));
+    // The frozen bytes include this text, which is data and may differ between releases.
+    let detail = "this node doesn't lead it: ask node 3".to_owned();
+    let error = Error { detail, ..Error::not_leader("it", Some(NodeId(3))) };
     let fetched = Fetched {
         high_watermark: 1,
         log_start_offset: 2,
@@ -70,7 +72,7 @@ fn redrives_are_what_they_were_in_every_release() {
     let request = Request::Redrives(7);
     assert_eq!(hex(&request.encode()), "01820b8107");
     assert_eq!(Request::decode(&request.encode()), Ok(request));
-    // The row of a task is frozen where it is at home.
+    // The encoding of a redrive task is frozen by the tests of the crate that defines it.
     let response = Response::Redrives(Vec::new());
     assert_eq!(hex(&response.encode()), "01820b8180");
     assert_eq!(Response::decode(&response.encode()), Ok(response));
@@ -108,7 +110,7 @@ fn what_is_cut_off_or_too_long_is_refused() {
     assert!(Request::decode(&longer).is_err());
 }
 
-/// What subscriptions ask, and what they are answered.
+/// The requests and responses of subscriptions.
 fn selections() -> (Vec<Request>, Vec<Response>) {
     use kontiki_state::filter::{FilterText, Language};
     let filter = FilterText { language: Language::PolicyOnBody, text: "{}".to_owned() };
@@ -130,7 +132,10 @@ fn selections() -> (Vec<Request>, Vec<Response>) {
         unmatched: 4,
         failed: 5,
     };
-    let failed = SelectedPart::Failed { partition: 1, failed: Error::stopping().into() };
+    // The frozen bytes include this text, which is data and may differ between releases.
+    let detail = "this node is stopping; nothing was done: ask another node".to_owned();
+    let error = Error { detail, ..Error::stopping() };
+    let failed = SelectedPart::Failed { partition: 1, failed: error.into() };
     let responses = vec![
         Response::Selected(vec![SelectedPart::Done(done), failed]),
         Response::Positions(vec![None, Some(300)]),

@@ -1,4 +1,4 @@
-//! What operators ask for, and what other nodes ask of this one about its groups.
+//! Cluster administration: operator commands, and Raft group control requests from other nodes.
 
 use std::collections::BTreeMap;
 
@@ -11,46 +11,48 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use super::{Cluster, is_follower};
 use kontiki_shards::{Code, Error, Kind};
 
-/// A shard that moves.
+/// A planned move of a shard's replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// The shard.
+    /// The shard to move.
     pub shard: ShardId,
-    /// The nodes that have it.
+    /// The nodes that host the shard now.
     pub from: Vec<NodeId>,
-    /// The nodes that will.
+    /// The nodes that will host the shard after the move.
     pub to: Vec<NodeId>,
 }
 
-/// A leadership that moves.
+/// A planned leadership transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Transfer {
-    /// The shard.
+    /// The shard whose leader changes.
     pub shard: ShardId,
-    /// The node that leads.
+    /// The current leader.
     pub from: NodeId,
-    /// The node that will.
+    /// The new leader.
     pub to: NodeId,
 }
 
-/// What a rebalancing does.
+/// The changes that a rebalance makes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rebalance {
-    /// Shards that move.
+    /// Replica moves.
     pub moves: Vec<Move>,
-    /// Leaderships that move.
+    /// Leadership transfers.
     pub transfers: Vec<Transfer>,
 }
 
 impl Cluster {
-    /// Invites a node that runs without data into the cluster. It joins by itself within seconds;
-    /// shards are given to it by [`rebalance`](Self::rebalance) or by repairs.
+    /// Invites a running, empty node into the cluster. The node joins within seconds, and gets
+    /// replicas through [`rebalance`](Self::rebalance) or repairs.
     ///
     /// # Errors
-    /// The node doesn't answer, is another one, or belongs to another cluster; or a member with
-    /// its number is running.
+    /// The node is unreachable, has a different id, or belongs to another cluster; or a member with
+    /// the same id is running.
     pub async fn add_node(&self, node: NodeId, peer_address: &str) -> Result<(), Error> {
-        let cluster_id = self.cluster_id().ok_or_else(|| super::not_ready("no cluster yet"))?;
+        let cluster_id = self
+            .cluster_id()
+            .ok_or_else(|| super::not_ready("the cluster is not bootstrapped yet"))?;
         self.check_invitation(node, peer_address).await?;
         let members = self.known_nodes().into_values().collect();
         let request = InviteRequest { cluster_id, node_id: node.0, members };
@@ -61,7 +63,7 @@ impl Cluster {
         }
         let answer = asked.map_err(|why| {
             let detail = format!(
-                "no node answers at peer address {peer_address} ({}): start it first",
+                "no node is reachable at peer address {peer_address} ({}): start the node first",
                 why.message()
             );
             Error::new(Kind::Unavailable, Code::UNREACHABLE, detail)
@@ -76,8 +78,8 @@ impl Cluster {
         }
     }
 
-    /// Begins to take a node out: nothing new goes to it, what it has moves away, and then it is
-    /// forgotten. Returns how many shards have to move first.
+    /// Starts removing a node: it gets no new replicas, its replicas move to other nodes, and then
+    /// it is marked as removed. Returns the number of shards that have to move.
     ///
     /// # Errors
     /// The node is unknown, or too few nodes would be left for its shards.
@@ -92,7 +94,8 @@ impl Cluster {
         });
         match known {
             None => {
-                let detail = format!("node {node} is no member: list the nodes and correct it");
+                let detail =
+                    format!("node {node} is not a member of the cluster: check the node id");
                 return Err(Error::new(Kind::NotFound, Code::UNKNOWN_SHARD, detail));
             }
             Some(NodeState::Removed) => return Ok(0),
@@ -100,8 +103,8 @@ impl Cluster {
         }
         if !blocked.is_empty() {
             let detail = format!(
-                "node {node} has replicas of {} shards that no other node can take: each node \
-                 has one replica of a shard at most; add a node first",
+                "cannot remove node {node}: no other node can take its replicas of {} shards (a \
+                 node hosts at most one replica of each shard); add a node first",
                 blocked.len()
             );
             return Err(Error::new(Kind::Conflict, Code::TOO_FEW_NODES, detail));
@@ -111,30 +114,30 @@ impl Cluster {
         Ok(held)
     }
 
-    /// Takes the removal of a node back: it stays, with what it still has.
+    /// Cancels the removal of a node. The node keeps the replicas that have not moved yet.
     ///
     /// # Errors
-    /// The node is unknown, or has left already.
+    /// The node is unknown or already removed.
     pub async fn keep_node(&self, node: NodeId) -> Result<(), Error> {
         self.propose(Command::ActivateNode { node }).await.map(|_| ())
     }
 
-    /// Raises the feature level: to the newest that this node speaks, unless one is named. Answers
-    /// what it is then.
+    /// Raises the feature level to `level`, or by default to the newest that this node supports.
+    /// Returns the new level.
     ///
     /// # Errors
-    /// A node doesn't speak that level, or it is below the one in force.
+    /// A node does not support the level, or it is below the current level.
     pub async fn raise_feature_level(&self, level: Option<u32>) -> Result<u32, Error> {
         let level = level.map_or(FeatureLevel::NEWEST, FeatureLevel);
         self.propose(Command::SetFeatureLevel { level }).await?;
         Ok(level.0)
     }
 
-    /// Decides that a shard shall have one replica on each of these nodes. Carried out in the
-    /// background: new replicas catch up before old ones leave.
+    /// Places a shard on `nodes`, one replica each. The move runs in the background: new replicas
+    /// catch up before old ones are removed.
     ///
     /// # Errors
-    /// The shard or a node is unknown, or a node takes no replicas.
+    /// The shard or a node is unknown, or a node does not accept replicas.
     pub async fn move_shard(&self, shard: ShardId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let version = self.with_catalog(|catalog| catalog.placement(shard).map(|p| p.version));
         let version = version.ok_or_else(|| unknown_shard(shard))?;
@@ -143,7 +146,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks the leader of a shard to hand over to its replica on a node.
+    /// Transfers the leadership of a shard to its replica on node `to`.
     ///
     /// # Errors
     /// The shard is unknown, has no leader now, or has no voter on that node.
@@ -179,16 +182,16 @@ impl Cluster {
                 failure.message,
             )),
             Err(why) => {
-                let detail = format!("node {leader} doesn't answer: {}", why.message());
+                let detail = format!("node {leader} is unreachable: {}", why.message());
                 Err(Error::new(Kind::Unavailable, Code::UNREACHABLE, detail))
             }
         }
     }
 
-    /// Spreads replicas and leaderships evenly; with `dry_run` only says how.
+    /// Balances replicas and leaders across the nodes. With `dry_run`, only returns the plan.
     ///
     /// # Errors
-    /// The catalog can't be asked.
+    /// The catalog is unavailable.
     pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
         let (plans, moves, preferred) = self.with_catalog(|catalog| {
             let plans = plan::plan_rebalance(catalog);
@@ -218,7 +221,7 @@ impl Cluster {
             }
             for transfer in &transfers {
                 if let Err(error) = self.transfer_leadership(transfer.shard, transfer.to).await {
-                    tracing::info!(shard = %transfer.shard, %error, "leadership stays for now");
+                    tracing::info!(shard = %transfer.shard, %error, "leadership transfer failed");
                 }
             }
             self.wake();
@@ -226,10 +229,10 @@ impl Cluster {
         Ok(Rebalance { moves, transfers })
     }
 
-    /// Does what another node asks about a group that this node leads.
+    /// Handles another node's control request for a Raft group that this node leads.
     ///
     /// # Errors
-    /// This node doesn't lead it, or the change is refused.
+    /// This node is not the group's leader, or the change is rejected.
     pub async fn control(&self, request: ControlShardRequest) -> Result<(), Error> {
         let id = ShardId(request.shard);
         let replica = ReplicaId(request.replica);
@@ -259,8 +262,8 @@ impl Cluster {
                 let taken = tokio::time::timeout(self.0.options.call_timeout(), taken).await;
                 taken.map(|_| ()).map_err(|_| {
                     let detail = format!(
-                        "{thing} was not taken over by {replica} in time: see whether its node is \
-                         up and has caught up, and ask again"
+                        "timed out transferring the leadership of {thing} to replica {replica}: \
+                         check that its node is up and has caught up, then retry"
                     );
                     Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
                 })
@@ -273,18 +276,20 @@ impl Cluster {
                     return Err(Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail));
                 }
                 let earlier = shard.status().learners.into_iter();
-                // Not one that is to vote: it may have been added a moment ago.
+                // Only followers are removed: a future voter may have been added a moment ago.
                 let former =
                     |l: &ReplicaId| l.node() == replica.node() && *l != replica && is_follower(*l);
                 for former in earlier.filter(former) {
                     shard.remove_learner(former).await.map_err(failed)?;
                 }
-                // Its node makes it, in the place of a damaged one, only once this is committed.
+                // The requesting node replaces its corrupt replica only after this is committed.
                 shard.admit_learner(replica).await.map_err(failed)
             }
-            Ok(Action::FollowCatalog | Action::Unspecified) | Err(_) => {
-                Err(Error::invalid("action", request.action, "an action that fits the shard"))
-            }
+            Ok(Action::FollowCatalog | Action::Unspecified) | Err(_) => Err(Error::invalid(
+                "action",
+                request.action,
+                "an action that is valid for this shard",
+            )),
         }
     }
 
@@ -296,7 +301,7 @@ impl Cluster {
         }
     }
 
-    /// Who leads which shard, as far as any node knows.
+    /// Returns the leader of each shard, according to the status reports of all nodes.
     pub(super) async fn leaders(&self) -> BTreeMap<ShardId, NodeId> {
         let described = self.describe().await;
         let shards = described.shards.into_iter();
@@ -305,6 +310,6 @@ impl Cluster {
 }
 
 fn unknown_shard(shard: ShardId) -> Error {
-    let detail = format!("shard {shard} does not exist: list the shards and correct the number");
+    let detail = format!("shard {shard} does not exist: check the shard id");
     Error::new(Kind::NotFound, Code::UNKNOWN_SHARD, detail)
 }

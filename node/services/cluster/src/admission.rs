@@ -1,5 +1,5 @@
-//! Guards against two owners of one identity: a second cluster beside an existing one, and a second
-//! node with the number of a member.
+//! Prevents duplicate identities: a second cluster next to an existing one, and a second node with
+//! the id of a member.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ use tokio::time::Instant;
 use super::Cluster;
 
 impl Cluster {
-    /// Nodes that have contacted this one and belong to another cluster than the one being founded.
+    /// Returns the nodes that have contacted this one from a cluster other than the one being
+    /// bootstrapped.
     pub(super) fn existing_members(&self, founding: Option<&str>) -> Vec<ForeignCaller> {
         let mut callers = self.0.raft.foreign_callers().list();
         callers.retain(|caller| is_evidence(caller, founding, &self.0.initial_members));
@@ -26,9 +27,9 @@ impl Cluster {
         callers
     }
 
-    /// Fails if this node has founded a cluster alone, and another cluster turns out to count on
-    /// it. The node cannot tell which of the two is wanted, so it deletes nothing. A leftover of a
-    /// cluster that has no quorum does not stop a node with data.
+    /// Fails if this node bootstrapped a single-node cluster, but another cluster expects it as a
+    /// member. Deletes nothing, because only the operator knows which cluster is the right one. A
+    /// leftover node of a cluster without a quorum does not stop a node that has data.
     pub(super) async fn check_second_cluster(&self) -> Result<(), Error> {
         let mut callers = self.0.raft.foreign_callers().take_recent();
         let Some(own) = self.cluster_id() else { return Ok(()) };
@@ -47,10 +48,9 @@ impl Cluster {
             return Ok(());
         }
         let detail = format!(
-            "node {node} has founded cluster {own} alone, but node {} of cluster {} expects it as \
-             a member. To return to that cluster, move this data directory away and start the \
-             node again; to keep this one, stop the other cluster or change this node's peer \
-             address",
+            "node {node} bootstrapped cluster {own} on its own, but node {} of cluster {} expects \
+             it as a member. To rejoin that cluster, move this data directory away and restart the \
+             node; to keep this cluster, stop the other one or change this node's peer address",
             caller.node, caller.cluster_id
         );
         Err(Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail))
@@ -64,7 +64,7 @@ impl Cluster {
         shards.any(|shard| shard.shard == ShardId::CATALOG.0 && shard.role() == Role::Leader)
     }
 
-    /// Refuses to invite a node to take the number of a member that runs at another address.
+    /// Rejects an invitation if a member with the same node id is running at another address.
     pub(super) async fn check_invitation(&self, node: NodeId, address: &str) -> Result<(), Error> {
         let member = self.member(node).filter(|member| member.peer_address != address);
         let Some(member) = member else { return Ok(()) };
@@ -79,14 +79,14 @@ impl Cluster {
     }
 
     async fn occupant(&self, member: &NodeSpec) -> Occupant {
-        // A joining node waits for no longer than the whole timeout.
+        // Half the timeout, so that the response reaches the joining node before its own timeout.
         let timeout = self.0.options.call_timeout() / 2;
         let probe = tokio::time::timeout(timeout, self.identify(&member.peer_address)).await;
         let cluster_id = self.cluster_id().unwrap_or_default();
         Occupant::of(probe.ok().and_then(Result::ok).as_ref(), member.node, &cluster_id)
     }
 
-    /// Refuses a joining node that would take the number of a member that may still have its data.
+    /// Rejects a joining node that has the id of a member that may still have its data.
     pub(super) async fn check_replacement(
         &self,
         joining: &NodeSpec,
@@ -107,11 +107,13 @@ impl Cluster {
 }
 
 fn refusal(member: &NodeSpec, why: &str) -> Error {
-    let detail = format!("node {} is a member at {} and {why}", member.node, member.peer_address);
+    let detail =
+        format!("node {} is already a member at {} and {why}", member.node, member.peer_address);
     Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
 }
 
-/// Initial members are asked directly before a cluster is founded, which is more recent.
+/// Whether a caller shows that another cluster exists. Initial members do not count: they are
+/// queried directly before a bootstrap, which gives more recent information.
 fn is_evidence(
     caller: &ForeignCaller,
     founding: Option<&str>,
@@ -128,9 +130,9 @@ fn is_evidence(
 enum Occupant {
     /// The member itself.
     Member,
-    /// A node with the member's number and no data.
+    /// A node with the member's id and no data.
     Empty,
-    /// None that answers, or an unrelated one.
+    /// No response, or an unrelated node.
     Unknown,
 }
 
@@ -144,8 +146,10 @@ impl Occupant {
     }
 }
 
-/// Silence proves nothing: a misdirected node retries forever, and would win at the member's next
-/// restart. So only the member's own address, or an operator, can show that its data is gone.
+/// Checks whether a new node may replace a member. An unreachable member is not enough: a
+/// misconfigured node retries forever, and would take over at the member's next restart. Only an
+/// empty node at the member's own address, or an operator's invitation, shows that the data is
+/// lost.
 fn may_replace(occupant: Occupant, same_address: bool, invited: bool) -> Result<(), &'static str> {
     match occupant {
         Occupant::Member => {
@@ -153,9 +157,9 @@ fn may_replace(occupant: Occupant, same_address: bool, invited: bool) -> Result<
         }
         Occupant::Empty if same_address => Ok(()),
         Occupant::Empty | Occupant::Unknown if invited => Ok(()),
-        Occupant::Unknown if same_address => Err("cannot be reached at that address yet"),
+        Occupant::Unknown if same_address => Err("is not reachable at that address yet"),
         Occupant::Empty | Occupant::Unknown => Err(
-            "may still have its data: to replace it by a node at another address, run `kontiki \
+            "may still have its data: to replace it with a node at another address, run `kontiki \
              cluster add-node`",
         ),
     }

@@ -1,13 +1,12 @@
-//! How a node comes to belong to a cluster.
+//! Bootstraps a new cluster or joins an existing one.
 //!
-//! A new cluster is founded unanimously: the first of the initial members asks all of them, and
-//! only where every one answers, is empty, and has the same initial members configured, is a
-//! cluster made. A node without data that finds members of a cluster joins it. So a node that has
-//! lost its disk can't found a second cluster beside the others, nor take part in elections with a
-//! memory that it hasn't.
+//! Bootstrap is unanimous: the first initial member creates the cluster only if all initial members
+//! respond, are empty, and have the same initial members configured. An empty node that finds an
+//! existing cluster joins it. A node that has lost its disk therefore cannot bootstrap a second
+//! cluster, or vote without its earlier Raft state.
 //!
-//! A node that knows of any other cluster id never founds: neither that of an initial member, nor
-//! that of a node which has contacted it (see `admission`).
+//! A node never bootstraps if it knows of another cluster id, whether from an initial member or
+//! from a node that has contacted it (see `admission`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -33,7 +32,7 @@ const WAIT_MIN: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Comes back, founds or joins.
+    /// Bootstraps or joins a cluster unless the node is already a member, then starts as a member.
     pub(super) async fn begin(&self) -> Result<(), Error> {
         let mut wait = WAIT_MIN;
         let mut told = String::new();
@@ -44,12 +43,12 @@ impl Cluster {
                 Ok(()) => break,
                 Err(why) => {
                     if why != told {
-                        tracing::info!(%why, "waiting to found or join a cluster");
+                        tracing::info!(%why, "waiting to bootstrap or join a cluster");
                         let waits_for = self.0.waits_for.lock();
                         waits_for.expect("nothing panics under this lock").clone_from(&why);
                         told = why;
                     }
-                    // A disk that has failed stays so until the process starts anew.
+                    // Exits on a disk failure, which lasts until the process restarts.
                     self.0.engine.sync().await?;
                 }
             }
@@ -63,9 +62,9 @@ impl Cluster {
         self.come_back().await
     }
 
-    /// Starts what is on disk, as a member.
+    /// Opens the replicas on disk, and creates the catalog replica if it is missing.
     async fn come_back(&self) -> Result<(), Error> {
-        let membership = self.identity().membership.expect("it belongs to a cluster");
+        let membership = self.identity().membership.expect("the node is a member");
         let internal = |error: &dyn std::fmt::Display| Error::internal(error.to_string());
         let raft = &self.0.raft;
         raft.set_cluster(&membership.cluster_id);
@@ -84,11 +83,11 @@ impl Cluster {
         if !membership.founders.is_empty() {
             self.initialize_catalog(&membership).await?;
         }
-        tracing::info!(cluster = membership.cluster_id, %node, "this node is a member");
+        tracing::info!(cluster = membership.cluster_id, %node, "started as a cluster member");
         Ok(())
     }
 
-    /// Every founder does this; who has the group already is not changed by it.
+    /// Initializes the catalog's Raft group on each initial member. Idempotent.
     async fn initialize_catalog(&self, membership: &Membership) -> Result<(), Error> {
         let founder = |node: &u32| ReplicaId::new(NodeId(*node), 1);
         let voters: Vec<ReplicaId> = membership.founders.iter().map(founder).collect();
@@ -120,7 +119,7 @@ impl Cluster {
             }
         }
         if self.identity().membership.is_some() {
-            // Another node has made this one a member in the meantime.
+            // Another node has bootstrapped the cluster with this one in the meantime.
             return Ok(());
         }
         if let Some(why) = refused {
@@ -128,14 +127,15 @@ impl Cluster {
         }
         if !self.0.initial_members.contains_key(&self.0.node) {
             let text = if addresses.is_empty() {
-                "neither node.initial_members nor node.join is set: add this node from a member"
+                "neither node.initial_members nor node.join is set: run `kontiki cluster add-node` \
+                 against the cluster"
             } else {
-                "no member of a cluster answers at node.join"
+                "no cluster member is reachable at the addresses in node.join"
             };
             return Err(text.to_owned());
         }
         if !silent.is_empty() {
-            return Err(format!("initial members don't answer: {}", silent.join("; ")));
+            return Err(format!("initial members are unreachable: {}", silent.join("; ")));
         }
         let existing = self.existing_members(self.identity().founding.as_deref());
         if !existing.is_empty() {
@@ -143,12 +143,15 @@ impl Cluster {
         }
         self.check_founders(&answers)?;
         if Instant::now() < found_at {
-            return Err("listening for an existing cluster before founding a new one".to_owned());
+            return Err(
+                "waiting for an existing cluster to connect before bootstrapping a new one"
+                    .to_owned(),
+            );
         }
         self.found(&answers).await
     }
 
-    /// Joins through nodes that have contacted this one; there is at least one.
+    /// Joins through the nodes that have contacted this one. `callers` is not empty.
     async fn join_existing(&self, callers: &[ForeignCaller]) -> Result<(), String> {
         let mut failure = "no member has sent its address".to_owned();
         for address in callers.iter().filter_map(|caller| caller.peer_address.as_deref()) {
@@ -161,9 +164,9 @@ impl Cluster {
             };
         }
         Err(format!(
-            "node {} of the existing cluster {} expects this node, which cannot join it yet \
-             ({failure}): list all its nodes in node.initial_members or, to found a new cluster, \
-             stop them and restart this node",
+            "node {} of the existing cluster {} expects this node, which cannot join yet \
+             ({failure}): list all nodes of that cluster in node.initial_members or, to bootstrap \
+             a new cluster, stop them and restart this node",
             callers[0].node, callers[0].cluster_id
         ))
     }
@@ -174,13 +177,13 @@ impl Cluster {
         let expected = self.0.initial_members.get(&NodeId(answer.node_id));
         let is_founder = expected.is_some_and(|at| at == address);
         if !answer.founded && (!is_founder || answer.founding != self.founding()) {
-            // The name may have led to the wrong node.
+            // The host name may have resolved to the wrong node.
             self.0.dialer.forget(address);
         }
         Ok(answer)
     }
 
-    /// What all founders must agree on.
+    /// The configuration that all initial members must agree on.
     fn founding(&self) -> String {
         let options = &self.0.options;
         let mut text = format!("shards={} rf={}", options.shards, options.replication_factor);
@@ -190,15 +193,15 @@ impl Cluster {
         text
     }
 
-    /// The first of the initial members founds; the others wait to be asked.
+    /// Checks that this node may bootstrap. Only the first initial member does; the others wait.
     fn check_founders(&self, answers: &[(String, IdentifyResponse)]) -> Result<(), String> {
         let (ours, begun) = (self.founding(), self.identity().founding);
         for (address, answer) in answers {
             check_founder(address, answer, &ours, begun.as_deref())?;
         }
-        let first = self.0.initial_members.keys().next().expect("this node is one of them");
+        let first = self.0.initial_members.keys().next().expect("this node is an initial member");
         if *first != self.0.node {
-            return Err(format!("node {first} founds the cluster"));
+            return Err(format!("waiting for node {first} to bootstrap the cluster"));
         }
         Ok(())
     }
@@ -219,7 +222,9 @@ impl Cluster {
                 members: members(&self.0.initial_members),
             };
             let asked = self.within(self.peer(address).found(self.request(request))).await;
-            asked.map_err(|why| format!("{address} doesn't take part: {}", why.message()))?;
+            asked.map_err(|why| {
+                format!("bootstrap request to {address} failed: {}", why.message())
+            })?;
         }
         self.become_founder(&cluster_id).await.map_err(|error| error.to_string())
     }
@@ -237,8 +242,7 @@ impl Cluster {
         self.remember(membership).await
     }
 
-    /// Drops this node's replica of the catalog and makes another, in an order that survives a
-    /// crash.
+    /// Replaces this node's catalog replica with a new one, in a crash-safe order.
     pub(super) async fn replace_catalog(
         &self,
         old: ReplicaId,
@@ -258,8 +262,8 @@ impl Cluster {
         created.map(|_| ()).map_err(|error| internal(&error))
     }
 
-    /// Whether this node's copy of the catalog may be acted on: it knows the disk that the node
-    /// has now, and is not older than what the node has acted on before.
+    /// Whether this node may act on its copy of the catalog: the copy lists the node's current
+    /// disk, and is at least as new as the last version that the node acted on.
     pub(super) fn catalog_is_current(&self) -> bool {
         let acted_at = self.identity().membership.map_or(0, |membership| membership.acted_at);
         let disk = self.disk();
@@ -269,7 +273,7 @@ impl Cluster {
         })
     }
 
-    /// Notes, durably, by which version of the catalog this node is about to act.
+    /// Durably records the catalog version that this node is about to act on.
     pub(super) async fn act_at(&self, version: u64) -> Result<(), kontiki_storage::Error> {
         match self.identity().membership {
             Some(mut membership) if membership.acted_at < version => {
@@ -280,9 +284,8 @@ impl Cluster {
         }
     }
 
-    /// Notes, durably, who is in the cluster: a catalog replica that is made anew is empty, and
-    /// asks these to let it follow. The nodes that it first knew may have gone since, or be as
-    /// empty.
+    /// Durably records the current members. A rebuilt catalog replica starts empty and needs their
+    /// addresses; the nodes known at join time may since have been removed or lost their data.
     pub(super) async fn remember_members(&self) {
         if !self.catalog_is_current() {
             return;
@@ -295,7 +298,7 @@ impl Cluster {
         }
         membership.members = members;
         if let Err(error) = self.remember(membership).await {
-            tracing::warn!(%error, "the other nodes' addresses are not noted yet");
+            tracing::warn!(%error, "failed to store the peer addresses; retrying");
         }
     }
 
@@ -317,7 +320,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks a member to let this node in.
+    /// Sends a join request to the member at `address`.
     async fn join(&self, address: &str, member: &IdentifyResponse) -> Result<(), String> {
         let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
         let invited = invited_to.as_ref() == Some(&member.cluster_id);
@@ -325,16 +328,16 @@ impl Cluster {
         let asked = self.within(self.peer(address).join(self.request(request))).await;
         let answer = asked.map_err(|why| format!("{address}: {}", why.message()))?;
         if let Some(failure) = answer.failure {
-            // The name may have led to another cluster.
+            // The host name may have resolved to a node of another cluster.
             self.0.dialer.forget(address);
             if invited && failure.code == Code::CHANGE_REFUSED.0 {
-                // The member is running: the invitation must not win at its next restart.
+                // A member with this id is running: do not replace it at its next restart.
                 *self.0.invited_to.lock().expect("nothing panics under this lock") = None;
             }
-            return Err(format!("{address} doesn't let this node in: {}", failure.message));
+            return Err(format!("join request to {address} failed: {}", failure.message));
         }
         if self.identity().membership.is_some() {
-            // It has become a founder since it asked.
+            // This node became a bootstrap member while the request was in flight.
             return Ok(());
         }
         let known = answer.members.into_iter();
@@ -349,7 +352,7 @@ impl Cluster {
         self.remember(membership).await.map_err(|error| error.to_string())
     }
 
-    /// The leader of a catalog that is empty founds the cluster in it.
+    /// Proposes the command that initializes the cluster. Runs on the leader of an empty catalog.
     pub(super) async fn found_in_catalog(&self) {
         let Some(membership) = self.identity().membership else { return };
         let mut nodes = vec![self.spec()];
@@ -368,12 +371,12 @@ impl Cluster {
             ) {
                 Ok(spec) => nodes.push(spec),
                 Err(why) => {
-                    tracing::info!(node, why, "waiting for a founder");
+                    tracing::info!(node, why, "waiting for an initial member");
                     return;
                 }
             }
         }
-        // A founder may run an older release.
+        // An initial member may run an older release.
         let newest = nodes.iter().map(|node| node.features.newest);
         let feature_level = newest.fold(FeatureLevel::NEWEST, FeatureLevel::min);
         let init = InitCluster {
@@ -386,12 +389,12 @@ impl Cluster {
             feature_level,
         };
         match self.propose(Command::InitCluster(init)).await {
-            Ok(_) => tracing::info!("the cluster is founded"),
-            Err(error) => tracing::warn!(%error, "the cluster is not founded yet"),
+            Ok(_) => tracing::info!("cluster bootstrapped"),
+            Err(error) => tracing::warn!(%error, "cluster bootstrap failed; retrying"),
         }
     }
 
-    /// Answers: who is this?
+    /// Handles an identify request: returns this node's id, cluster and bootstrap configuration.
     pub fn identify_self(&self) -> IdentifyResponse {
         let cluster_id = self.cluster_id().unwrap_or_default();
         let founded = !cluster_id.is_empty() && !self.is_being_founded();
@@ -405,7 +408,7 @@ impl Cluster {
         }
     }
 
-    /// An empty catalog alone proves nothing: it may be unopened, damaged or being rebuilt.
+    /// An empty catalog alone is not enough: it may be unopened, corrupt or being rebuilt.
     fn is_being_founded(&self) -> bool {
         let first = ReplicaId::new(self.0.node, 1);
         let replica = self.0.raft.shard(ShardId::CATALOG);
@@ -414,14 +417,17 @@ impl Cluster {
             && self.with_catalog(|catalog| catalog.cluster().is_none())
     }
 
-    /// Answers a founder. Asked again by the same, the answer is the same.
+    /// Handles a bootstrap request from the first initial member. Idempotent.
     ///
     /// # Errors
     /// The node belongs to another cluster, or is configured for other members.
     pub async fn take_part(&self, request: FoundRequest) -> Result<FoundResponse, Status> {
         let ours = self.founding();
         if request.founding != ours {
-            let text = format!("configured with [{ours}], asked for [{}]", request.founding);
+            let text = format!(
+                "bootstrap configuration mismatch: the node has [{ours}], the request has [{}]",
+                request.founding
+            );
             return Err(Status::failed_precondition(text));
         }
         match self.cluster_id() {
@@ -437,41 +443,43 @@ impl Cluster {
             }
             Some(id) if id == request.cluster_id => {}
             Some(id) => {
-                let text = format!("node {} belongs to cluster {id} already", self.0.node);
+                let text = format!("node {} already belongs to cluster {id}", self.0.node);
                 return Err(Status::failed_precondition(text));
             }
         }
         Ok(FoundResponse { spec: encode_spec(&self.spec()) })
     }
 
-    /// Lets a node in: on any member.
+    /// Handles a join request. Any member can do so.
     pub async fn let_in(&self, request: JoinRequest) -> Result<JoinResponse, Error> {
         let spec = minicbor::decode::<NodeSpec>(&request.spec)
-            .map_err(|why| Error::invalid("spec", why, "what a node says about itself"))?;
+            .map_err(|why| Error::invalid("spec", why, "an encoded node specification"))?;
         let node = spec.node;
         self.check_replacement(&spec, request.invited).await?;
         let reply = self.propose(Command::JoinNode(spec)).await?;
         let Reply::NodeJoined { incarnation, lost } = reply else {
-            return Err(Error::internal("the catalog answered a join with something else"));
+            return Err(Error::internal("unexpected catalog reply to a join command"));
         };
         if !lost.is_empty() {
-            tracing::warn!(%node, replicas = lost.len(), "a node came back without its data");
+            tracing::warn!(%node, replicas = lost.len(), "node rejoined without its data");
         }
         Ok(JoinResponse {
             failure: None,
-            cluster_id: self.cluster_id().ok_or_else(|| super::not_ready("no cluster yet"))?,
+            cluster_id: self
+                .cluster_id()
+                .ok_or_else(|| super::not_ready("the cluster is not bootstrapped yet"))?,
             incarnation,
             members: members(&self.known_nodes()),
         })
     }
 
-    /// Told by a member which cluster to join.
+    /// Handles a member's invitation to join its cluster.
     ///
     /// # Errors
-    /// The node belongs to another cluster, or has another number.
+    /// The node belongs to another cluster, or has a different id.
     pub fn accept_invitation(&self, request: &InviteRequest) -> Result<InviteResponse, Error> {
         if request.node_id != self.0.node.0 {
-            let expected = format!("{}, the node at this address", self.0.node);
+            let expected = format!("{}, the id of the node at this address", self.0.node);
             return Err(Error::invalid("node_id", request.node_id, &expected));
         }
         match self.cluster_id() {
@@ -482,7 +490,8 @@ impl Cluster {
                 }
             }
             Some(id) => {
-                let expected = format!("{id}, to which node {} belongs already", self.0.node);
+                let expected =
+                    format!("{id}, the cluster that node {} already belongs to", self.0.node);
                 return Err(Error::invalid("cluster_id", &request.cluster_id, &expected));
             }
             None => {
@@ -497,7 +506,7 @@ impl Cluster {
         Ok(InviteResponse { failure: None })
     }
 
-    /// Tells the catalog where this node is now, if it knows otherwise.
+    /// Updates this node's addresses and other details in the catalog if they have changed.
     pub(super) async fn announce(&self) {
         let known = self.with_catalog(|catalog| {
             catalog.node(self.0.node).map(|node| (node.spec.clone(), node.state))
@@ -509,13 +518,13 @@ impl Cluster {
         }
         let spec = self.release_addresses(&known).await.unwrap_or(spec);
         if let Err(error) = self.propose(Command::UpdateNode(spec)).await {
-            tracing::debug!(%error, "the catalog doesn't know this node's new addresses yet");
+            tracing::debug!(%error, "failed to update this node's addresses in the catalog");
         }
     }
 }
 
-/// Whether another initial member can found a cluster with this node, which has `begun` to found
-/// one or not.
+/// Checks that another initial member can bootstrap a cluster with this node. `begun` is the id of
+/// the cluster that this node has started to bootstrap, if any.
 fn check_founder(
     address: &str,
     answer: &IdentifyResponse,
@@ -523,17 +532,18 @@ fn check_founder(
     begun: Option<&str>,
 ) -> Result<(), String> {
     let (node, id, theirs) = (answer.node_id, &answer.cluster_id, &answer.founding);
-    // A member that is still starting may not know yet that its cluster is founded.
+    // A member that is still starting may not know yet that its cluster is bootstrapped.
     if !id.is_empty() && begun != Some(id.as_str()) {
         return Err(format!(
-            "node {node} at {address} belongs to cluster {id}, which admits no nodes yet; if that \
-             cluster never becomes ready and never was, empty the data directories of its nodes"
+            "node {node} at {address} belongs to cluster {id}, which does not accept joins yet; if \
+             that cluster has never been ready and does not become ready, empty the data \
+             directories of its nodes"
         ));
     }
     if theirs != ours {
         return Err(format!(
-            "node {node} at {address} is configured with [{theirs}], this one with [{ours}]: make \
-             node.initial_members and cluster.shards the same"
+            "node {node} at {address} is configured with [{theirs}], this node with [{ours}]: use \
+             the same node.initial_members and cluster.shards on all nodes"
         ));
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! The cluster as it is: what the catalog says, and what every node says about itself. This is what
-//! readiness, metrics, the log and `kontiki cluster` have in common.
+//! A description of the cluster, built from the catalog and each node's status report. Readiness,
+//! metrics, the log and `kontiki cluster` all use it.
 
 use kontiki_raft::ClockOffset;
 use kontiki_state::catalog::{Catalog, Node, NodeState, Placement};
@@ -8,137 +8,138 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use crate::health::{Around, Leaders, Led, Problem};
 use crate::lead::CLOSE_ENTRIES;
 
-/// One node.
+/// The state of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeDescription {
-    /// Its number.
+    /// The node id.
     pub node: NodeId,
-    /// Where clients reach it.
+    /// The address for clients.
     pub client_address: String,
-    /// Where the other nodes reach it.
+    /// The address for other nodes.
     pub peer_address: String,
-    /// Whether it takes replicas.
+    /// Whether the node is active, being removed, or removed.
     pub state: NodeState,
-    /// Replicas that the catalog has given it.
+    /// The number of replicas that the catalog assigns to the node.
     pub replicas: u32,
-    /// Shards that it leads.
+    /// The number of shards that the node leads.
     pub leaders: u32,
-    /// Whether the answering node can reach it.
+    /// Whether the reporting node can reach this node.
     pub reachable: bool,
-    /// Since when it can't, in milliseconds since 1970.
+    /// The time at which the node became unreachable, in milliseconds since 1970.
     pub unreachable_since_ms: Option<i64>,
-    /// Milliseconds that its clock is ahead of the time of the cluster, where that is known.
+    /// Milliseconds by which the node's clock is ahead of the cluster time, if known.
     pub clock_offset_ms: Option<i64>,
-    /// The release that it runs; empty where it hasn't said.
+    /// The release that the node runs; empty if not reported.
     pub version: String,
-    /// The disk with its data, where it has said.
+    /// Space on the node's data disk, if reported.
     pub disk: Option<DiskSpace>,
-    /// Its syncs take longer than `raft.sync_stall_ms`.
+    /// Whether the node's disk syncs take longer than `raft.sync_stall_ms`.
     pub disk_stalled: bool,
 }
 
 impl NodeDescription {
-    /// Whether it is no member any more.
+    /// Whether the node has been removed from the cluster.
     #[must_use]
     pub fn is_removed(&self) -> bool {
         self.state == NodeState::Removed
     }
 
-    /// Whether it is being removed.
+    /// Whether the node is being removed.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         self.state == NodeState::Draining
     }
 }
 
-/// A node's disk.
+/// Space on a node's data disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
     /// Free bytes.
     pub free_bytes: u64,
-    /// Bytes of the whole disk; 0 where that isn't known.
+    /// Total size in bytes; 0 if unknown.
     pub total_bytes: u64,
-    /// So little is free that the node accepts no new records.
+    /// Whether free space is so low that the node rejects new records.
     pub low: bool,
 }
 
-/// One shard.
+/// The state of one shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardDescription {
-    /// Its number.
+    /// The shard id.
     pub shard: ShardId,
-    /// The node that leads it and hears of a quorum, where any node knows.
+    /// The node that leads the shard, if there is a known leader with a quorum.
     pub leader: Option<NodeId>,
     /// Raft term.
     pub term: u64,
-    /// Nodes with a voter.
+    /// Nodes with a voting replica.
     pub voters: Vec<NodeId>,
-    /// Nodes whose replica is catching up or leaving.
+    /// Nodes whose replica is being added or removed.
     pub moving: Vec<NodeId>,
-    /// Partitions in it.
+    /// The number of partitions in the shard.
     pub partitions: u32,
-    /// Its voters, as they are.
+    /// The state of each voting replica.
     pub replicas: Vec<ReplicaDescription>,
-    /// How many replicas it should have, with the nodes that there are.
+    /// The target number of replicas: the replication factor, capped at the number of active nodes.
     pub replicas_wanted: u32,
-    /// Whether enough of its voters can decide something.
+    /// Whether enough voters are available to commit entries.
     pub has_quorum: bool,
-    /// It has a quorum, and one more failure takes it away, though it is made to survive one.
+    /// Whether one more failure would cost the shard its quorum, although it is configured to
+    /// tolerate one.
     pub at_risk: bool,
-    /// Replicas are missing, can't be reached, are stalled, or haven't caught up.
+    /// Whether any replica is missing, unreachable, stalled or lagging.
     pub under_replicated: bool,
 }
 
-/// A voter of a shard.
+/// A voting replica of a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaDescription {
-    /// Where it is.
+    /// The node that hosts the replica.
     pub node: NodeId,
-    /// How it is.
+    /// The replication state.
     pub state: ReplicaState,
 }
 
-/// How a replica is.
+/// The replication state of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaState {
-    /// It has its shard's log but for the last entries.
+    /// The replica has the shard's log, except possibly the most recent entries.
     CaughtUp,
-    /// It lacks so many entries.
+    /// The replica lags by this number of entries.
     Behind(u64),
-    /// Its node can't be reached.
+    /// The replica's node is unreachable.
     Unreachable,
-    /// Its data is gone or damaged: it is made anew from the others.
+    /// The replica's data is lost or corrupt, and is rebuilt from the other replicas.
     Rebuilding,
 }
 
-/// The whole cluster.
+/// The state of the whole cluster, as seen by one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// Its id; empty before it is founded.
+    /// The cluster id; empty before bootstrap.
     pub cluster_id: String,
-    /// The feature level in force.
+    /// The active feature level.
     pub feature_level: u32,
     /// All nodes, removed ones included.
     pub nodes: Vec<NodeDescription>,
     /// All shards; 0 is the catalog.
     pub shards: Vec<ShardDescription>,
-    /// The node that says so.
+    /// The node that produced this description.
     pub answered_by: NodeId,
-    /// What is wrong and what to do about it, the worst first.
+    /// Current problems with advice for operators, most severe first.
     pub problems: Vec<Problem>,
-    /// When that was so, in the time of the cluster: milliseconds since 1970.
+    /// The cluster time of this description, in milliseconds since 1970.
     pub time_ms: i64,
 }
 
 impl ClusterDescription {
-    /// Of a node that knows nothing yet.
+    /// Returns an empty description, for a node that has no information yet.
     pub(crate) fn unknown(answered_by: NodeId) -> Self {
         let (cluster_id, feature_level) = (String::new(), 0);
         let (nodes, shards, problems) = (Vec::new(), Vec::new(), Vec::new());
         Self { cluster_id, feature_level, nodes, shards, answered_by, problems, time_ms: 0 }
     }
 
-    /// Whether every shard has a leader and all its replicas, caught up, and none is on its way.
+    /// Whether every shard has a leader, is fully replicated, and is not being moved.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         !self.shards.is_empty() && self.shards.iter().all(ShardDescription::is_whole)
@@ -146,20 +147,20 @@ impl ClusterDescription {
 }
 
 impl ShardDescription {
-    /// Whether it has a leader and all its replicas, caught up, and none is on its way.
+    /// Whether the shard has a leader, is fully replicated, and is not being moved.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.leader.is_some() && !self.under_replicated && self.moving.is_empty()
     }
 
-    /// The nodes with voters that can't be reached.
+    /// Returns the unreachable nodes among the shard's voters.
     pub(crate) fn away(&self) -> impl Iterator<Item = NodeId> + '_ {
         let away = self.replicas.iter().filter(|one| one.state == ReplicaState::Unreachable);
         away.map(|replica| replica.node)
     }
 }
 
-/// Puts together what is known; the problems come later.
+/// Builds the description from the catalog and the status reports. The caller adds the problems.
 pub(crate) fn describe(
     catalog: &Catalog,
     around: &Around,
@@ -241,7 +242,7 @@ fn of_shard(placement: &Placement, led: Led<'_>, around: &Around, wanted: u32) -
         |r: &&ReplicaDescription| r.state == ReplicaState::CaughtUp && !is_stalled(r.node);
     let well = replicas.iter().filter(is_well).count();
     let quorum = replicas.len() / 2 + 1;
-    // A leader elsewhere may reach those that this node can't, and the other way round.
+    // A leader on another node may reach nodes that this node cannot, and vice versa.
     let leads_elsewhere = led.leader != Some(around.by);
     let has_quorum = match led.has_quorum {
         Some(has_quorum) if leads_elsewhere || !has_quorum => has_quorum,

@@ -1,10 +1,10 @@
 //! Transfers leaderships away from nodes with low disk space, to nodes that have space.
 //!
-//! A node with low disk space reports it to the others in each round, and they answer with their
-//! own state. While all nodes have space, nothing is sent.
+//! A node with low disk space reports it to the others in each check round, and they respond with
+//! their own state. While all nodes have space, nothing is sent.
 //!
-//! A node with a stalled disk reports in the same way. The answers tell its Raft which nodes can
-//! take over.
+//! A node with a stalled disk reports in the same way. From the responses, its Raft layer learns
+//! which nodes can take over as leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -20,23 +20,23 @@ use tokio::time::Instant;
 use super::Cluster;
 use super::lead::{CLOSE_ENTRIES, lag};
 
-/// A node's report is valid for so many rounds.
+/// The number of check rounds for which a node's report is valid.
 const VALID_ROUNDS: u32 = 5;
 
 /// The longest interval between the reports of a stalled node.
 const STALL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What the other nodes have reported.
+/// The disk states that other nodes have reported.
 #[derive(Default)]
 pub(super) struct Disks {
     /// The last report of each node, and its time.
     reports: Mutex<BTreeMap<NodeId, (DiskState, Instant)>>,
-    /// The last report of this node said that its disk space is low.
+    /// Whether this node's last report indicated low disk space.
     reported_low: AtomicBool,
 }
 
 impl Cluster {
-    /// Takes the disk state of another node, and returns that of this one.
+    /// Stores the disk state of another node, and returns this node's.
     pub fn exchange_disk_state(&self, theirs: &DiskState) -> DiskState {
         self.save_report(theirs);
         if theirs.stalled {
@@ -72,7 +72,7 @@ impl Cluster {
         self.recent_report(node).map(|state| state.low)
     }
 
-    /// Whether a node has reported a stalled disk. It is given no leaderships then.
+    /// Whether a node has reported a stalled disk. No leadership is transferred to such a node.
     pub(super) fn is_known_stalled(&self, node: NodeId) -> bool {
         self.recent_report(node).is_some_and(|state| state.stalled)
     }
@@ -84,8 +84,8 @@ impl Cluster {
             let is_stalled = self.0.raft.is_disk_stalled();
             if is_stalled || was_stalled {
                 let responsive = self.report_disk_state(self.own_disk_state()).await;
-                // Answers that outlive this stall would make the node withdraw at the next one,
-                // even if all disks stall together then.
+                // Responses from an earlier stall must be discarded: they would make the node give
+                // up its leaderships at the next one, even if all disks stall together.
                 let peers = if is_stalled { responsive } else { BTreeSet::new() };
                 self.0.raft.set_responsive_peers(peers);
             }
@@ -99,8 +99,8 @@ impl Cluster {
         self.has_low_disk(node) == Some(true)
     }
 
-    /// One round: reports low disk space, transfers leaderships because of it, and stops writes to
-    /// shards whose followers have no space.
+    /// Runs one check round: reports low disk space, transfers leaderships because of it, and stops
+    /// writes to shards whose followers have no space.
     pub(super) async fn check_disks(&self) {
         let own = self.own_disk_state();
         if own.low || self.0.disks.reported_low.load(Ordering::Relaxed) {
@@ -115,7 +115,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the nodes that have answered that their disks are responsive.
+    /// Sends this node's disk state to its peers. Returns the peers whose disks are responsive.
     async fn report_disk_state(&self, own: DiskState) -> BTreeSet<NodeId> {
         let nodes = self.known_nodes().into_iter();
         let others = nodes.filter(|(node, _)| *node != self.0.node && self.0.raft.reachable(*node));
@@ -123,7 +123,7 @@ impl Cluster {
             let mut peer = self.member_peer(node, &address);
             async move {
                 let answer = peer.exchange_disk_state(self.request(own));
-                // Shorter than the usual limit, because the round waits for it.
+                // Shorter than the usual call timeout, because the check round waits for it.
                 tokio::time::timeout(self.0.options.check(), answer).await.ok()?.ok()
             }
         });
@@ -150,8 +150,10 @@ impl Cluster {
         let Some(to) = transfer_target(&status, has_space) else { return };
         match shard.transfer_leader(to).await {
             Ok(()) => tracing::info!(shard = %shard.id(), to = %to.node(),
-                "leadership is transferred because of low disk space"),
-            Err(error) => tracing::debug!(shard = %shard.id(), %error, "not transferred"),
+                "transferring leadership because of low disk space"),
+            Err(error) => {
+                tracing::debug!(shard = %shard.id(), %error, "leadership transfer failed")
+            }
         }
     }
 
@@ -167,8 +169,8 @@ impl Cluster {
     }
 }
 
-/// The voter that takes over from the leader: has space and an almost complete log. Consecutive
-/// shards go to different nodes.
+/// Picks the next leader: a voter with disk space and an almost complete log. Consecutive shards go
+/// to different nodes.
 fn transfer_target(status: &Status, has_space: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
     let others = status.voters.iter().copied().filter(|replica| *replica != status.replica);
     let able: Vec<ReplicaId> = others

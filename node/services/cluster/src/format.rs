@@ -1,5 +1,5 @@
-//! Records the feature level in the data directory, so that a release that doesn't know the level
-//! refuses to start on it.
+//! Records the feature level in the data directory, so that a release that does not support the
+//! level cannot start on it.
 
 use crate::Cluster;
 

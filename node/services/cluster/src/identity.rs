@@ -1,5 +1,5 @@
-//! What a node knows of itself before it has a catalog: one row, durable before anything depends on
-//! it.
+//! The node's identity, which it needs before it has a catalog. Stored in one row that is synced
+//! before anything depends on it.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,26 @@ use kontiki_storage::id::NodeId;
 use kontiki_storage::{Engine, Family, WriteBatch, key};
 use minicbor::{Decode, Encode};
 
-/// Of the row's layout.
+/// The version of the identity row's encoding.
 const VERSION: u8 = 1;
 
-/// Who a data directory belongs to.
+/// The node and cluster that a data directory belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Identity {
     #[n(0)]
     node: u32,
-    /// Made at random with the directory: a node without it has lost its data.
+    /// A random id, generated with the data directory. A new id shows that the node lost its data.
     #[n(1)]
     pub disk: DiskId,
     /// The cluster, once the node belongs to one.
     #[n(2)]
     pub membership: Option<Membership>,
-    /// The layout of the keys, or the feature level from [`FeatureLevel::DIRECTORY_FORMAT`] on.
-    /// They share a field because older releases refuse any layout but their own.
+    /// The key layout version or, from [`FeatureLevel::DIRECTORY_FORMAT`] on, the feature level.
+    /// They share a field because older releases reject any layout but their own.
     #[n(3)]
     format: u32,
-    /// The id of the cluster that this node has begun to found with others: the only one whose
-    /// founding it may resume.
+    /// The id of the cluster that this node has started to bootstrap with others. Only this
+    /// bootstrap may be resumed.
     #[n(4)]
     pub(crate) founding: Option<String>,
 }
@@ -35,70 +35,73 @@ pub struct Identity {
 /// The cluster that a node belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Membership {
-    /// Its id.
+    /// The cluster id.
     #[n(0)]
     pub cluster_id: String,
-    /// Peer addresses of the nodes that the newest catalog here knew: where to look while this
-    /// node has none.
+    /// Peer addresses from the newest catalog that this node has seen. Used while the node has no
+    /// catalog.
     #[n(1)]
     pub members: BTreeMap<u32, String>,
-    /// The nodes that found the catalog's group, if this node is one of them.
+    /// The nodes that bootstrap the catalog's Raft group, if this node is one of them.
     #[n(2)]
     pub founders: Vec<u32>,
-    /// Which replica of the catalog this node has, or is about to make: written before an
-    /// earlier one is dropped, so that no id is ever used twice.
+    /// The id of the catalog replica that this node has or is about to create. Written before the
+    /// previous replica is dropped, so that no id is ever reused.
     #[n(3)]
     pub catalog_replica: u64,
-    /// The newest version of the catalog by which this node has made or dropped a replica. A copy
-    /// that is older, because it is being made anew from the start, must not be acted on: it
-    /// names replicas that have gone since.
+    /// The newest catalog version based on which this node has created or dropped a replica. The
+    /// node must not act on an older copy, such as one being rebuilt: it lists replicas that no
+    /// longer exist.
     #[n(4)]
     pub acted_at: u64,
-    /// The last catalog replica with an id from the catalog that this node has dropped. The catalog
-    /// may still name it, and it must not be made again.
+    /// The last catalog replica that this node has dropped, among those whose id the catalog
+    /// assigned. The catalog may still list it, but it must not be recreated.
     #[n(5)]
     pub dropped_replica: Option<u64>,
 }
 
-/// Why a data directory can't be used.
+/// The reason why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// It is another node's.
+    /// The directory belongs to another node.
     #[error(
-        "the data directory belongs to node {found}, this is node {configured}: correct \
+        "the data directory belongs to node {found}, but this is node {configured}: correct \
          node.id, or use an empty directory"
     )]
     OtherNode {
-        /// Whose it is.
+        /// The node id stored in the directory.
         found: NodeId,
-        /// Who asks.
+        /// The node id in the configuration.
         configured: NodeId,
     },
-    /// A release with another layout has written it.
-    #[error("the data directory has key layout {found}, this release reads {supported}")]
+    /// The directory was written by a release with a different key layout.
+    #[error(
+        "the data directory has key layout {found}, but this release supports only layout \
+         {supported}"
+    )]
     Layout {
-        /// What was found.
+        /// The layout of the directory.
         found: u32,
-        /// What is supported.
+        /// The layout that this release supports.
         supported: u8,
     },
-    /// A newer release has written it.
+    /// The directory was written by a newer release.
     #[error(
         "the data directory is at feature level {0}, and this release supports levels up to \
          {newest}: run a newer release. The data is intact",
         newest = FeatureLevel::NEWEST
     )]
     FeatureLevel(FeatureLevel),
-    /// It can't be read or written.
+    /// The directory cannot be read or written.
     #[error(transparent)]
     Storage(#[from] kontiki_storage::Error),
 }
 
 impl Identity {
-    /// Reads the identity of a data directory, or gives it one, durably.
+    /// Reads the identity of a data directory, or creates and syncs a new one.
     ///
     /// # Errors
-    /// It belongs to another node or release, or can't be read or written.
+    /// The directory belongs to another node or release, or cannot be read or written.
     pub async fn open(
         engine: &dyn Engine,
         node: NodeId,
@@ -114,7 +117,7 @@ impl Identity {
             Some(_) | None => None,
         };
         let Some(identity) = identity else {
-            let why = format!("{} bytes don't decode", row.len());
+            let why = format!("failed to decode {} bytes", row.len());
             return Err(kontiki_storage::Error::corrupt("the identity row", why).into());
         };
         let level = FeatureLevel(identity.format);
@@ -132,13 +135,13 @@ impl Identity {
         Ok(identity)
     }
 
-    /// Of a data directory without data.
+    /// Returns the identity for an empty data directory.
     pub(super) fn new(node: NodeId, disk: [u8; 16]) -> Self {
         let disk = DiskId(disk);
         Self { node: node.0, disk, membership: None, format: key::VERSION.into(), founding: None }
     }
 
-    /// Records the cluster's feature level; returns whether that has changed anything.
+    /// Records the cluster's feature level. Returns whether the identity changed.
     pub(super) fn raise_format(&mut self, level: FeatureLevel) -> bool {
         let is_higher = level >= FeatureLevel::DIRECTORY_FORMAT && level.0 > self.format;
         if is_higher {
@@ -147,7 +150,7 @@ impl Identity {
         is_higher
     }
 
-    /// Makes it durable.
+    /// Writes the identity and syncs it to disk.
     pub(super) async fn store(&self, engine: &dyn Engine) -> Result<(), kontiki_storage::Error> {
         let mut row = vec![VERSION];
         minicbor::encode(self, &mut row).expect("writing to a Vec cannot fail");

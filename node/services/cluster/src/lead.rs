@@ -1,5 +1,6 @@
-//! What the leader of a group does for it: brings its members to where the catalog wants them, and
-//! reports what they are. On the catalog's leader also: repair, drain, and the spread of leaders.
+//! Tasks of a Raft group's leader: changes the group's membership to match the catalog's placement,
+//! and reports the result. The catalog's leader also plans repairs and drains. Leaders are balanced
+//! here too.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,14 +11,14 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::{Cluster, is_follower, peers};
 
-/// A new replica may take this long to catch up before the change is begun again.
+/// The time that a new replica has to catch up before the membership change is restarted.
 const CATCH_UP: Duration = Duration::from_secs(600);
 
-/// A replica whose log is this close to the leader's can take over without a pause.
+/// The largest lag, in entries, at which a replica can take over as leader without a pause.
 pub(super) const CLOSE_ENTRIES: u64 = 1_000;
 
 impl Cluster {
-    /// Looks at every group that this node leads; changes run as tasks of their own, one per group.
+    /// Checks every Raft group that this node leads. Each group's change runs in a separate task.
     pub(super) fn check_groups(&self) {
         let current = self.catalog_is_current();
         for shard in self.0.raft.shards() {
@@ -33,7 +34,7 @@ impl Cluster {
                 }
                 continue;
             };
-            // Without a quorum, it could only fail, again and again.
+            // Without a quorum, every attempt would fail.
             if !current || self.settled(&shard, &placement) || !shard.status().has_quorum {
                 continue;
             }
@@ -43,11 +44,11 @@ impl Cluster {
                     biased;
                     changed = cluster.change(&shard, placement) => changed,
                     () = cluster.decided_anew(shard.id(), version) => {
-                        Err("something else has been decided meanwhile".to_owned())
+                        Err("the placement changed in the meantime".to_owned())
                     }
                 };
                 if let Err(why) = changed {
-                    tracing::info!(shard = %shard.id(), why, "members are not changed yet");
+                    tracing::info!(shard = %shard.id(), why, "membership change failed; retrying");
                 }
             });
         }
@@ -57,8 +58,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the catalog wants something else of a shard: a replica that nobody wants any
-    /// more isn't waited for.
+    /// Waits until the shard's placement changes, so that an obsolete replica is not waited for.
     async fn decided_anew(&self, shard: ShardId, version: PlacementVersion) {
         let mut versions = self.0.shards.catalog.watch();
         loop {
@@ -81,7 +81,7 @@ impl Cluster {
         placement.founded && placement.target.is_none() && voters == placement.voters && !stray
     }
 
-    /// A learner that nobody wants.
+    /// Whether a learner is no longer needed.
     fn stray(&self, placement: &Placement, learners: &[ReplicaId], learner: ReplicaId) -> bool {
         if placement.replicas().contains(&learner) {
             return false;
@@ -94,7 +94,7 @@ impl Cluster {
             catalog.node(node).is_none_or(|known| known.state == NodeState::Removed)
         });
         let votes = placement.replica_on(node).is_some_and(|r| placement.voters.contains(&r));
-        // A former voter stays until its node follows under another id.
+        // A former voter stays until its node has a follower replica with another id.
         let follows = |other: &ReplicaId| other.node() == node && is_follower(*other);
         let replaced = !is_follower(learner) && learners.iter().any(follows);
         removed || votes || replaced
@@ -108,7 +108,7 @@ impl Cluster {
         self.once(id, change(self.clone(), shard));
     }
 
-    /// Runs a change of a group unless one is under way.
+    /// Spawns a change of a Raft group, unless one is already running for it.
     fn once(&self, shard: ShardId, change: impl Future<Output = ()> + Send + 'static) {
         let fresh = self.0.busy.lock().expect("nothing panics under this lock").insert(shard);
         if !fresh {
@@ -121,7 +121,7 @@ impl Cluster {
         });
     }
 
-    /// One change of a group towards its placement, and the report of what it is then.
+    /// Moves a Raft group's membership toward its placement, and reports the result to the catalog.
     async fn change(&self, shard: &Shard, placement: Placement) -> Result<(), String> {
         let text = |error: ControlError| error.to_string();
         if let Some(target) = placement.target.clone().filter(|_| placement.founded) {
@@ -135,8 +135,8 @@ impl Cluster {
             let wanted: BTreeSet<ReplicaId> = target.iter().copied().collect();
             if voters != wanted {
                 self.wait_caught_up(shard, &wanted).await?;
-                // A node whose catalog replica votes no more still has to hear what becomes of
-                // its other replicas: it goes on as a learner until it has made a follower.
+                // A node that stops being a catalog voter still needs catalog updates about its
+                // other replicas, so it remains a learner until it has created a follower.
                 let retain = shard.id() == ShardId::CATALOG;
                 shard.change_voters(wanted.clone(), retain).await.map_err(text)?;
             }
@@ -156,7 +156,7 @@ impl Cluster {
         self.report(shard, placement.version).await
     }
 
-    /// A learner that is far behind would hold up the new voters.
+    /// Waits for the new replicas to catch up: a lagging voter would delay commits.
     async fn wait_caught_up(
         &self,
         shard: &Shard,
@@ -170,19 +170,19 @@ impl Cluster {
             });
             let Some(behind) = behind else { return Ok(()) };
             if !status.learners.contains(behind) && !status.voters.contains(behind) {
-                return Err(format!("replica {behind} is no member any more"));
+                return Err(format!("replica {behind} is no longer a member"));
             }
             if !shard.role().leads {
-                return Err("leadership is lost".to_owned());
+                return Err("leadership lost".to_owned());
             }
             if begun.elapsed() > CATCH_UP {
-                return Err(format!("replica {behind} doesn't catch up"));
+                return Err(format!("timed out waiting for replica {behind} to catch up"));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
-    /// Tells the catalog the group's voters, surely as its leader.
+    /// Confirms leadership, then reports the group's voters to the catalog.
     async fn report(&self, shard: &Shard, version: PlacementVersion) -> Result<(), String> {
         shard.read_barrier().await.map_err(|error| error.to_string())?;
         let voters = shard.status().voters;
@@ -190,18 +190,18 @@ impl Cluster {
         self.propose(command).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// On the catalog's leader: what has to be moved, and which nodes are empty.
+    /// Proposes replica moves and the removal of drained nodes. Runs on the catalog's leader.
     async fn plan(&self) {
         let commands = self.with_catalog(planned);
         for command in commands {
             if let Err(error) = self.propose(command).await {
-                tracing::debug!(%error, "a planned change is not decided yet");
+                tracing::debug!(%error, "failed to propose a planned change");
             }
         }
     }
 
-    /// Hands leaderships to the nodes that the catalog prefers, once those have been there for a
-    /// while.
+    /// Transfers leaderships to their preferred nodes, once those nodes have been reachable for
+    /// `leader_return_ms`.
     pub(super) async fn check_leaders(&self, peers: &peers::Reachable) {
         let preferred = self.with_catalog(plan::leader_preferences);
         let mut moved = 0;
@@ -221,8 +221,10 @@ impl Cluster {
                 continue;
             }
             match shard.transfer_leader(replica).await {
-                Ok(()) => tracing::info!(shard = %shard.id(), %to, "leadership is handed over"),
-                Err(error) => tracing::debug!(shard = %shard.id(), %error, "not handed over"),
+                Ok(()) => tracing::info!(shard = %shard.id(), %to, "transferring leadership"),
+                Err(error) => {
+                    tracing::debug!(shard = %shard.id(), %error, "leadership transfer failed")
+                }
             }
             moved += 1;
             if moved == self.0.options.leader_moves_max {
@@ -231,13 +233,13 @@ impl Cluster {
         }
     }
 
-    /// The replica that takes over best, without those on stalled disks.
+    /// Picks the next leader: the voter with the least lag whose disk is not stalled.
     fn successor(&self, status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
         let able = among.iter().copied().filter(|replica| !self.is_known_stalled(replica.node()));
         closest(status, &able.collect())
     }
 
-    /// Hands all leaderships of this node to others: before it stops.
+    /// Transfers all leaderships of this node to other nodes. Called before shutdown.
     pub async fn hand_over(&self) {
         for shard in self.0.raft.shards() {
             let status = shard.status();
@@ -259,8 +261,8 @@ impl Cluster {
     }
 }
 
-/// Entries by which a replica's log is known to be behind; one that has nothing may not even be
-/// there yet.
+/// Returns a replica's lag in entries; `u64::MAX` if it has acknowledged none, as it may not exist
+/// yet.
 pub(super) fn lag(status: &Status, replica: ReplicaId) -> u64 {
     let matched = status.matched.iter().find(|(id, at)| *id == replica && at.0 > 0);
     matched.map_or(u64::MAX, |(_, at)| status.last.0.saturating_sub(at.0))
@@ -271,7 +273,7 @@ fn closest(status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
     others.filter(|replica| status.voters.contains(replica)).min_by_key(|r| lag(status, *r))
 }
 
-/// Repairs first; then the moves off nodes that are to go, and the nodes that are empty.
+/// Plans repairs first, then moves off draining nodes and the removal of drained nodes.
 fn planned(catalog: &Catalog) -> Vec<Command> {
     let repairs = plan::plan_repair(catalog);
     let mut commands: Vec<Command> = repairs.into_iter().map(plan::Move::command).collect();

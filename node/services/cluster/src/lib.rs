@@ -1,16 +1,19 @@
-//! Membership: how a cluster is founded, how nodes join and leave, and how every shard gets the
-//! replicas that the catalog has decided on.
+//! Cluster membership: bootstrap, adding and removing nodes, and giving every shard the replicas
+//! that the catalog assigns to it.
 //!
-//! The catalog decides and remembers; this module carries out, on every node, what the node's own
-//! copy of the catalog says, and on a shard's leader what concerns its Raft group. Nothing here is
-//! on the data path.
+//! The catalog decides and stores placements, and this crate carries them out: every node follows
+//! its own copy of the catalog, and each shard's leader changes its Raft group. Nothing here is on
+//! the data path.
 //!
-//! `identity` is what a node knows of itself before it has a catalog; `bootstrap` founds or joins;
-//! `admission` prevents a second cluster, and a second node of one number;
-//! `replicas` makes the node's replicas what they should be; `lead` does so with the groups that
-//! the node leads; `disks` reacts to low disk space; `admin` is what operators ask for; `standing`
-//! lets a node that was removed join again; `health` says whether all is well, and `describe` what
-//! there is.
+//! * `identity`: the node's identity on disk
+//! * `bootstrap`: bootstraps or joins a cluster
+//! * `admission`: prevents a second cluster, and duplicate node ids
+//! * `replicas`: creates and drops the node's replicas
+//! * `leader`: changes the Raft groups that the node leads
+//! * `disks`: reacts to low disk space
+//! * `admin`: operator commands
+//! * `member_state`: lets a removed node join again
+//! * `health`, `describe`: the cluster's health and state
 
 mod admin;
 mod admission;
@@ -49,34 +52,36 @@ pub use self::identity::{Identity, IdentityError};
 pub(crate) use self::standing::Standing;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};
 
-/// Settings of membership.
+/// Cluster membership settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// Data shards of a new cluster; fixed when it is founded. 1 ..= 4,096; default 4.
+    /// Number of data shards in a new cluster; cannot be changed after bootstrap. 1 ..= 4,096;
+    /// default 4.
     pub shards: u32,
-    /// Replicas that each shard should have. 1 ..= 9; default 3.
+    /// Number of replicas of each shard. 1 ..= 9; default 3.
     pub replication_factor: u32,
-    /// How often a node compares what it has with what the catalog says. At least 50; default
+    /// Interval at which a node reconciles its replicas with the catalog. At least 50; default
     /// 1,000.
     pub check_ms: u64,
-    /// How long a question to another node may take. At least 100; default 3,000.
+    /// Timeout of a control request to another node. At least 100; default 3,000.
     pub call_timeout_ms: u64,
-    /// A node must have been reachable for this long before leaderships are given back to it.
-    /// Default 10,000.
+    /// Time for which a node must have been reachable before leaderships are transferred back to
+    /// it. Default 10,000.
     pub leader_return_ms: u64,
-    /// A leader keeps a shard for at least this long before it gives it back to the node that
-    /// should lead it, so that a leadership handed over by hand stays for a while. Default 60,000.
+    /// Minimum time for which a node leads a shard before it transfers the leadership back to the
+    /// preferred node, so that a manual transfer is not undone at once. Default 60,000.
     pub leader_keep_ms: u64,
-    /// Leaderships handed over at a time, to spread them. At least 1; default 4.
+    /// Maximum number of leadership transfers that a node starts in one balancing round. At least
+    /// 1; default 4.
     pub leader_moves_max: usize,
-    /// A node that finds at its start that it was removed from the cluster forgets its data, which
-    /// others have, and joins again. Without it, it stays out until it is invited with `kontiki
-    /// cluster add-node`. For platforms that use the numbers and disks of removed nodes again.
-    /// Default false.
+    /// Whether a node that finds at startup that it was removed deletes its data (other nodes have
+    /// it) and joins again. If false, it stays out until it is added with `kontiki cluster
+    /// add-node`. For platforms that reuse the ids and disks of removed nodes. Default false.
     pub rejoin: bool,
-    /// Before it founds a cluster, an empty node waits this long for nodes of an existing cluster
-    /// to contact it, and then joins that one instead. At most 600,000; default 1,200.
+    /// Time that an empty node waits before it bootstraps a cluster. If a node of an existing
+    /// cluster contacts it meanwhile, it joins that cluster instead. At most 600,000; default
+    /// 1,200.
     pub founding_wait_ms: u64,
 }
 
@@ -100,7 +105,7 @@ impl Options {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
-    /// The first one that is out of it.
+    /// The first setting that is out of range.
     pub fn validate(&self) -> Result<(), kontiki_shards::InvalidOption> {
         let rows: [(&'static str, u64, u64, u64); 6] = [
             ("cluster.shards", self.shards.into(), 1, 4_096),
@@ -127,36 +132,36 @@ impl Options {
     }
 }
 
-/// What a node is told about itself and its cluster.
+/// The parameters of [`Cluster::new`].
 pub struct Start {
-    /// The node, but for its disk, which is in its identity.
+    /// The node's specification. Its disk id is ignored: that comes from `identity`.
     pub spec: NodeSpec,
-    /// Who it is, from its data directory.
+    /// The node's identity, read from its data directory.
     pub identity: Identity,
-    /// Peer addresses of the nodes that found the cluster together, this one included; empty on
-    /// a node that only joins.
+    /// Peer addresses of the nodes that bootstrap the cluster together, including this one; empty
+    /// on a node that only joins.
     pub initial_members: BTreeMap<NodeId, String>,
     /// Peer addresses of members of a cluster to join.
     pub join: Vec<String>,
-    /// Settings.
+    /// Membership settings.
     pub options: Options,
     /// The node's replicas, and its copy of the catalog.
     pub shards: Arc<Node>,
-    /// Where the identity is kept.
+    /// The storage engine that holds the identity.
     pub engine: Arc<dyn Engine>,
-    /// How other nodes are reached.
+    /// Opens connections to other nodes.
     pub dialer: Arc<dyn Dialer>,
     /// Random bytes, for the id of a new cluster.
     pub random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
 }
 
-/// This node's membership. Cheap to clone.
+/// A handle to this node's cluster membership. Cheap to clone.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
 struct Inner {
     node: NodeId,
-    /// But for the disk, see [`Cluster::spec`].
+    /// Lacks the current disk id; use [`Cluster::spec`].
     spec: NodeSpec,
     initial_members: BTreeMap<NodeId, String>,
     options: Options,
@@ -169,26 +174,26 @@ struct Inner {
     /// The cluster to which an operator has added this node.
     invited_to: Mutex<Option<String>>,
     shards: Arc<Node>,
-    /// Something has changed that can't wait for the next check.
+    /// Triggers a check round before the next interval.
     wake: Notify,
-    /// Groups that are being changed by a task of their own.
+    /// Raft groups with a running membership change task.
     busy: Mutex<std::collections::BTreeSet<ShardId>>,
-    /// Suspended replicas that are being resumed by a task of their own.
+    /// Suspended replicas with a running resume task.
     resuming: Mutex<std::collections::BTreeSet<ShardId>>,
     disks: disks::Disks,
     health: health::Health,
     standing: Mutex<Standing>,
-    /// Why the node isn't in a cluster yet.
+    /// The reason why the node has not joined a cluster yet.
     waits_for: Mutex<String>,
-    /// What was on disk at the start has been opened.
+    /// Whether the replicas on disk have been opened.
     opened: AtomicBool,
 }
 
 impl Cluster {
-    /// Prepares membership; nothing is done before [`run`](Self::run).
+    /// Creates the handle. Nothing happens until [`run`](Self::run) is called.
     ///
     /// # Errors
-    /// Settings that can't work.
+    /// A setting is out of range.
     pub fn new(start: Start) -> Result<Self, kontiki_shards::InvalidOption> {
         start.options.validate()?;
         let node = start.spec.node;
@@ -211,17 +216,17 @@ impl Cluster {
             disks: disks::Disks::default(),
             health: health::Health::new(node),
             standing: Mutex::new(Standing::Unknown),
-            waits_for: Mutex::new("it has just started".to_owned()),
+            waits_for: Mutex::new("the node has just started".to_owned()),
             opened: AtomicBool::new(false),
         })))
     }
 
-    /// Founds, joins or comes back, and then keeps this node's replicas and the groups that it
-    /// leads as the catalog wants them. Ends with the process.
+    /// Bootstraps or joins the cluster if necessary, then keeps this node's replicas and the Raft
+    /// groups that it leads in line with the catalog. Runs until the process exits.
     ///
     /// # Errors
-    /// Storage that fails while there is no replica yet whose failure would be reported; a
-    /// cluster that this node has founded beside the one that it belongs to.
+    /// Storage fails before any replica exists that could report it; or this node has bootstrapped
+    /// a second cluster next to the one that it belongs to.
     pub async fn run(&self) -> Result<(), Error> {
         let belongs = async {
             while self.belong().await? {
@@ -235,7 +240,7 @@ impl Cluster {
         }
     }
 
-    /// Is a member, until the node ends or, as the result says, has to join anew.
+    /// Runs the check loop of a member. Returns `true` if the node has to rejoin without its data.
     async fn belong(&self) -> Result<bool, Error> {
         self.begin().await?;
         let mut version = self.0.shards.catalog.watch();
@@ -253,7 +258,7 @@ impl Cluster {
             tokio::select! {
                 () = wait => {}
                 () = self.0.wake.notified() => {}
-                // Its sender lives as long as the node.
+                // The channel's sender lives as long as the node.
                 _ = disk.changed() => {}
                 changed = version.changed() => {
                     if changed.is_err() {
@@ -264,7 +269,7 @@ impl Cluster {
         }
     }
 
-    /// One round: peers, own replicas, led groups.
+    /// Runs one check round: peers, local replicas, and the Raft groups that this node leads.
     async fn check(&self, peers: &mut peers::Reachable) {
         if self.0.shards.is_at(FeatureLevel::JOURNAL) {
             self.0.engine.allow_journal();
@@ -275,7 +280,7 @@ impl Cluster {
         self.check_catalog_replica().await;
         Box::pin(self.check_suspended()).await;
         self.check_replicas().await;
-        // After a stall, a node waits for its leaderships as long as after a restart.
+        // After a disk stall, leaderships return with the same delay as after a restart.
         let mut nodes = self.known_nodes();
         nodes.retain(|node, _| !self.is_known_stalled(*node));
         peers.look(&self.0.raft, &nodes);
@@ -285,7 +290,7 @@ impl Cluster {
         self.announce().await;
     }
 
-    /// A newer copy of something is wanted at once.
+    /// Triggers a check round immediately.
     pub fn wake(&self) {
         self.0.wake.notify_one();
     }
@@ -296,18 +301,18 @@ impl Cluster {
         self.identity().membership.as_ref().map(|membership| membership.cluster_id.clone())
     }
 
-    /// The node's disk.
+    /// The id of the node's data directory.
     #[must_use]
     pub fn disk(&self) -> DiskId {
         self.identity().disk
     }
 
-    /// The node, as it is now.
+    /// The node's specification, with its current disk id.
     fn spec(&self) -> NodeSpec {
         NodeSpec { disk: self.disk(), ..self.0.spec.clone() }
     }
 
-    /// The cluster's health, for `/metrics`.
+    /// Returns the collector of the cluster health metrics.
     #[must_use]
     pub fn figures(&self) -> Figures {
         Figures(self.clone())
@@ -327,14 +332,14 @@ impl Cluster {
     }
 }
 
-/// A new id for the catalog replica of a node that is no voter of the catalog: it only follows.
-/// Such ids can't meet those of voters, which count from 1, and are never used twice.
+/// Returns a new id for a catalog replica that is a non-voting follower. Such ids cannot collide
+/// with those of voters, which count from 1, and are never reused.
 fn new_follower(node: NodeId, random: [u8; 16]) -> ReplicaId {
     let [a, b, c, d, ..] = random;
     ReplicaId::new(node, FOLLOWER_BIT | u32::from_be_bytes([a, b, c, d]))
 }
 
-/// Whether a catalog replica only follows.
+/// Whether a catalog replica is a non-voting follower.
 fn is_follower(replica: ReplicaId) -> bool {
     replica.incarnation() & FOLLOWER_BIT != 0
 }

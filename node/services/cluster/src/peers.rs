@@ -1,4 +1,4 @@
-//! Questions to other nodes, and since when they can be reached.
+//! Requests to other nodes, and tracking of their addresses and reachability.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,20 +12,20 @@ use tonic::{Request, Status};
 
 use super::Cluster;
 
-/// Since when each node's link has been up, and since when this node leads what it leads.
+/// Tracks how long each peer has been reachable, and how long this node has led each shard.
 #[derive(Default)]
 pub(super) struct Reachable {
     up: BTreeMap<NodeId, Instant>,
     led: BTreeMap<ShardId, (u64, Instant)>,
-    /// Nodes that are looked for at another address than the catalog's.
+    /// Nodes that are dialed at an address other than the one in the catalog.
     moved: BTreeSet<NodeId>,
 }
 
 impl Reachable {
-    /// Corrects where nodes are to be found. A node that moves tells the catalog; where all of them
-    /// have moved while the cluster was down there is nobody to tell. So one that isn't reached is
-    /// looked for by turns where the catalog says and at the address that it gave when it
-    /// dialled this node or, failing that, the one in the initial members.
+    /// Overrides peer addresses that may be stale. A node with a new address updates the catalog,
+    /// but cannot if all addresses changed while the cluster was down. So an unreachable node is
+    /// dialed alternately at its catalog address and at the address that it advertised to this node
+    /// or, failing that, its address in the initial members.
     pub(super) fn correct(
         &mut self,
         raft: &RaftNode,
@@ -68,31 +68,31 @@ impl Reachable {
         }
     }
 
-    /// Whether this node has led a shard for so long.
+    /// Whether this node has led a shard for at least `ms` milliseconds.
     pub(super) fn led_for(&self, shard: ShardId, ms: u64) -> bool {
         let since = self.led.get(&shard);
         since.is_some_and(|(_, since)| since.elapsed().as_millis() >= u128::from(ms))
     }
 
-    /// Whether a node has been reachable for so long.
+    /// Whether a node has been reachable for at least `ms` milliseconds.
     pub(super) fn for_long(&self, node: NodeId, ms: u64) -> bool {
         self.up.get(&node).is_some_and(|since| since.elapsed().as_millis() >= u128::from(ms))
     }
 }
 
 impl Cluster {
-    /// For calls to a member; any other node at its address refuses them.
+    /// Returns a client for a specific member. Any other node at its address rejects the calls.
     pub(super) fn member_peer(&self, node: NodeId, address: &str) -> PeerClient<PeerChannel> {
         let address = self.0.raft.peer_address(node, address);
         PeerClient::new(self.0.raft.peer_channel(node, &address, self.0.dialer.dial(&address)))
     }
 
-    /// For calls to whichever node is at an address, before both are in one cluster.
+    /// Returns a client for whichever node is at `address`, for use before bootstrap or join.
     pub(super) fn peer(&self, address: &str) -> PeerClient<Channel> {
         PeerClient::new(self.0.dialer.dial(address))
     }
 
-    /// The catalog refuses an address that it lists for another node, so nodes that have swapped
+    /// The catalog rejects an address that it lists for another node, so nodes that have swapped
     /// addresses would wait for each other forever. In that case, returns a record without the
     /// `recorded` addresses, to be stored first.
     pub(super) async fn release_addresses(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
@@ -102,13 +102,13 @@ impl Cluster {
         }
     }
 
-    /// The domain is reserved (RFC 2606): it never resolves.
+    /// Returns a placeholder address in a reserved domain (RFC 2606) that never resolves.
     fn placeholder(&self, port: u16) -> String {
         format!("node-{}.moving.invalid:{port}", self.0.node)
     }
 
-    /// Only if the member that is listed with the new address has left it: a node that is given a
-    /// duplicate by mistake keeps its old one.
+    /// Releases the old client address, but only if the member listed with the new address no
+    /// longer uses it: a node that is configured with a duplicate by mistake keeps its old address.
     async fn release_client_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         let (wanted, placeholder) = (&self.0.spec.client_address, self.placeholder(2));
         if recorded.client_address == *wanted || recorded.client_address == placeholder {
@@ -127,7 +127,8 @@ impl Cluster {
         has_left.then(|| NodeSpec { client_address: placeholder, ..recorded.clone() })
     }
 
-    /// Only if another member responds at the old address. Releases a changed client address too.
+    /// Releases the old peer address, but only if another member responds at it. Also releases a
+    /// changed client address.
     async fn release_peer_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         let mut spec = self.spec();
         let wanted = [&spec.peer_address, &spec.client_address];
@@ -153,21 +154,21 @@ impl Cluster {
         Some(spec)
     }
 
-    /// A request that may take as long as a question may.
+    /// Wraps a message in a gRPC request with the call timeout.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(self.0.options.call_timeout());
         request
     }
 
-    /// Waits for an answer no longer than a question may take.
+    /// Waits for a response, for at most the call timeout.
     pub(super) async fn within<T>(
         &self,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
         match tokio::time::timeout(self.0.options.call_timeout(), call).await {
             Ok(answer) => answer.map(tonic::Response::into_inner),
-            Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+            Err(_) => Err(Status::deadline_exceeded("request timed out")),
         }
     }
 }

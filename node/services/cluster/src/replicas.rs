@@ -1,10 +1,10 @@
-//! Makes this node's replicas what its copy of the catalog says they should be.
+//! Reconciles this node's replicas with its copy of the catalog.
 //!
-//! A replica id is given out once. One that the catalog doesn't name any more is dropped, and so is
-//! one that it names as lost, unless the others are too few to rebuild it from; one that it names
-//! and that isn't here is made, empty: it never was here, for a replica's row is durable before it
-//! takes part in anything. The exception is a node that was started from an older copy of its disk:
-//! a voter that it is known to have had is reported as lost, and not made again.
+//! A replica id is assigned only once. A replica is dropped when the catalog no longer lists it, or
+//! lists it as lost, unless too few others remain to rebuild it. A listed replica that is missing
+//! locally is created empty: it never existed here, because a replica's row is synced before it
+//! takes part in Raft. The exception is a node started from an older copy of its disk: a voter that
+//! it is known to have hosted is reported as lost, not recreated.
 
 use std::collections::BTreeMap;
 
@@ -19,23 +19,23 @@ use super::peers::Reachable;
 use super::suspended::works_without;
 use super::{Cluster, is_follower, new_follower};
 
-/// The version of a placement whose group has been founded, and has not changed since.
+/// The version of a placement whose Raft group is bootstrapped and has not changed since.
 const FOUNDED: PlacementVersion = PlacementVersion(2);
 
-/// What is to be done about one data shard.
+/// The next reconciliation step for one data shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Step {
-    /// Make the replica; with voters, found the group with them.
+    /// Create the replica and, if voters are given, bootstrap its Raft group with them.
     Create(ReplicaId, Option<Vec<ReplicaId>>),
-    /// Found the group of a replica that is here.
+    /// Bootstrap the Raft group of an existing local replica.
     Initialize(Vec<ReplicaId>),
-    /// The replica is not wanted any more.
+    /// Drop a replica that is no longer needed.
     Drop(ReplicaId),
-    /// The catalog must hear that the replica's data is gone.
+    /// Report to the catalog that the replica's data is lost.
     Report(ReplicaId),
 }
 
-/// What to do with a shard: `here` is this node's replica, and whether it has failed.
+/// Returns the next step for a shard. `here` is the local replica, and whether it has failed.
 fn step(
     placement: Option<&Placement>,
     node: NodeId,
@@ -45,7 +45,7 @@ fn step(
     match (here, wanted) {
         (None, None) => None,
         (None, Some(wanted)) => {
-            let placement = placement.expect("it names the replica");
+            let placement = placement.expect("the replica comes from the placement");
             if was_here(placement, wanted) {
                 return Some(Step::Report(wanted));
             }
@@ -54,40 +54,41 @@ fn step(
         }
         (Some((here, true)), Some(wanted)) if here == wanted => Some(Step::Report(here)),
         (Some((here, false)), Some(wanted)) if here == wanted => {
-            let placement = placement.expect("it names the replica");
+            let placement = placement.expect("the replica comes from the placement");
             (!placement.founded).then(|| Step::Initialize(placement.voters.clone()))
         }
         (Some((here, false)), Some(wanted)) if is_later(here, wanted) => None,
-        // Also one that has not failed: after a restart, its damage has yet to be found again.
+        // Even if it has not failed: after a restart, its corruption is not detected at once.
         (Some((here, _)), None) if placement.is_some_and(|it| is_last_resort(it, here)) => None,
         (Some((here, _)), _) => Some(Step::Drop(here)),
     }
 }
 
-/// Whether a replica that is missing on its node is taken for lost.
+/// Whether a replica that is missing on its node must be treated as lost.
 fn was_here(placement: &Placement, replica: ReplicaId) -> bool {
     if !placement.founded || !placement.voters.contains(&replica) {
         return false;
     }
-    // Only a shard's first voters become voters without having caught up. Once the placement has
-    // changed, they cannot be told from others of incarnation 1; rebuilding one that is merely late
-    // is harmless while the rest are a majority.
+    // Only a shard's initial voters become voters without having caught up. Once the placement has
+    // changed, they are indistinguishable from other replicas of incarnation 1; rebuilding one that
+    // is merely late is harmless while the rest form a majority.
     let sound =
         placement.voters.iter().filter(|it| **it != replica && !placement.lost.contains(it));
     let is_dispensable = sound.count() * 2 > placement.voters.len();
     replica.incarnation() > 1 || (placement.version > FOUNDED && is_dispensable)
 }
 
-/// Whether so many voters are lost, this one among them, that the others can't decide anything:
-/// what is left of each may be all that there is, and is kept for who has to rescue it.
+/// Whether this replica is a voter of a shard that has lost too many voters to have a quorum. Its
+/// remaining data may be the only copy, so it is kept for manual recovery.
 fn is_last_resort(placement: &Placement, here: ReplicaId) -> bool {
     let voters = &placement.voters;
     let lost = voters.iter().filter(|voter| placement.lost.contains(voter)).count();
     voters.contains(&here) && (voters.len() - lost) * 2 <= voters.len()
 }
 
-/// Whether a step drops a replica that may be needed to rescue the shard. The catalog plans a
-/// replacement even then. Its voters may be out of date, so the `others` can prove the opposite.
+/// Whether a step drops a replica that may be needed to recover the shard. The catalog plans a
+/// replacement even then. The catalog's voters may be stale, so the reports in `others` can show
+/// that the drop is safe.
 fn drops_last_resort(
     placement: &Placement,
     step: &Step,
@@ -97,15 +98,15 @@ fn drops_last_resort(
         && !works_without(placement.shard, &placement.lost, others)
 }
 
-/// Whether the replica here was given out after the one that is wanted: the wanted one is of the
-/// past, and its id must never be used again.
+/// Whether the local replica is newer than the `wanted` one. If so, the wanted id is obsolete and
+/// must never be reused.
 fn is_later(here: ReplicaId, wanted: ReplicaId) -> bool {
     !is_follower(here) && here.incarnation() > wanted.incarnation()
 }
 
 impl Cluster {
-    /// All nodes that have not been removed, with their peer addresses; before there is a catalog,
-    /// those that this node was told of.
+    /// Returns the peer addresses of all nodes that are not removed. Without a catalog, returns the
+    /// stored members.
     pub(super) fn known_nodes(&self) -> BTreeMap<NodeId, String> {
         let known = self.with_catalog(|catalog| -> BTreeMap<NodeId, String> {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
@@ -119,8 +120,8 @@ impl Cluster {
         members.map(|(node, address)| (NodeId(node), address)).collect()
     }
 
-    /// Links to all nodes; to one that has been removed as long as it follows the catalog, so that
-    /// it hears of it.
+    /// Updates Raft's peers: all members, plus removed nodes that still replicate the catalog, so
+    /// that they learn of their removal.
     pub(super) fn update_peers(&self, reachable: &mut Reachable) {
         let mut nodes = self.known_nodes();
         let members: Vec<NodeId> = nodes.keys().copied().collect();
@@ -136,7 +137,7 @@ impl Cluster {
             });
         }
         reachable.correct(&self.0.raft, &self.0.initial_members, &mut nodes);
-        // Links tell the peers this address, which may be newer than the catalog's.
+        // Connections advertise this address to peers; it may be newer than the catalog's.
         nodes.entry(self.0.node).and_modify(|own| own.clone_from(&self.0.spec.peer_address));
         self.0.raft.set_peers(&nodes);
         if self.catalog_is_current() {
@@ -144,7 +145,8 @@ impl Cluster {
         }
     }
 
-    /// The catalog's own replica: a voter where the catalog says so, a follower anywhere else.
+    /// Reconciles the local catalog replica: a voter if the placement has one on this node,
+    /// otherwise a non-voting follower.
     pub(super) async fn check_catalog_replica(&self) {
         let raft = &self.0.raft;
         let node = self.0.node;
@@ -164,8 +166,8 @@ impl Cluster {
         if self.is_superseded(&status) {
             if self.is_reported_with_other_disk() {
                 tracing::error!(
-                    "the cluster has replaced this data directory by another one: \
-                    start this node with that one, or with an empty one"
+                    "the cluster has replaced this node's data directory with another one: start \
+                     the node with that directory, or with an empty one"
                 );
                 return;
             }
@@ -187,19 +189,19 @@ impl Cluster {
         };
         let replaced = match wanted {
             Some(wanted) if wanted == here || is_later(here, wanted) => return,
-            // The replica that the catalog remembers was here and is gone.
+            // The replica that the catalog lists existed here and is lost.
             Some(wanted) if is_follower(here) && is_used(wanted) => {
                 let (shard, replica) = (ShardId::CATALOG, wanted);
                 let _ = self.propose(Command::MarkReplicaLost { shard, replica }).await;
-                // Until the catalog has heard that, its leader takes this follower for needless and
-                // may have let it go, which the follower then doesn't hear of.
+                // Until the loss is recorded, the catalog's leader considers this follower
+                // unnecessary, and may have removed it without the follower noticing.
                 let _ = self.ask_to_follow(here).await;
                 return;
             }
             None if is_follower(here) => return,
             wanted => {
                 if let Err(error) = self.act_at(version).await {
-                    tracing::warn!(%error, "this node's catalog replica is not replaced yet");
+                    tracing::warn!(%error, "failed to replace the catalog replica; retrying");
                     return;
                 }
                 let new = wanted.unwrap_or_else(|| new_follower(node, (self.0.random)()));
@@ -207,12 +209,13 @@ impl Cluster {
             }
         };
         if let Err(error) = replaced {
-            tracing::warn!(%error, "this node's catalog replica is not replaced yet");
+            tracing::warn!(%error, "failed to replace the catalog replica; retrying");
         }
     }
 
-    /// Whether the catalog's group has replaced this replica by another one of this node, as on a
-    /// disk from before a rebuild. No leader sends it entries, so its own log never tells.
+    /// Whether the catalog's Raft group has replaced this replica with another one on this node, as
+    /// on a disk from before a rebuild. No leader sends it entries, so its own log cannot show
+    /// this.
     fn is_superseded(&self, own: &Status) -> bool {
         let here = own.replica;
         let was_member = own.voters.contains(&here) || own.learners.contains(&here);
@@ -226,21 +229,21 @@ impl Cluster {
             })
     }
 
-    /// A damaged replica is dropped when the others have committed that another takes its place,
-    /// and not before: where they can't, what is left of it may be all that there is.
+    /// Replaces a corrupt catalog replica, but only after the other nodes have committed the
+    /// replacement. If they cannot, its remaining data may be the only copy.
     async fn replace_damaged_catalog(&self, damaged: ReplicaId) {
         let new = new_follower(self.0.node, (self.0.random)());
         if !self.ask_to_follow(new).await {
-            tracing::error!(replica = %damaged, "the catalog's replica is damaged and can't be \
-                rebuilt yet: no other node leads the catalog; it is kept as it is");
+            tracing::error!(replica = %damaged, "the catalog replica is corrupt and cannot be \
+                 rebuilt yet, because no other node leads the catalog; keeping its data");
             return;
         }
         if let Err(error) = self.replace_catalog(damaged, new).await {
-            tracing::warn!(%error, "the damaged catalog replica is not replaced yet");
+            tracing::warn!(%error, "failed to replace the corrupt catalog replica; retrying");
         }
     }
 
-    /// Whether the catalog's leader has taken the replica in.
+    /// Requests that the catalog's leader add `replica` as a follower. Returns whether it did.
     async fn ask_to_follow(&self, replica: ReplicaId) -> bool {
         for (node, address) in self.known_nodes() {
             if node == self.0.node {
@@ -257,28 +260,30 @@ impl Cluster {
             match asked {
                 Ok(ControlShardResponse { failure: None }) => return true,
                 Ok(ControlShardResponse { failure: Some(why) }) => {
-                    tracing::debug!(%node, why = why.message, "can't follow the catalog there");
+                    tracing::debug!(%node, reason = why.message, "follow request rejected");
                 }
-                Err(why) => tracing::debug!(%node, why = why.message(), "no answer"),
+                Err(why) => {
+                    tracing::debug!(%node, reason = why.message(), "follow request failed")
+                }
             }
         }
         false
     }
 
-    /// The steps for all data shards, and the version of the catalog that they follow from.
+    /// Returns the steps for all data shards, and the catalog version that they are based on.
     fn steps(&self) -> (Vec<(ShardId, Step)>, u64) {
         let node = self.0.node;
         if !self.catalog_is_current() {
             return (Vec::new(), 0);
         }
         let raft = &self.0.raft;
-        // Before `failed`, so that none is reported as lost that resumes in between.
+        // Read before `failed`, so that a replica that resumes in between is not reported as lost.
         let mut suspended = self.resuming().clone();
         let mut here: BTreeMap<ShardId, (ReplicaId, bool)> =
             raft.shards().iter().map(|shard| (shard.id(), (shard.replica(), false))).collect();
         here.extend(raft.failed().into_iter().map(|(shard, replica)| (shard, (replica, true))));
         here.remove(&ShardId::CATALOG);
-        // After `failed`, so that none is missed that fails in between.
+        // Read after `failed`, so that a replica that fails in between is not missed.
         suspended.extend(raft.suspended().iter().map(|it| it.shard));
         self.with_catalog(|catalog| {
             let mut steps = Vec::new();
@@ -294,12 +299,12 @@ impl Cluster {
         })
     }
 
-    /// Every data shard's replica on this node, one after the other.
+    /// Reconciles the local replicas of all data shards, one at a time.
     pub(super) async fn check_replicas(&self) {
         let is_creation = |(_, step): &(ShardId, Step)| matches!(step, Step::Create(..));
         let (mut steps, mut version) = self.steps();
         if steps.iter().any(is_creation) {
-            // The catalog on an older disk shows a replica as new that has been a voter since.
+            // The catalog on an older disk may list a replica as new that has since become a voter.
             let deadline = Instant::now() + self.0.options.call_timeout();
             match self.0.shards.catalog_barrier(deadline).await {
                 Ok(()) => (steps, version) = self.steps(),
@@ -311,12 +316,12 @@ impl Cluster {
             return;
         }
         if let Err(error) = self.act_at(version).await {
-            tracing::warn!(%error, "replicas are not what they should be yet");
+            tracing::warn!(%error, "failed to reconcile replicas; retrying");
             return;
         }
         for (shard, step) in steps {
             if let Err(why) = self.take(shard, step).await {
-                tracing::warn!(%shard, why, "a replica is not what it should be yet");
+                tracing::warn!(%shard, why, "failed to reconcile a replica; retrying");
             }
         }
     }

@@ -1,5 +1,4 @@
-//! Tests of what is done about a shard: every combination of what the catalog wants and what is
-//! here.
+//! Tests of replica reconciliation: every combination of placement and local state.
 
 use super::*;
 
@@ -21,8 +20,8 @@ fn placement(founded: bool, voters: &[ReplicaId]) -> Placement {
     }
 }
 
-/// What the catalog may say about this node: not a word of the shard, no replica, or one of
-/// incarnation 2, as a voter, as a target or as one whose data is gone; founded or not.
+/// All placements for this node: none, no replica here, or a replica of incarnation 2 as a voter,
+/// as a target or as lost; each before and after bootstrap.
 fn placements() -> Vec<(&'static str, Option<Placement>, Option<ReplicaId>)> {
     let (mine, others) = (id(1, 2), [id(2, 1), id(3, 1)]);
     let all = [mine, others[0], others[1]];
@@ -56,12 +55,12 @@ fn every_combination_has_its_step() {
         for present in here {
             let expected = match (wanted, present) {
                 (None, None) => None,
-                // What is not wanted goes, well or not.
+                // An unwanted replica is dropped, whether it has failed or not.
                 (None, Some((replica, _))) => Some(Step::Drop(replica)),
-                // A voter of a later incarnation has caught up once, so it was here.
+                // A voter of a later incarnation has caught up once, so it existed on this node.
                 (Some(wanted), None) if founded && what == "a voter" => Some(Step::Report(wanted)),
-                // What is wanted and never was here is made; the group is founded only where the
-                // catalog says that it isn't yet.
+                // A wanted replica that never existed here is created; its group is bootstrapped
+                // only if the catalog lists it as not bootstrapped.
                 (Some(wanted), None) => Some(Step::Create(wanted, unfounded.clone())),
                 (Some(wanted), Some((replica, _))) if replica != wanted => {
                     Some(Step::Drop(replica))
@@ -70,54 +69,54 @@ fn every_combination_has_its_step() {
                 (Some(_), Some((_, false))) => unfounded.clone().map(Step::Initialize),
             };
             let found = step(placement.as_ref(), NODE, present);
-            assert_eq!(found, expected, "{what}, founded {founded}, here {present:?}");
+            assert_eq!(found, expected, "{what}, bootstrapped {founded}, local {present:?}");
             seen += 1;
         }
     }
     assert_eq!(seen, 9 * 5);
 }
 
-/// The rows that would lose data or split a group if they were wrong, written out.
+/// Spells out the cases in which a wrong step would lose data or split a Raft group.
 #[test]
 fn the_dangerous_rows() {
     let (mine, former) = (id(1, 2), id(1, 1));
     let voters = [mine, id(2, 1), id(3, 1)];
     let (young, old) = (placement(false, &voters), placement(true, &voters));
-    // A group that is founded is never founded again, even by a replica that is empty.
+    // A group is never bootstrapped twice, even by an empty replica.
     let first = placement(true, &[former, id(2, 1), id(3, 1)]);
     assert_eq!(step(Some(&first), NODE, None), Some(Step::Create(former, None)));
-    // A voter that an older disk does not have is not made again with an empty log.
+    // A voter that is missing on an older disk is not recreated with an empty log.
     assert_eq!(step(Some(&old), NODE, None), Some(Step::Report(mine)));
     assert_eq!(step(Some(&old), NODE, Some((mine, false))), None);
-    // Nor is one that was moved here, unless the shard has no majority without it.
+    // Neither is a voter that was moved here, unless the shard has no majority without it.
     let moved = Placement { version: PlacementVersion(4), ..first };
     assert_eq!(step(Some(&moved), NODE, None), Some(Step::Report(former)));
     let needed = Placement { lost: vec![id(2, 1)], ..moved };
     assert_eq!(step(Some(&needed), NODE, None), Some(Step::Create(former, None)));
-    // A replica that was made before a crash, without its group, founds it later.
+    // A replica created just before a crash bootstraps its group after the restart.
     let founds = Some(Step::Initialize(voters.to_vec()));
     assert_eq!(step(Some(&young), NODE, Some((mine, false))), founds);
-    // One that failed keeps its id until the catalog has given out another: it never votes again.
+    // A failed replica keeps its id until the catalog assigns another, and never votes again.
     assert_eq!(step(Some(&old), NODE, Some((mine, true))), Some(Step::Report(mine)));
     assert_eq!(step(Some(&young), NODE, Some((mine, true))), Some(Step::Report(mine)));
     let lost = Placement { lost: vec![mine], ..old.clone() };
     assert_eq!(step(Some(&lost), NODE, Some((mine, true))), Some(Step::Drop(mine)));
     assert_eq!(step(Some(&lost), NODE, None), None);
-    // Too many are lost: what is left of this one is kept, though it is damaged.
+    // Too many voters are lost: this replica's data is kept, although it is corrupt.
     let most = Placement { lost: vec![mine, id(2, 1)], ..old.clone() };
     assert_eq!(step(Some(&most), NODE, Some((mine, true))), None);
     let alone = Placement { voters: vec![mine], lost: vec![mine], ..old.clone() };
     assert_eq!(step(Some(&alone), NODE, Some((mine, true))), None);
-    // A restart forgets the damage, and must not drop the only copy.
+    // After a restart the corruption is not yet detected, and the only copy must not be dropped.
     assert_eq!(step(Some(&alone), NODE, Some((mine, false))), None);
     assert_eq!(step(Some(&most), NODE, Some((mine, false))), None);
-    // The former goes first; the new one is made in the next round.
+    // The old replica is dropped first; the new one is created in the next round.
     assert_eq!(step(Some(&old), NODE, Some((former, false))), Some(Step::Drop(former)));
     assert_eq!(step(Some(&old), NODE, Some((former, true))), Some(Step::Drop(former)));
 }
 
-/// While a node's replica is replaced on the spot, both of its ids are in the placement: the newer
-/// one is wanted.
+/// While a replica is replaced on the same node, both ids are in the placement: the newer one is
+/// wanted.
 #[test]
 fn of_two_replicas_on_a_node_the_newer_is_wanted() {
     let (former, newer) = (id(1, 1), id(1, 2));
@@ -147,7 +146,7 @@ fn a_damaged_majority_is_kept_although_replacements_are_planned() {
     let one = Placement { lost: vec![mine], ..both.clone() };
     assert!(!drops_last_resort(&one, &planned, &[]));
 
-    // The second one has been replaced, which the catalog does not know yet.
+    // The second replica has been replaced, but the catalog does not show that yet.
     let report = |replica: ReplicaId, role: Role| status_response::Shard {
         shard: both.shard.0,
         replica: replica.0,

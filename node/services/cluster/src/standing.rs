@@ -1,9 +1,9 @@
-//! Whether this node is a member of its cluster: one that has been removed stays out, until it is
-//! invited, or started again where `cluster.rejoin` says so.
+//! Tracks whether this node is still a member. A removed node stays out until it is invited again,
+//! or restarted with `cluster.rejoin`.
 //!
-//! It joins as a node without data. Nothing is lost by that: a node is removed when it has no
-//! replica any more, and all that it had is on others. What is left on its disk is old, and
-//! replicas that came back with it would vote with a memory that the cluster has gone past.
+//! The node rejoins without its data. Nothing is lost: a node is removed only after all its
+//! replicas have moved to other nodes. The data left on its disk is stale, and replicas that kept
+//! it would vote with outdated Raft state.
 
 use std::sync::MutexGuard;
 
@@ -13,39 +13,39 @@ use kontiki_storage::id::ShardId;
 use super::{Cluster, Identity};
 use kontiki_shards::Error;
 
-/// What the node is to its cluster.
+/// The membership state of this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Its process has just started: the catalog on its disk may be old.
+    /// The process has just started, and the catalog on disk may be stale.
     Unknown,
-    /// The catalog's leader counts it in.
+    /// The catalog's leader lists this node as a member.
     Member,
-    /// It was removed, and stays out.
+    /// The node was removed, and stays out.
     Removed,
-    /// It was removed, and is wanted again.
+    /// The node was removed, and has been invited again.
     Invited,
 }
 
-/// By no version of the catalog may a node act that begins to join anew: also after a crash, what
-/// it has is of the past.
+/// The `acted_at` value of a node that has started to rejoin. It exceeds every catalog version, so
+/// the node ignores its stale data even after a crash.
 const ENDED: u64 = u64::MAX;
 
-/// What is said of a node that stays out.
-pub(crate) const REMOVED: &str = "this node has been removed from the cluster: stop it, or let it \
-    join again, without its data, with `kontiki cluster add-node`";
+/// The log and readiness message of a removed node.
+pub(crate) const REMOVED: &str = "this node has been removed from the cluster: stop it, or run \
+                                  `kontiki cluster add-node` to rejoin it without its data";
 
 impl Cluster {
     pub(crate) fn standing(&self) -> MutexGuard<'_, Standing> {
         self.0.standing.lock().expect("nothing panics under this lock")
     }
 
-    /// Whether this node has been removed from its cluster, and is not invited again.
+    /// Whether this node has been removed from its cluster and not invited again.
     #[must_use]
     pub fn is_removed(&self) -> bool {
         *self.standing() == Standing::Removed
     }
 
-    /// Looks whether the node is a member. Returns whether it has to join anew.
+    /// Updates the membership state. Returns whether the node has to rejoin without its data.
     pub(super) fn check_standing(&self) -> bool {
         let membership = self.identity().membership;
         if membership.is_some_and(|membership| membership.acted_at == ENDED) {
@@ -80,14 +80,10 @@ impl Cluster {
         })
     }
 
-    /// Lets go of all that the node has, and of its place in the cluster, in an order that survives
-    /// a crash.
+    /// Drops all replicas and resets the node's identity, in a crash-safe order.
     pub(super) async fn leave_behind(&self) -> Result<(), Error> {
         let internal = |error: &dyn std::fmt::Display| Error::internal(error.to_string());
-        tracing::warn!(
-            "this node was removed from the cluster: it joins again, without the data \
-            that it had"
-        );
+        tracing::warn!("this node was removed from the cluster; deleting its data and rejoining");
         if let Some(mut membership) = self.identity().membership {
             membership.acted_at = ENDED;
             self.remember(membership).await.map_err(|error| internal(&error))?;

@@ -1,8 +1,8 @@
 //! Decides whether a replica that was suspended after a failed read is rebuilt or resumed.
 //!
-//! Read errors may pass, and a shared disk array causes them on all nodes at once. So a replica is
-//! given up only if the shard works without it. The others are asked after the failure: of two
-//! replicas that fail at the same time, at least one sees the failure of the other.
+//! Read errors may be transient, and a shared disk array causes them on all nodes at once. So a
+//! replica is discarded only if the shard works without it. The other nodes are polled after the
+//! failure: of two replicas that fail at the same time, at least one sees the failure of the other.
 
 use std::collections::BTreeSet;
 use std::sync::MutexGuard;
@@ -16,7 +16,8 @@ use kontiki_storage::id::{ReplicaId, ShardId};
 
 use crate::Cluster;
 
-/// The time that the other replicas have to elect a leader, and between attempts to resume.
+/// The time that the other replicas get to elect a leader, and the interval between resume
+/// attempts.
 const RESUME_AFTER: Duration = Duration::from_secs(5);
 
 impl Cluster {
@@ -31,7 +32,7 @@ impl Cluster {
         let others = self.replicas_elsewhere().await;
         for Suspension { shard, replica, since } in suspended {
             let lost = self.with_catalog(|it| it.placement(shard).map(|it| it.lost.clone()));
-            // The catalog's replica is replaced only by a commit of the others anyway.
+            // The catalog replica is excluded: it is replaced only after the others commit that.
             let is_replaceable = shard != ShardId::CATALOG
                 && self.catalog_is_current()
                 && lost.is_some_and(|lost| works_without(shard, &lost, &others));
@@ -39,8 +40,9 @@ impl Cluster {
                 tracing::warn!(%shard, %replica, "rebuilding an unreadable replica from its peers");
                 raft.confirm_damage(shard);
             } else if since.elapsed() >= RESUME_AFTER {
-                tracing::error!(%shard, %replica, "an unreadable replica can't be rebuilt, as the \
-                    shard has no quorum without it; keeping its data and retrying. Check the disk");
+                tracing::error!(%shard, %replica, "cannot rebuild an unreadable replica, because \
+                     the shard has no quorum without it; keeping its data and retrying. Check the \
+                     disk");
                 self.spawn_resume(shard);
             }
         }
@@ -62,7 +64,7 @@ impl Cluster {
         self.0.resuming.lock().expect("nothing panics under this lock")
     }
 
-    /// Asks anew: the reports that health keeps may be older than the failure.
+    /// Polls the other nodes for their replicas. The cached health reports may predate the failure.
     pub(super) async fn replicas_elsewhere(&self) -> Vec<status_response::Shard> {
         let disk = self.disk().0.to_vec().into();
         let request = StatusRequest { from_node: self.0.node.0, disk };
@@ -82,8 +84,8 @@ fn usable_replicas(report: StatusResponse) -> Vec<status_response::Shard> {
     if report.disk_stalled { Vec::new() } else { report.shards }
 }
 
-/// Whether one of the `others` leads the shard, and a majority of its voters are sound ones among
-/// them.
+/// Whether one of the `others` leads the shard, and a majority of its voters are among the `others`
+/// and healthy.
 pub(super) fn works_without(
     shard: ShardId,
     lost: &[ReplicaId],

@@ -1,137 +1,137 @@
-//! The numbers of failures, for programs. Append-only; the project's documentation lists them.
+//! Machine-readable error codes. Append-only; `docs/errors.md` lists them.
 
 use std::fmt;
 
-/// A stable number. Below 1,000: the state machines' refusals, with the numbers that they have in
-/// the log. From 1,000 on: the broker's own.
+/// A stable error code. Codes below 1,000 are state machine rejections, with the numbers that they
+/// have in the Raft log. Codes from 1,000 on are the broker's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Code(pub u32);
 
 impl Code {
-    /// Whether a state machine has said so.
+    /// Whether this is the code of a state machine rejection.
     pub fn is_of_a_state_machine(self) -> bool {
         self < Self::INVALID_FIELD
     }
 
-    /// A field of the request is out of bounds.
+    /// A request field has an invalid value.
     pub const INVALID_FIELD: Self = Self(1000);
-    /// A record batch is not one, or contradicts itself.
+    /// A record batch is malformed or inconsistent.
     pub const INVALID_BATCH: Self = Self(1001);
-    /// The checksum of a record batch doesn't fit: it was damaged on its way.
+    /// A record batch fails its checksum: it was corrupted in transit.
     pub const DAMAGED_BATCH: Self = Self(1002);
-    /// A record batch, or what it expands to, is too large.
+    /// A record batch is too large, before or after decompression.
     pub const BATCH_TOO_LARGE: Self = Self(1003);
-    /// Something that this release doesn't offer.
+    /// The feature is not supported.
     pub const NOT_OFFERED: Self = Self(1004);
-    /// No topic of that name.
+    /// The topic does not exist.
     pub const UNKNOWN_TOPIC: Self = Self(1010);
-    /// No partition of that number.
+    /// The partition does not exist.
     pub const UNKNOWN_PARTITION: Self = Self(1011);
     /// The offset is below the log start or above the high watermark.
     pub const OFFSET_OUT_OF_RANGE: Self = Self(1012);
-    /// No shard of that number, or no replica of it here.
+    /// The shard does not exist, or has no replica on this node.
     pub const UNKNOWN_SHARD: Self = Self(1013);
-    /// Too few nodes would be left for the shards of one that is to go.
+    /// Removing the node would leave too few nodes for its shards.
     pub const TOO_FEW_NODES: Self = Self(1014);
-    /// A change of a group's members or leadership is refused.
+    /// A change of a Raft group's membership or leadership was rejected.
     pub const CHANGE_REFUSED: Self = Self(1015);
-    /// No queue of that name.
+    /// The queue does not exist.
     pub const UNKNOWN_QUEUE: Self = Self(1016);
-    /// A topic where a queue is expected.
+    /// The request needs a queue, but names a topic.
     pub const NOT_A_QUEUE: Self = Self(1017);
-    /// A receipt that no receive has given.
+    /// The receipt was not issued by any receive.
     pub const INVALID_RECEIPT: Self = Self(1018);
-    /// The lease that a receipt stands for has ended.
+    /// The receipt's lease has ended.
     pub const LEASE_ENDED: Self = Self(1019);
     /// A limit of the node is reached.
     pub const THROTTLED: Self = Self(1020);
     /// The disk is nearly full.
     pub const DISK_FULL: Self = Self(1021);
-    /// The queue is exclusive, and another consumer's.
+    /// The queue is exclusive to another consumer.
     pub const QUEUE_EXCLUSIVE: Self = Self(1022);
-    /// No redrive of that number.
+    /// The redrive does not exist.
     pub const UNKNOWN_REDRIVE: Self = Self(1023);
-    /// A redrive has ended before it was done.
+    /// The redrive ended before it was complete.
     pub const REDRIVE_ENDED: Self = Self(1024);
-    /// No queue gets a message that is mandatory.
+    /// A mandatory message could not be routed to any queue.
     pub const RETURNED: Self = Self(1025);
     /// Another consumer is attached to a durable subscription, or has taken it over.
     pub const SUBSCRIPTION_ATTACHED: Self = Self(1026);
-    /// An exchange to which clients may not publish.
+    /// The exchange is internal: clients may not publish to it.
     pub const INTERNAL_EXCHANGE: Self = Self(1027);
-    /// A queue where a topic is expected.
+    /// The request needs a topic, but names a queue.
     pub const NOT_A_TOPIC: Self = Self(1028);
     /// The queue was purged less than `purge_interval_ms` ago.
     pub const PURGE_TOO_SOON: Self = Self(1029);
-    /// Another node leads.
+    /// Another node is the leader.
     pub const NOT_LEADER: Self = Self(1030);
-    /// No leader answered in time.
+    /// No leader responded in time.
     pub const NO_LEADER: Self = Self(1031);
-    /// The node is stopping.
+    /// The node is shutting down.
     pub const STOPPING: Self = Self(1032);
-    /// Another node can't be reached.
+    /// Another node is unreachable.
     pub const UNREACHABLE: Self = Self(1033);
-    /// The cluster isn't founded, or this node doesn't know the catalog yet.
+    /// The cluster is not bootstrapped, or this node's catalog is missing or may be stale.
     pub const NOT_READY: Self = Self(1034);
-    /// Fewer nodes of a shard can be reached than are needed to change or read anything.
+    /// Too few of a shard's nodes are reachable for writes or reads.
     pub const NO_QUORUM: Self = Self(1035);
-    /// What the client may do has changed: what goes on for long begins anew.
+    /// The client's permissions have changed: streams and long polls must be restarted.
     pub const RIGHTS_CHANGED: Self = Self(1036);
-    /// It can't be told whether it was done.
+    /// The request may or may not have been applied.
     pub const OUTCOME_UNKNOWN: Self = Self(1040);
-    /// A request was sent, and nobody replied in time.
+    /// Request/reply: the request was sent, but no reply arrived in time.
     pub const NO_REPLY: Self = Self(1041);
-    /// Nobody waits for a reply any more.
+    /// Request/reply: the requester is no longer waiting for the reply.
     pub const NOBODY_WAITS: Self = Self(1042);
-    /// As many messages of the queue are leased as may be.
+    /// The queue has reached its limit of leased messages.
     pub const IN_FLIGHT_LIMIT: Self = Self(1043);
-    /// The shard's replica on this node is broken.
+    /// The shard's replica on this node has failed.
     pub const SHARD_FAILED: Self = Self(1050);
-    /// What is stored is damaged.
+    /// Stored data is corrupt.
     pub const CORRUPT: Self = Self(1051);
     /// Storage failed.
     pub const STORAGE: Self = Self(1052);
-    /// The node doesn't know who calls.
+    /// The client is not authenticated.
     pub const NOT_AUTHENTICATED: Self = Self(1070);
-    /// No rule permits the client to do this.
+    /// No access rule permits the operation.
     pub const NOT_PERMITTED: Self = Self(1071);
-    /// The shards could not be copied at one moment.
+    /// A consistent point-in-time copy of the shards could not be taken.
     pub const BACKUP_FAILED: Self = Self(1080);
-    /// A node has no copy of that backup any more.
+    /// A node no longer has its copy of the backup.
     pub const UNKNOWN_BACKUP: Self = Self(1081);
-    /// A client isn't a member of the group: it was silent for too long, or has left.
+    /// The client is not a member of the group: its session expired, or it left.
     pub const GROUP_UNKNOWN_MEMBER: Self = Self(1100);
-    /// The group has another generation.
+    /// The member's generation is not the group's current one.
     pub const GROUP_OLD_GENERATION: Self = Self(1101);
-    /// The members of the group are to join again.
+    /// The group is rebalancing: its members must rejoin.
     pub const GROUP_REBALANCING: Self = Self(1102);
-    /// Another client has taken over the instance of a member.
+    /// Another client has taken over the member's instance id.
     pub const GROUP_INSTANCE_FENCED: Self = Self(1103);
-    /// Another member has the instance.
+    /// Another member is using the instance id.
     pub const GROUP_INSTANCE_IN_USE: Self = Self(1104);
-    /// The members of the group share partitions out in another way.
+    /// The group's members use a different protocol or assignor.
     pub const GROUP_OTHER_PROTOCOL: Self = Self(1105);
-    /// A session that is too short or too long.
+    /// The session timeout is too short or too long.
     pub const GROUP_SESSION_TIME: Self = Self(1106);
-    /// The group has as many members as it may have.
+    /// The group has reached its maximum number of members.
     pub const GROUP_FULL: Self = Self(1107);
-    /// A member was left behind.
+    /// The member is fenced because its epoch is out of date.
     pub const GROUP_EPOCH_FENCED: Self = Self(1108);
-    /// A member has a newer epoch.
+    /// The request's epoch is older than the member's current one.
     pub const GROUP_EPOCH_STALE: Self = Self(1109);
-    /// No such way to share partitions out.
+    /// The partition assignor is unknown.
     pub const GROUP_UNKNOWN_ASSIGNOR: Self = Self(1110);
-    /// A pattern of topics that can't be understood.
+    /// The topic pattern is invalid.
     pub const GROUP_INVALID_PATTERN: Self = Self(1111);
-    /// The group has members.
+    /// The group still has members.
     pub const GROUP_NOT_EMPTY: Self = Self(1112);
-    /// No group of that name.
+    /// The group does not exist.
     pub const UNKNOWN_GROUP: Self = Self(1113);
-    /// What was to be noted with an offset is too long.
+    /// The metadata of a committed offset is too long.
     pub const OFFSET_METADATA: Self = Self(1114);
-    /// The member doesn't have the partition (any more).
+    /// The partition is not, or no longer, assigned to the member.
     pub const GROUP_NOT_ASSIGNED: Self = Self(1115);
-    /// A fault of this release.
+    /// An internal error, which indicates a bug.
     pub const INTERNAL: Self = Self(1060);
 }
 

@@ -1,4 +1,4 @@
-//! What the consensus layer, storage and the batch codec say, as kinds.
+//! Conversions from the errors of Raft, storage and the batch codec.
 
 use kontiki_raft::{ProposeError, ReadError};
 use kontiki_state::codec::Undecodable;
@@ -7,15 +7,15 @@ use kontiki_storage::id::ShardId;
 use super::{Code, Error, Kind};
 use crate::route::Missing;
 
-/// How long a client is asked to stay away from a full disk.
+/// The retry delay suggested to a client when the disk is full.
 const DISK_FULL_RETRY_MS: u32 = 5_000;
-/// How long a client is asked to wait when proposals wait already.
+/// The retry delay suggested to a client when too many proposals are pending.
 const OVERLOADED_RETRY_MS: u32 = 100;
-/// How long a client is asked to wait for nodes that are away.
+/// The retry delay suggested to a client when a shard has no quorum.
 const NO_QUORUM_RETRY_MS: u32 = 500;
 
 impl Error {
-    /// Why a command of this shard was not (surely) applied.
+    /// Converts the error of a proposal to `shard`.
     #[must_use]
     pub fn propose(shard: ShardId, error: &ProposeError) -> Self {
         match error {
@@ -27,7 +27,7 @@ impl Error {
                 Self::throttled("raft.proposals_bytes_max", *limit, OVERLOADED_RETRY_MS)
             }
             ProposeError::DiskFull { .. } | ProposeError::FollowersFull { .. } => {
-                let detail = format!("{error}: delete records or topics, or add disk");
+                let detail = format!("{error}: delete records or topics, or add disk space");
                 let error = Self::new(Kind::Unavailable, Code::DISK_FULL, detail);
                 Self { retry_after_ms: DISK_FULL_RETRY_MS, ..error }
             }
@@ -42,7 +42,7 @@ impl Error {
         }
     }
 
-    /// Why a read of this shard can't be served here.
+    /// Converts the error of a read from `shard`.
     #[must_use]
     pub fn read(shard: ShardId, error: &ReadError) -> Self {
         match error {
@@ -51,8 +51,7 @@ impl Error {
                 Self::not_leader(&format!("shard {shard}"), leader)
             }
             ReadError::NoQuorum => {
-                let detail =
-                    format!("shard {shard}: {error}; try again when more of its nodes are up");
+                let detail = format!("shard {shard}: {error}; retry when more of its nodes are up");
                 Self::new(Kind::Unavailable, Code::NO_LEADER, detail)
             }
             ReadError::Stopped => {
@@ -63,11 +62,11 @@ impl Error {
 }
 
 impl Error {
-    /// Too few nodes of a shard can be reached; nothing was done.
+    /// Too few of a shard's nodes are reachable; the request was not applied.
     pub fn no_quorum(missing: &Missing) -> Self {
         let detail = format!(
-            "{missing}; nothing was done: start the nodes that are away, or see to the network \
-             between them, and try again"
+            "{missing}; the request was not applied: start the unreachable nodes or repair the \
+             network, then retry"
         );
         let error = Self::new(Kind::Unavailable, Code::NO_QUORUM, detail);
         Self { retry_after_ms: NO_QUORUM_RETRY_MS, ..error }
@@ -77,7 +76,7 @@ impl Error {
 impl From<kontiki_storage::Error> for Error {
     fn from(error: kontiki_storage::Error) -> Self {
         let code = if error.is_corrupt() { Code::CORRUPT } else { Code::STORAGE };
-        Self::new(Kind::Internal, code, format!("{error}; nothing wrong was returned"))
+        Self::new(Kind::Internal, code, format!("{error}; no incorrect data was returned"))
     }
 }
 
@@ -96,6 +95,9 @@ impl From<kontiki_records::Error> for Error {
 
 impl From<Undecodable> for Error {
     fn from(error: Undecodable) -> Self {
-        Self::internal(format!("another node's answer: {error}; run one release on all nodes"))
+        Self::internal(format!(
+            "failed to decode a message from another node: {error}; run the same release on all \
+             nodes"
+        ))
     }
 }

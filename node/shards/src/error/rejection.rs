@@ -1,4 +1,4 @@
-//! A committed refusal, as the kind that it is for a caller.
+//! Converts a state machine's committed rejection into an [`Error`].
 
 use kontiki_state::Rejection;
 use kontiki_state::rejection::{AccessRefusal, ExchangeRefusal};
@@ -22,7 +22,7 @@ fn detail(rejection: &Rejection) -> String {
         )
     } else if let Rejection::PartitionsLimit { asked, partitions, partitions_max } = rejection {
         format!(
-            "{asked} more partitions, in addition to {partitions}, are more than partitions_max \
+            "adding {asked} partitions to the existing {partitions} would exceed partitions_max \
              {partitions_max} (a queue counts as one): delete topics or queues, or raise the limit"
         )
     } else if let Rejection::SettingsChanged { current, expected, .. } = rejection {

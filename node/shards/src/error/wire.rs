@@ -1,4 +1,4 @@
-//! Failures between nodes, and failures of a call to another node.
+//! Errors as they are sent between nodes, and errors of requests to other nodes.
 
 use kontiki_proto::node::Failure;
 use kontiki_storage::id::NodeId;
@@ -27,18 +27,19 @@ impl From<&Error> for Failure {
 }
 
 impl Error {
-    /// Another node can't be reached; nothing was done.
+    /// Another node is unreachable; the request was not applied.
     #[must_use]
     pub fn unreachable(node: NodeId, why: &str) -> Self {
-        let detail = format!("node {node} can't be reached ({why}); nothing was done: try again");
+        let detail =
+            format!("node {node} is unreachable ({why}); the request was not applied: retry");
         Self::new(Kind::Unavailable, Code::UNREACHABLE, detail)
     }
 
-    /// There is no cluster yet, or this node doesn't know it yet.
+    /// The cluster is not bootstrapped yet, or this node has not joined it yet.
     #[must_use]
     pub fn not_ready() -> Self {
-        let detail = "this node belongs to no cluster yet: wait until all initial members are up, \
-                      or ask another node";
+        let detail = "this node has not joined a cluster yet: wait until all initial members are \
+                      up, or use another node";
         let error = Self::new(Kind::Unavailable, Code::NOT_READY, detail);
         Self { retry_after_ms: 500, ..error }
     }

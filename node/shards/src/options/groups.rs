@@ -2,33 +2,35 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Limits and times of consumer groups. Milliseconds and bytes.
+/// Limits and timeouts of consumer groups. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct GroupOptions {
-    /// Members of one group; over it, further ones are refused. 1 ..= 100,000; default 1,000.
+    /// Maximum number of members in one group; further ones are rejected. 1 ..= 100,000; default
+    /// 1,000.
     pub members_max: usize,
-    /// What the members of one group may say of themselves, in all. 64 KiB ..= 32 MiB; default
-    /// 4 MiB.
+    /// Maximum total size of the member metadata in one group. 64 KiB ..= 32 MiB; default 4 MiB.
     pub members_bytes_max: usize,
-    /// The shortest session that a member may ask for. At least 100; default 1,000.
+    /// Shortest session timeout that a member may request. At least 100; default 1,000.
     pub session_min_ms: u32,
-    /// The longest session that a member may ask for. At least 1,000; default 1,800,000.
+    /// Longest session timeout that a member may request. At least 1,000; default 1,800,000.
     pub session_max_ms: u32,
-    /// A member that doesn't ask for another session is gone when it was silent for so long.
-    /// At least 1,000; default 45,000.
+    /// Session timeout for members that do not request one: a member is removed after this long
+    /// without a heartbeat. At least 1,000; default 45,000.
     pub session_ms: u32,
-    /// Members with clients on this node whose coordinators, on other nodes, tell them of changes
-    /// at once; further ones ask every 0.5 to 5 s. 0 ..= 10,000; default 512.
+    /// Maximum number of members connected to this node that long-poll a coordinator on another
+    /// node, and so see changes at once; further members poll every 0.5 to 5 s. 0 ..= 10,000;
+    /// default 512.
     pub held_max: usize,
-    /// The first members of a group wait so long for others before partitions are shared out.
+    /// Time that the first members of a group wait for more members before partitions are assigned.
     /// 0 ..= 60,000; default 100.
     pub first_wait_ms: u32,
-    /// A group without members is forgotten, with its offsets, when it has committed nothing for so
-    /// long. At least 1,000; default 604,800,000 (7 days).
+    /// Time after its last commit at which a group without members is deleted, with its offsets. At
+    /// least 1,000; default 604,800,000 (7 days).
     pub retention_ms: i64,
-    /// Groups that `/metrics` shows one by one: of those that this node coordinates, the ones with
-    /// members, then the ones that were used last. 0 ..= 10,000; default 100.
+    /// Maximum number of groups with their own series in `/metrics`. Of the groups that this node
+    /// coordinates, those with members come first, then the most recently used. 0 ..= 10,000;
+    /// default 100.
     pub gauges_max: usize,
 }
 
@@ -49,7 +51,7 @@ impl Default for GroupOptions {
 }
 
 impl GroupOptions {
-    /// Name, value, smallest and largest value of each.
+    /// Returns the name, value, minimum and maximum of each setting.
     pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 9] {
         const ANY: u64 = u64::MAX;
         let retention_ms = u64::try_from(self.retention_ms).unwrap_or(0);

@@ -2,23 +2,22 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Memory that is held for clients: one budget for the whole node.
+/// Settings of the node-wide memory budget for clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct MemoryOptions {
-    /// Bytes of requests that are under way, of records that were read, of answers that aren't
-    /// written yet, of streams and connections of clients, all together. Producers may use half of
-    /// it, new connections and streams three quarters, what is read all. 0 ..= 2^63; default 0,
-    /// which is a quarter of the memory that the process may use (its cgroup's limit, or the
-    /// machine's memory).
+    /// Total memory for in-flight requests, fetched records, unsent responses, and client streams
+    /// and connections. Producers may use half of it, new connections and streams three quarters,
+    /// and reads all of it. 0 ..= 2^63; default 0, which means a quarter of the memory available to
+    /// the process (its cgroup limit, or the machine's memory).
     pub client_bytes_max: usize,
-    /// How long a request that brings records waits for memory before it is refused as throttled.
-    /// 0 ..= 60,000; default 1,000.
+    /// Time that a request with records waits for memory before it is throttled. 0 ..= 60,000;
+    /// default 1,000.
     pub wait_ms: u64,
-    /// When a client whose request was throttled is asked to try again. 1 ..= 60,000; default 100.
+    /// Retry delay suggested to a throttled client. 1 ..= 60,000; default 100.
     pub retry_after_ms: u32,
-    /// Where memory is short, calls of clients that have taken nothing of their answer for this
-    /// long are ended. 100 ..= 3,600,000; default 10,000.
+    /// When memory is low, a call is aborted if its client has read nothing of the response for
+    /// this long. 100 ..= 3,600,000; default 10,000.
     pub unread_ms: u64,
 }
 
@@ -29,7 +28,7 @@ impl Default for MemoryOptions {
 }
 
 impl MemoryOptions {
-    /// Name, value, smallest and largest value of each.
+    /// Returns the name, value, minimum and maximum of each setting.
     pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 4] {
         [
             ("memory.client_bytes_max", self.client_bytes_max as u64, 0, 1 << 63),

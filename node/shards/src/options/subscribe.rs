@@ -6,33 +6,35 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SubscribeOptions {
-    /// Subscriptions that are open on this node at a time; over it, they are refused as throttled.
-    /// At least 1; default 10,000.
+    /// Maximum number of open subscriptions on this node; further ones are throttled. At least 1;
+    /// default 10,000.
     pub open_max: usize,
-    /// Partitions of one subscription, of all its topics together; over it, it ends with an error.
-    /// At least 1; default 10,000.
+    /// Maximum number of partitions in one subscription, over all its topics; a subscription that
+    /// exceeds it ends with an error. At least 1; default 10,000.
     pub partitions_max: usize,
-    /// Bytes of batches that one subscription reads ahead of its client, compressed where they
-    /// are; of each partition's, the one that is given out is decoded, and counts as such. At least
-    /// 64 KiB; default 4 MiB.
+    /// Bytes of batches that one subscription reads ahead of its client. Batches count with their
+    /// compressed size, except for the one being delivered from each partition, which counts
+    /// decoded. At least 64 KiB; default 4 MiB.
     pub buffer_bytes: u32,
-    /// Bytes of batches that a leader looks at for one request of a subscription (at least one
-    /// batch), and of records that it answers out of them where not all match (at least one
-    /// record). 4 KiB ..= 64 MiB; default 1 MiB.
+    /// Maximum bytes of batches that a leader scans for one subscription request (at least one
+    /// batch). Also limits the bytes returned if only some records match (at least one record). 4
+    /// KiB ..= 64 MiB; default 1 MiB.
     pub examined_bytes: u32,
-    /// Records that a leader evaluates a filter on for one request. At least 1; default 5,000.
+    /// Maximum number of records on which a leader evaluates a filter for one request. At least 1;
+    /// default 5,000.
     pub examined_records: usize,
-    /// Compiled filters that a node keeps, for as long as they are used; others are compiled anew
-    /// when they are needed again. At least 2; default 1,024.
+    /// Maximum number of compiled filters that a node caches while they are in use; evicted ones
+    /// are recompiled when needed. At least 2; default 1,024.
     pub filters_cached_max: usize,
-    /// How often the positions of a durable subscription are committed while it is attached. 10
-    /// ..= 60,000; default 500.
+    /// Interval at which the positions of an attached durable subscription are committed. 10 ..=
+    /// 60,000; default 500.
     pub commit_ms: u64,
-    /// How long a consumer that isn't heard of stays attached to its durable subscription, and how
-    /// long a new leader of the catalog waits for those that are. 100 ..= 60,000; default 5,000.
+    /// Time for which an unresponsive consumer stays attached to its durable subscription. A new
+    /// catalog leader also waits this long for attached consumers to renew. 100 ..= 60,000; default
+    /// 5,000.
     pub attach_ms: u64,
-    /// Durable subscriptions that `/metrics` shows one by one: those with a consumer, then those
-    /// that committed last. 0 ..= 10,000; default 100.
+    /// Maximum number of durable subscriptions with their own series in `/metrics`: those with a
+    /// consumer come first, then the most recently committed. 0 ..= 10,000; default 100.
     pub gauges_max: usize,
 }
 
@@ -53,7 +55,7 @@ impl Default for SubscribeOptions {
 }
 
 impl SubscribeOptions {
-    /// Name, value, smallest and largest value of each.
+    /// Returns the name, value, minimum and maximum of each setting.
     pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 9] {
         const ANY: u64 = u64::MAX;
         [

@@ -1,8 +1,8 @@
-//! Connections that carry clients' calls to other nodes, apart from the one for control traffic.
+//! Connections that carry clients' calls to other nodes, separate from the one for control traffic.
 //!
 //! Each call occupies an HTTP/2 stream, and a connection without a free stream delays all further
 //! calls. So each kind of [`Traffic`] has its own pool, which opens another connection when the
-//! others are full, and refuses reads over `broker.route.forward_reads_max`. Peers need no support
+//! others are full, and rejects reads over `broker.route.forward_reads_max`. Peers need no support
 //! for this.
 
 use std::collections::BTreeMap;
@@ -24,11 +24,11 @@ use crate::wire::Request;
 /// Kinds of reads, which share neither connections nor a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Traffic {
-    /// Answered at once.
+    /// Reads that do not wait for data.
     Short,
     /// Receives, fetches and subscriptions that may wait for data.
     Waiting,
-    /// Requests of consumer groups: other clients must not cost a member its session.
+    /// Consumer group requests, kept apart so that other traffic cannot delay heartbeats.
     Group,
 }
 
@@ -47,7 +47,8 @@ impl Traffic {
 pub(super) struct Connection {
     pub(super) address: String,
     pub(super) channel: Channel,
-    /// It leads to another node: it takes no more calls, and closes after its last one.
+    /// Set if the connection reaches the wrong node. It then takes no more calls, and closes after
+    /// the last one.
     pub(super) is_misdirected: Arc<AtomicBool>,
 }
 
@@ -61,7 +62,7 @@ impl Connection {
 /// connection, so the reference count says how many streams are in use.
 type Pool = Vec<Arc<Connection>>;
 
-/// See the module.
+/// The connection pools for forwarded client calls.
 pub(super) struct Connections {
     dialer: Arc<dyn Dialer>,
     options: RouteOptions,
@@ -83,14 +84,13 @@ impl Connections {
     }
 
     pub(super) fn register(&self, broker: &mut Registry) {
-        let help =
-            "Reads that this node has forwarded to a leader and that are unanswered, by kind";
+        let help = "In-flight reads that this node has forwarded to a leader, by kind";
         broker.register("forwarded_reads", help, self.reads.clone());
-        let help = "Reads refused because too many forwarded reads of their kind were unanswered";
+        let help = "Reads rejected because too many forwarded reads of their kind were in flight";
         broker.register("forwarded_reads_refused", help, self.refused.clone());
     }
 
-    /// Reserves a stream for one read, or refuses it as throttled.
+    /// Reserves a stream for one read, or rejects the read as throttled.
     pub(super) fn reserve(
         &self,
         node: NodeId,
@@ -146,7 +146,7 @@ impl Connections {
     }
 }
 
-/// A stream of a connection, until this is dropped.
+/// A reserved stream on a connection; released on drop.
 pub(super) struct Reservation {
     pub(super) connection: Arc<Connection>,
     in_flight: Gauge,

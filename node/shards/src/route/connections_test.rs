@@ -1,4 +1,4 @@
-//! How many connections forwarded reads use, and when they are refused.
+//! Tests of the connection pools and limits for forwarded reads.
 
 use std::sync::atomic::AtomicUsize;
 
@@ -61,7 +61,7 @@ async fn spare_connections_are_closed() {
     let mut waiting: Vec<_> = (0..3_000).map(|_| wait()).collect();
     waiting.truncate(1_999);
     drop(wait());
-    assert_eq!(open(), 3, "the last one is about to be needed again");
+    assert_eq!(open(), 3, "the last connection is kept as a margin");
     waiting.clear();
     drop(wait());
     assert_eq!(open(), 1);

@@ -1,8 +1,8 @@
-//! The proposals of one shard, in order.
+//! Keeps the proposals of one shard in order across leader changes.
 //!
-//! Whoever has a proposal holds its future; the lane has the order. While some are under way, a
-//! task of the lane hears of it when another node leads: those that the former leader doesn't
-//! answer are called home then.
+//! The caller holds each proposal's future; the pipeline tracks their order. While proposals are in
+//! flight, a task watches for leader changes, and recalls the proposals that the former leader does
+//! not respond to.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,36 +21,37 @@ use crate::error::Error;
 
 type Answer = oneshot::Sender<Result<Bytes, Error>>;
 
-/// A lane with nothing under way is looked after for so long: then it isn't begun anew for each of
-/// a few proposals.
+/// The time for which an idle pipeline keeps its watcher task, so that sparse proposals do not each
+/// spawn one.
 const WATCHED: Duration = Duration::from_secs(10);
 
-/// One shard's proposals on this node.
+/// The ordered proposals of one shard on this node.
 #[derive(Debug)]
 pub(super) struct Lane {
     shard: ShardId,
     state: Mutex<State>,
-    /// All that were under way have been answered.
+    /// Notified when no proposal is in flight any more.
     all_answered: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Number of the next proposal.
+    /// The sequence number of the next proposal.
     next: u64,
-    /// Raised when proposals are sent to another leader; answers of earlier rounds don't count.
+    /// Incremented when proposals go to another leader; responses from earlier rounds are not
+    /// counted.
     round: u64,
-    /// Proposals of this round without an answer.
+    /// The number of in-flight proposals of this round.
     in_flight: usize,
-    /// The leader that they went to.
+    /// The leader that the in-flight proposals were sent to.
     leader: Option<NodeId>,
-    /// What waits, by number.
+    /// Proposals that wait for a leader, by sequence number.
     waiting: BTreeMap<u64, Waiting>,
-    /// What waits is being sent by a task.
+    /// Whether a task is running to send the waiting proposals.
     draining: bool,
-    /// A task hears of other leaders.
+    /// Whether a task is watching for leader changes.
     watched: bool,
-    /// Who refused last, and when: not to be asked again at once.
+    /// The node that last rejected a proposal, and when. It is not retried immediately.
     refused: Option<(NodeId, Instant)>,
 }
 
@@ -60,20 +61,19 @@ struct Waiting {
     answer: Answer,
 }
 
-/// What is to be done with a lane that is draining.
+/// The next step for a draining pipeline.
 enum Next {
-    /// Nobody waits any more.
+    /// No proposal is waiting.
     Nothing,
-    /// Nobody is there to be asked.
+    /// No leader is available yet.
     Wait,
-    /// What waits can go.
+    /// Send the waiting proposals to this node.
     Go(NodeId),
-    /// First those under way are to be answered. Set where another node leads than the one that
-    /// has them.
+    /// Wait for the in-flight proposals first. Holds the former leader if the leader has changed.
     WaitInFlight(Option<NodeId>),
 }
 
-/// A proposal that was taken out of the lane to be sent.
+/// A proposal that was dequeued and sent to a leader.
 struct Taken {
     place: Place,
     leader: NodeId,
@@ -95,7 +95,7 @@ impl Lane {
         self.state.lock().expect("nothing panics under this lock")
     }
 
-    /// Takes the next place, and goes to the leader if there is one.
+    /// Assigns the next sequence number, and sends the proposal to the leader or queues it.
     pub(super) fn propose(self: &Arc<Self>, router: &Router, request: Request) -> Proposed {
         let leader = router.leader(self.shard);
         if request.options.routing == Routing::LeaderOnly && leader != Some(router.0.node) {
@@ -106,7 +106,7 @@ impl Lane {
         let number = state.next;
         state.next += 1;
         let moved = state.leader != leader && state.in_flight > 0;
-        // What no quorum can commit isn't left in a log: then it is known that it isn't done.
+        // Without a quorum, keep the proposal out of the log: then it is definitely not applied.
         let stands = !state.draining && !moved && router.missing(self.shard).is_none();
         let Some(leader) = leader.filter(|_| stands) else {
             return self.wait(router, &mut state, number, request);
@@ -148,14 +148,14 @@ impl Lane {
         Proposed::waits(self.shard, Waits { router, lane, number, answer })
     }
 
-    /// Takes back what still waits, for good. None: it was sent, or has been answered.
+    /// Removes a waiting proposal. Returns `None` if it was already sent or completed.
     pub(super) fn take_back(&self, router: &Router, number: u64) -> Option<Request> {
         let waiting = self.lock().waiting.remove(&number)?;
         router.leave_waiting();
         Some(waiting.request)
     }
 
-    /// Gives a proposal to a leader.
+    /// Submits a proposal to a local or remote leader.
     fn carry(&self, router: &Router, leader: NodeId, request: &Request) -> Result<Carrier, Error> {
         if leader != router.0.node {
             if request.options.routing == Routing::LeaderOnly {
@@ -163,7 +163,7 @@ impl Lane {
                 return Err(Error::not_leader(&thing, Some(leader)));
             }
             let link = router.link(leader);
-            let link = link.ok_or_else(|| Error::unreachable(leader, "it is unknown"))?;
+            let link = link.ok_or_else(|| Error::unreachable(leader, "its address is unknown"))?;
             return link.send(router, self.shard, request).map(Carrier::There);
         }
         let thing = format_args!("shard {}", self.shard).to_string();
@@ -179,7 +179,7 @@ impl Lane {
         })
     }
 
-    /// A proposal has been answered, or nobody waits for its answer.
+    /// Records that a proposal has received its response, or that its caller has dropped it.
     pub(super) fn completed(&self, place: Place) {
         let mut state = self.lock();
         if place.round == state.round {
@@ -190,7 +190,7 @@ impl Lane {
         }
     }
 
-    /// A leader has refused: the proposal takes its place among those that wait.
+    /// Queues a proposal that a leader has rejected, at its original position.
     pub(super) fn requeue(
         self: &Arc<Self>,
         router: &Router,
@@ -223,7 +223,7 @@ impl Lane {
         }
     }
 
-    /// Hears of other leaders while something is under way.
+    /// Watches for leader changes while proposals are in flight.
     async fn watch_leader(self: Arc<Self>, router: Router) {
         let mut busy_at = Instant::now();
         loop {
@@ -241,15 +241,15 @@ impl Lane {
                     return;
                 }
             }
-            // Too late is no failure: it is looked again.
+            // A timeout is not an error: the loop checks again.
             let _ = tokio::time::timeout(WATCHED, news.changed()).await;
         }
     }
 
-    /// Waits for what is under way, then sends what waits to whoever leads.
+    /// Waits for the in-flight proposals, then sends the waiting ones to the current leader.
     async fn settle(self: Arc<Self>, router: Router) {
         let mut turn = 0;
-        // Those under way have had their time since this node leads, or may.
+        // The candidate leader for which the in-flight proposals have already been waited for.
         let mut waited_for = None;
         loop {
             self.expire(&router);
@@ -297,24 +297,23 @@ impl Lane {
         Next::Go(leader)
     }
 
-    /// Gives those under way the time to be answered. Where another node leads than the one that
-    /// has them, those that are left then are given up: nobody can say what became of them. What
-    /// may be done again comes back into the lane.
+    /// Waits for responses to the in-flight proposals. If the leader has changed, the remaining
+    /// ones then fail with an unknown outcome; idempotent ones are queued again.
     async fn wait_for_former_leader(&self, router: &Router, former: Option<NodeId>) {
         let link = former.and_then(|former| router.known_link(former));
-        // One that has been silent has had its time.
+        // Time for which the former leader has already been unresponsive counts toward the wait.
         let silent = link.as_ref().map_or(Duration::ZERO, |link| link.silent_for());
         if self.wait_in_flight(router.settle().saturating_sub(silent)).await {
             return;
         }
         if let Some(link) = link {
-            tracing::debug!(shard = %self.shard, ?former, "a silent leader is left");
+            tracing::debug!(shard = %self.shard, ?former, "abandoning unresponsive leader");
             link.give_up(self.shard);
             self.wait_in_flight(router.settle()).await;
         }
     }
 
-    /// Whether all that were under way have been answered within this time.
+    /// Waits for all in-flight proposals to complete. Returns `false` on timeout.
     async fn wait_in_flight(&self, within: Duration) -> bool {
         let all_answered = async {
             while self.lock().in_flight > 0 {
@@ -324,7 +323,7 @@ impl Lane {
         tokio::time::timeout(within, all_answered).await.is_ok()
     }
 
-    /// Ends what has waited for too long. What no leader has had is not done.
+    /// Fails the waiting proposals whose deadline has passed. Those never sent were not applied.
     fn expire(&self, router: &Router) {
         let now = Instant::now();
         let mut state = self.lock();
@@ -337,15 +336,16 @@ impl Lane {
             .map(|(number, _)| *number)
             .collect();
         for number in late {
-            let waiting = state.waiting.remove(&number).expect("found a moment ago");
+            let waiting =
+                state.waiting.remove(&number).expect("the key was collected under the same lock");
             router.leave_waiting();
             let answer = waiting.request.told(self.shard, Err(router.no_leader(self.shard)));
-            // Whoever asked may have gone.
+            // The caller may have dropped the receiver.
             let _ = waiting.answer.send(answer);
         }
     }
 
-    /// Sends everything that waits, in order.
+    /// Sends all waiting proposals to `leader`, in order.
     fn take(self: &Arc<Self>, router: &Router, leader: NodeId) -> Vec<Taken> {
         let mut state = self.lock();
         if state.leader != Some(leader) || state.in_flight == 0 {
@@ -370,7 +370,7 @@ impl Lane {
     }
 }
 
-/// Waits for the answers to proposals that were sent out of the lane.
+/// Waits for the responses to dequeued proposals, and forwards them to their callers.
 async fn drive(lane: Arc<Lane>, router: Router, taken: Vec<Taken>) {
     let shard = lane.shard;
     let mut in_flight: FuturesUnordered<_> = taken
@@ -391,7 +391,7 @@ async fn drive(lane: Arc<Lane>, router: Router, taken: Vec<Taken>) {
             }
             lane.requeue(&router, place, leader, request, answer);
         } else {
-            // Whoever asked may have gone.
+            // The caller may have dropped the receiver.
             let _ = answer.send(request.told(shard, outcome));
             lane.completed(place);
         }

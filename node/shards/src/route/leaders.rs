@@ -1,7 +1,7 @@
-//! Who leads a shard, and news of it.
+//! Tracks the leader of each shard.
 //!
-//! Of a shard that has a replica here, that replica knows. Of the others it is what other nodes
-//! say: those that refuse because they don't lead, and those that are asked from time to time.
+//! For a shard with a local replica, that replica knows the leader. For other shards, the router
+//! uses hints from "not leader" errors and from periodic status requests.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,26 +15,26 @@ use tokio::sync::watch;
 use super::Router;
 use crate::error::{Code, Error};
 
-/// How often it is looked who leads where nothing here hears of it.
+/// The polling interval for leader changes if there is no local replica to watch.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Hears of every change of who leads a shard, from its making on.
+/// Watches a shard for leader changes from its creation on.
 pub(super) struct News {
     role: Option<watch::Receiver<Role>>,
     hints: watch::Receiver<BTreeMap<ShardId, NodeId>>,
 }
 
 impl News {
-    /// Somebody else may lead.
+    /// Waits until the leader may have changed.
     pub(super) async fn changed(&mut self) {
         let role = async {
             match &mut self.role {
-                // The replica may go: then others have to be asked.
+                // If the local replica is dropped, fall back to polling.
                 Some(role) => match role.changed().await {
                     Ok(()) => {}
                     Err(_) => tokio::time::sleep(LOOK_AGAIN).await,
                 },
-                // One may come.
+                // Poll, because a local replica may be created.
                 None => tokio::time::sleep(LOOK_AGAIN).await,
             }
         };
@@ -51,7 +51,7 @@ impl News {
 }
 
 impl Router {
-    /// Who leads a shard, as far as this node knows.
+    /// Returns the leader of a shard, as far as this node knows.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
         self.leader_and_term(shard).0
     }
@@ -67,10 +67,10 @@ impl Router {
         }
     }
 
-    /// The replica here, if it takes part.
+    /// Returns the local replica, if it takes part in the shard's Raft group.
     fn replica(&self, shard: ShardId) -> Option<Shard> {
         let replica = self.0.raft.shard(shard).filter(|replica| !replica.has_failed())?;
-        // One that is still empty, or follows as a learner of nobody, knows nothing.
+        // A replica that is still empty, or has never had a leader, has no information.
         (replica.role().term > 0).then_some(replica)
     }
 
@@ -79,7 +79,7 @@ impl Router {
         News { role, hints: self.0.hints.subscribe() }
     }
 
-    /// Resolves when another node than `former` is known to lead.
+    /// Resolves when a node other than `former` is known to lead.
     pub async fn successor(&self, shard: ShardId, former: NodeId) -> NodeId {
         loop {
             let mut news = self.news(shard);
@@ -90,7 +90,7 @@ impl Router {
         }
     }
 
-    /// A node has refused, most likely because it doesn't lead: who might, then?
+    /// Updates the leader hints after a node has rejected a request, usually as "not leader".
     pub(super) fn refused(&self, shard: ShardId, by: NodeId, why: &Error) {
         if why.code == Code::NO_QUORUM {
             self.lacks_quorum(shard, by);
@@ -102,13 +102,13 @@ impl Router {
         });
     }
 
-    /// The node to ask next: the leader where it is known, else one of the replicas, by turns.
+    /// Returns the node to try next: the leader if known, otherwise the replicas in rotation.
     pub(super) fn candidate(&self, shard: ShardId, turn: usize) -> Option<NodeId> {
         if let Some(leader) = self.leader(shard) {
             return Some(leader);
         }
         if self.replica(shard).is_some() {
-            // This node takes part in the election, and will hear of its end.
+            // This node takes part in the election, and will learn its result.
             return None;
         }
         let nodes: Vec<NodeId> = self.0.catalog.look(|catalog| {
@@ -119,14 +119,15 @@ impl Router {
         (!others.is_empty()).then(|| others[turn % others.len()])
     }
 
-    /// Waits for news of who leads a shard, or for the time to ask again.
+    /// Waits for a leader change, for at most the retry delay.
     pub(super) async fn wait_for_leader(&self, shard: ShardId) {
         let pause = Duration::from_millis(self.0.options.retry_ms);
-        // Too late is no failure: whoever waits looks again.
+        // A timeout is not an error: the caller checks again.
         let _ = tokio::time::timeout(pause, self.news(shard).changed()).await;
     }
 
-    /// Asks other nodes who leads the shards that have no replica here. Ends never.
+    /// Periodically polls other nodes for the leaders of shards without a local replica. Never
+    /// returns.
     pub async fn watch_leaders(&self, every: Duration) {
         loop {
             tokio::time::sleep(every).await;
@@ -147,12 +148,12 @@ impl Router {
             others.map(|node| (node.spec.node, node.spec.peer_address.clone())).collect()
         });
         let nodes = nodes.into_iter().filter(|(node, _)| self.0.raft.reachable(*node));
-        // All at once: one that is silent must not hide what the others know.
+        // Concurrently, so that an unresponsive node does not delay the others.
         let asked = nodes.map(|(node, address)| async move {
             let mut client = self.client(node, &address);
             let asked = tokio::time::timeout(within, client.status(StatusRequest::default())).await;
             if !matches!(asked, Ok(Ok(_))) {
-                tracing::debug!(%node, "doesn't say who leads");
+                tracing::debug!(%node, "leader status request failed");
             }
             asked.ok()?.ok()
         });

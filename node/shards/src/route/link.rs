@@ -1,4 +1,4 @@
-//! Proposals to one other node: one stream, answered as they finish.
+//! Forwards proposals to one other node over a single stream. Responses may arrive out of order.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,7 +19,7 @@ use crate::error::Error;
 
 type Answer = oneshot::Sender<Result<Bytes, Error>>;
 
-/// The stream to one node; opened when there is something to send.
+/// The proposal stream to one node; opened on first use.
 #[derive(Debug)]
 pub(super) struct Link {
     node: NodeId,
@@ -30,29 +30,30 @@ pub(super) struct Link {
 struct State {
     address: String,
     queue: Option<mpsc::Sender<ProposeRequest>>,
-    /// Which stream it is; a task of an earlier one has no say.
+    /// The number of the current stream. The task of an earlier stream fails only its own
+    /// proposals.
     stream: u64,
     next: u64,
-    /// Bytes of what is not answered.
+    /// The total size of the in-flight proposals.
     bytes: usize,
-    /// When it answered last, or when the first of those that are open was sent after that.
+    /// The time of the last response, or of the first in-flight proposal if that was sent later.
     heard: Option<Instant>,
     open: HashMap<u64, Open>,
 }
 
-/// A proposal without an answer.
+/// A proposal that has no response yet.
 #[derive(Debug)]
 struct Open {
     stream: u64,
     shard: ShardId,
     bytes: usize,
-    /// It may have reached the other node.
+    /// Whether the proposal may have reached the other node.
     sent: bool,
     answer: Answer,
 }
 
 impl Open {
-    /// What can be said of it when no answer will come.
+    /// Returns the error for a proposal that will get no response.
     fn fate(&self, node: NodeId, why: &str) -> Error {
         if self.sent {
             Error::outcome_unknown(&format!("node {node}"))
@@ -79,7 +80,7 @@ impl Link {
         }
     }
 
-    /// Queues a proposal; they arrive in the order of the calls.
+    /// Queues a proposal for sending. Proposals arrive in the order of the calls.
     pub(super) fn send(
         self: &Arc<Self>,
         router: &Router,
@@ -106,7 +107,7 @@ impl Link {
                     let limit_name = "broker.route.forward_requests_max";
                     return Err(Error::throttled(limit_name, limit, retry_ms));
                 }
-                // The stream has ended, maybe at this moment.
+                // There is no stream, or it has just closed: open a new one.
                 Some(Err(TrySendError::Closed(_))) | None => {
                     let (sender, receiver) = mpsc::channel(limit);
                     state.stream += 1;
@@ -143,17 +144,20 @@ impl Link {
         Ok(receiver)
     }
 
-    /// For how long the node has answered nothing, although there was something to answer.
+    /// Returns the time for which proposals have been in flight without any response.
     pub(super) fn silent_for(&self) -> Duration {
         let state = self.lock();
         let heard = state.heard.filter(|_| !state.open.is_empty());
         heard.map_or(Duration::ZERO, |heard| heard.elapsed())
     }
 
-    /// The node leads the shard no more and doesn't answer: nobody can say what became of what was
-    /// sent; the rest isn't sent any more.
+    /// Fails a shard's proposals after this unresponsive node has lost the leadership. Sent
+    /// proposals have an unknown outcome; the others are never sent.
     pub(super) fn give_up(&self, shard: ShardId) {
-        self.end(|open| open.shard == shard, |open| open.fate(self.node, "another node leads"));
+        self.end(
+            |open| open.shard == shard,
+            |open| open.fate(self.node, "it is no longer the leader"),
+        );
     }
 
     fn end(&self, which: impl Fn(&Open) -> bool, why: impl Fn(&Open) -> Error) {
@@ -166,12 +170,12 @@ impl Link {
         };
         for open in ended {
             let error = why(&open);
-            // Whoever asked may have gone.
+            // The caller may have dropped the receiver.
             let _ = open.answer.send(Err(error));
         }
     }
 
-    /// Whether it is still to be sent: it counts as sent then.
+    /// Marks a proposal as sent. Returns `false` if it was abandoned and must not be sent.
     fn begin_to_send(&self, number: u64) -> bool {
         let mut state = self.lock();
         let open = state.open.get_mut(&number);
@@ -193,7 +197,7 @@ impl Link {
             None => Ok(response.reply),
             Some(failure) => Err(failure.into()),
         };
-        // Whoever asked may have gone.
+        // The caller may have dropped the receiver.
         let _ = open.answer.send(answer);
     }
 }
@@ -205,7 +209,7 @@ fn wire(brings: Brings) -> propose_request::Brings {
     }
 }
 
-/// One stream, from its opening to its end.
+/// The task that runs one proposal stream.
 struct Stream {
     link: Arc<Link>,
     number: u64,
@@ -217,14 +221,15 @@ impl Stream {
             Ok((sender, answers)) => self.carry(&mut queue, sender, answers).await,
             Err(why) => why,
         };
-        // From here on the queue takes nothing more, and a new stream is opened.
+        // Closing the queue makes the next proposal open a new stream.
         queue.close();
         let node = self.link.node;
-        tracing::debug!(%node, why = why.message(), "the stream of proposals has ended");
+        tracing::debug!(%node, reason = why.message(), "proposal stream closed");
         self.link.end(|open| open.stream == self.number, |open| open.fate(node, why.message()));
     }
 
-    /// Nothing is sent before the other side has answered: until then, nothing can be done there.
+    /// Opens the stream. No proposal is sent before the peer responds, so a failure here applies
+    /// nothing.
     async fn open(
         &self,
         router: &Router,
@@ -235,7 +240,7 @@ impl Stream {
         let opened = client.propose_stream(ReceiverStream::new(receiver));
         let within = Duration::from_millis(router.0.options.open_timeout_ms);
         let opened = tokio::time::timeout(within, opened).await;
-        let answers = opened.map_err(|_| Status::unavailable("no connection in time"))??;
+        let answers = opened.map_err(|_| Status::unavailable("connection timed out"))??;
         Ok((sender, answers.into_inner()))
     }
 
@@ -250,18 +255,18 @@ impl Stream {
                 biased;
                 answer = answers.message() => match answer {
                     Ok(Some(answer)) => self.link.answered(answer),
-                    Ok(None) => return Status::unavailable("the other node ended the stream"),
+                    Ok(None) => return Status::unavailable("the peer closed the stream"),
                     Err(why) => return why,
                 },
                 permit = sender.reserve() => {
                     let Ok(permit) = permit else {
-                        return Status::unavailable("the connection is gone");
+                        return Status::unavailable("connection closed");
                     };
                     tokio::select! {
                         biased;
                         request = queue.recv() => {
                             let Some(request) = request else {
-                                return Status::cancelled("not needed any more");
+                                return Status::cancelled("the stream is no longer needed");
                             };
                             if self.link.begin_to_send(request.correlation_id) {
                                 permit.send(request);
@@ -270,7 +275,7 @@ impl Stream {
                         answer = answers.message() => match answer {
                             Ok(Some(answer)) => self.link.answered(answer),
                             Ok(None) => {
-                                return Status::unavailable("the other node ended the stream");
+                                return Status::unavailable("the peer closed the stream");
                             }
                             Err(why) => return why,
                         },

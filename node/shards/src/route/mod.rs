@@ -1,15 +1,15 @@
-//! To the leader of a shard: proposals in the order of the calls, and reads.
+//! Routes proposals and reads to the leader of a shard. Proposals keep the order of the calls.
 //!
-//! Each shard has a [`lane`](Lane). While its leader is known and stays, a proposal goes straight
-//! to it: into the replica here, or over the one stream to the node that leads ([`link`]). When a
-//! leader refuses because it leads no more, when another one leads, or when none is known, the lane
-//! is *stirred*: what was refused and what comes after it waits, until those that are under way
-//! have been answered; then everything goes to the new leader, in the order in which it came.
+//! Each shard has a [pipeline](Lane). While the leader is known and stable, a proposal goes
+//! straight to it: to the local replica, or over the single stream to the leader's node ([`link`]).
+//! When the leader rejects a proposal as "not leader", changes, or is unknown, the pipeline drains:
+//! rejected and new proposals wait until the in-flight ones have completed, and then all go to the
+//! new leader in their original order.
 //!
-//! A leader that has fallen silent answers nothing. As soon as another one leads, what the silent
-//! one may have done is asked again where that does no harm ([`Retries::Safe`]), and is
-//! [unknown](Kind::Unknown) otherwise. While too few nodes of a shard can be reached ([`quorum`]),
-//! nothing more goes into its log.
+//! If a leader stops responding, its in-flight proposals are resolved as soon as another node
+//! leads: idempotent ones are retried ([`Retries::Safe`]), and the others fail as
+//! [unknown](Kind::Unknown). While a shard has no quorum ([`quorum`]), nothing more is appended to
+//! its log.
 
 mod connections;
 mod lane;
@@ -44,71 +44,72 @@ use crate::error::{Code, Error, Kind};
 use crate::machine::QueueEvents;
 use crate::options::RouteOptions;
 
-/// What a node does with a request whose leader is another node.
+/// The handling of a request whose leader is another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Routing {
-    /// Forward it.
+    /// Forward the request to the leader.
     #[default]
     Forward,
-    /// Answer [`Kind::NotLeader`] with a hint.
+    /// Fail with [`Kind::NotLeader`] and a leader hint.
     LeaderOnly,
 }
 
-/// When a proposal is answered.
+/// The point at which a proposal is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ack {
-    /// When it has been applied.
+    /// After the command has been applied.
     Applied,
-    /// When the leader has taken it into its log; there is no reply then.
+    /// After the leader has appended the command to its log. The reply is empty.
     Accepted,
 }
 
-/// How a command is proposed, or a read is asked for.
+/// Options for a proposal or a read.
 #[derive(Debug, Clone, Copy)]
 pub struct ProposeOptions {
-    /// Nothing is begun after it.
+    /// No attempt is started after this time.
     pub deadline: Instant,
-    /// When it is answered.
+    /// The point at which the proposal is acknowledged.
     pub ack: Ack,
-    /// Whether it may be led elsewhere.
+    /// Whether the request may be forwarded to another node.
     pub routing: Routing,
-    /// What it may bring receivers: what they wait with goes right behind it.
+    /// The effect on a queue's waiting receivers, whose lease command is proposed right behind this
+    /// one.
     pub brings: Option<Brings>,
-    /// Whether it may be asked again where an answer is lost.
+    /// Whether the request may be retried after a lost response.
     pub retries: Retries,
-    /// Until then it also waits for a shard that has no quorum.
+    /// The time until which the request waits for a shard that has no quorum.
     pub patience: Instant,
 }
 
 impl ProposeOptions {
-    /// Wait for it to be applied, wherever that is.
+    /// Returns the default options: forward to the leader, and wait until the command is applied.
     pub fn applied_by(deadline: Instant) -> Self {
         let (ack, routing) = (Ack::Applied, Routing::Forward);
         let (brings, retries) = (None, Retries::Unsafe);
         Self { deadline, ack, routing, brings, retries, patience: deadline }
     }
 
-    /// Whoever asks hasn't said how long they wait: they are told soon that there is no quorum.
+    /// Fails early if the shard has no quorum. For callers that have not set their own timeout.
     pub fn impatient(self) -> Self {
         Self { patience: Instant::now(), ..self }
     }
 
-    /// The same for something that may be done again, or may not.
+    /// Sets whether the request may be retried after a lost response.
     pub fn of(self, retries: Retries) -> Self {
         Self { retries, ..self }
     }
 }
 
-/// Whether something whose answer is lost may be asked again, where the leader may have served it.
+/// Whether a request may be retried after a lost response, when the leader may have served it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Retries {
-    /// It changes nothing, or nothing more when it is done again.
+    /// The request is read-only or idempotent.
     Safe,
-    /// It changes something each time: whoever asked decides.
+    /// The request is not idempotent: the caller decides whether to retry.
     Unsafe,
 }
 
-/// Finds leaders. Cheap to clone.
+/// Routes requests to shard leaders. Cheap to clone.
 #[derive(Clone)]
 pub struct Router(Arc<Inner>);
 
@@ -122,15 +123,15 @@ struct Inner {
     lanes: RwLock<HashMap<ShardId, Arc<Lane>>>,
     links: Mutex<HashMap<NodeId, Arc<Link>>>,
     connections: Connections,
-    /// Who leads the shards that have no replica here, as far as it is known.
+    /// The last known leaders of the shards that have no local replica.
     hints: watch::Sender<BTreeMap<ShardId, NodeId>>,
     quorums: Quorums,
-    /// Proposals that wait for a leader.
+    /// The number of proposals that wait for a leader.
     waiting: AtomicUsize,
     stopping: AtomicBool,
 }
 
-/// What a router is made of.
+/// The parameters of [`Router::new`].
 pub struct Start {
     pub raft: RaftNode,
     pub catalog: Arc<CatalogCopy>,
@@ -159,12 +160,12 @@ impl Router {
         }))
     }
 
-    /// Nothing new is taken.
+    /// Rejects all further proposals.
     pub fn stop(&self) {
         self.0.stopping.store(true, Ordering::Release);
     }
 
-    /// Proposes a command. It takes its place in the order of the shard at once; the future is its
+    /// Proposes a command. Its order in the shard is fixed at once; the future resolves to its
     /// outcome.
     pub fn propose(
         &self,
@@ -207,14 +208,15 @@ impl Router {
         self.0.connections.register(broker);
     }
 
-    /// For calls to another node on behalf of clients that are not about one shard.
+    /// Returns a client for calls to another node on behalf of clients, other than shard reads and
+    /// proposals.
     pub fn peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
         let address = self.peer_address(node)?;
         Some(self.dedicated_client(node, &self.0.connections.shared(node, &address)))
     }
 
-    /// For control traffic, on the connection that Raft uses. Clients must not be able to multiply
-    /// these calls.
+    /// Returns a client for control traffic, on the connection that Raft uses. Clients must not be
+    /// able to multiply these calls.
     pub(crate) fn control_peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
         self.peer_address(node).map(|address| self.client(node, &address))
     }
@@ -235,14 +237,14 @@ impl Router {
     }
 }
 
-/// A command and how it is to be proposed. Kept while it is under way, for it may be refused and
-/// go elsewhere; payloads are shared, not copied.
+/// A command with its options. Kept while in flight, because it may be rejected and resent to
+/// another leader; payloads are shared, not copied.
 #[derive(Debug, Clone)]
 struct Request {
     command: Bytes,
     payloads: Vec<Bytes>,
     options: ProposeOptions,
-    /// A leader had it and didn't say what became of it.
+    /// Whether an earlier attempt reached a leader and has an unknown outcome.
     maybe_done: bool,
 }
 
@@ -251,7 +253,7 @@ impl Request {
         self.command.len() + self.payloads.iter().map(Bytes::len).sum::<usize>()
     }
 
-    /// Whether it goes to a leader again after this answer, which is its last one otherwise.
+    /// Whether to resend the proposal after this result. Otherwise the result is final.
     fn goes_back(&mut self, answer: &Result<Bytes, Error>) -> bool {
         let Err(error) = answer else { return false };
         if self.options.routing == Routing::LeaderOnly {
@@ -267,8 +269,8 @@ impl Request {
         again
     }
 
-    /// What its last answer says about all that was tried: a refusal is no news of an earlier
-    /// attempt.
+    /// Returns the final result over all attempts. A failure becomes "outcome unknown" if an
+    /// earlier attempt may have been applied.
     fn told(&self, shard: ShardId, answer: Result<Bytes, Error>) -> Result<Bytes, Error> {
         let refused =
             |reply: &Bytes| !reply.is_empty() && !matches!(decode_outcome(reply), Ok(Ok(_)));

@@ -1,4 +1,4 @@
-//! A proposal under way, wherever it is.
+//! The future of a proposal that is queued or in flight.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use super::lane::Lane;
 use super::{Request, Router};
 use crate::error::{Code, Error};
 
-/// A proposal: resolves to the reply's bytes, which are empty where only acceptance was asked for.
-/// Dropped before, the command may be applied all the same.
+/// A pending proposal. Resolves to the encoded reply, which is empty with `Ack::Accepted`. The
+/// command may be applied even if this is dropped.
 pub struct Proposed {
     shard: ShardId,
     state: State,
@@ -25,11 +25,11 @@ pub struct Proposed {
 enum State {
     Failed(Option<Error>),
     Sent(Sent),
-    /// It waits in the lane for a leader; whoever sends it then answers here.
+    /// Queued in the pipeline until there is a leader.
     Waits(Waits),
 }
 
-/// In its lane, or sent out of it.
+/// A proposal that was queued in its pipeline; it may have been sent since.
 pub(super) struct Waits {
     pub(super) router: Router,
     pub(super) lane: Arc<Lane>,
@@ -37,7 +37,7 @@ pub(super) struct Waits {
     pub(super) answer: oneshot::Receiver<Result<Bytes, Error>>,
 }
 
-/// On its way to a leader.
+/// A proposal that was sent directly to a leader.
 pub(super) struct Sent {
     pub(super) router: Router,
     pub(super) lane: Arc<Lane>,
@@ -47,14 +47,14 @@ pub(super) struct Sent {
     pub(super) carrier: Option<Carrier>,
 }
 
-/// Where a proposal stands in its lane.
+/// The position of a proposal in its pipeline.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Place {
     pub(super) number: u64,
     pub(super) round: u64,
 }
 
-/// What brings the answer.
+/// The source of a proposal's response: the local replica, or the stream to another node.
 pub(super) enum Carrier {
     Here(Pending),
     Accepted(BoxFuture<'static, Result<(), ProposeError>>),
@@ -77,14 +77,14 @@ impl Carrier {
             }
             Self::There(answer) => match ready!(answer.poll_unpin(context)) {
                 Ok(answer) => answer,
-                // The stream's task has ended, with the process.
+                // The stream's task has ended because the process is exiting.
                 Err(_) => Err(unknown(shard)),
             },
         })
     }
 }
 
-/// The leader has surely not taken it, and another may.
+/// Whether the leader has definitely not accepted the proposal, and another leader might.
 pub(super) fn is_refusal(error: &Error) -> bool {
     // `NO_LEADER` means that the wait for a leader has already timed out.
     error.is_failover() && error.code != Code::NO_LEADER
@@ -103,8 +103,8 @@ impl Proposed {
         Self { shard, state: State::Waits(waits) }
     }
 
-    /// Time is up: what is to be said about it. What still waits for a leader is surely not done,
-    /// and won't be.
+    /// Returns the error for a proposal whose deadline has passed. A proposal that still waits for
+    /// a leader is canceled, so it will never be applied.
     pub fn late(self) -> Error {
         let shard = self.shard;
         match &self.state {
@@ -131,14 +131,17 @@ impl Future for Proposed {
         loop {
             let next = match &mut self.state {
                 State::Failed(error) => {
-                    return Poll::Ready(Err(error.take().expect("polled once after it failed")));
+                    return Poll::Ready(Err(error.take().expect("not polled after completion")));
                 }
                 State::Waits(waits) => {
                     let answer = ready!(waits.answer.poll_unpin(context));
                     return Poll::Ready(answer.unwrap_or_else(|_| Err(Error::stopping())));
                 }
                 State::Sent(sent) => {
-                    let carrier = sent.carrier.as_mut().expect("until it has answered");
+                    let carrier = sent
+                        .carrier
+                        .as_mut()
+                        .expect("the receiver is kept until the response arrives");
                     let answer = ready!(carrier.poll(shard, context));
                     match sent.answered(answer) {
                         Ok(answer) => return Poll::Ready(answer),
@@ -152,10 +155,11 @@ impl Future for Proposed {
 }
 
 impl Sent {
-    /// An answer has come: it is passed on, or the proposal goes back into its lane.
+    /// Handles the response: returns it, or queues the proposal again for a retry.
     fn answered(&mut self, answer: Result<Bytes, Error>) -> Result<Result<Bytes, Error>, Waits> {
         self.carrier = None;
-        let mut request = self.request.take().expect("kept until it is answered");
+        let mut request =
+            self.request.take().expect("the request is kept until the response arrives");
         let shard = self.lane.shard();
         if !request.goes_back(&answer) {
             self.lane.completed(self.place);

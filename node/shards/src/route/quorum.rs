@@ -1,7 +1,8 @@
-//! Which shards can do nothing for now, because too few of their nodes can be reached from here.
+//! Tracks the shards that have no quorum, because too few of their nodes are reachable from this
+//! node.
 //!
-//! It decides nothing about what is stored: that is Raft's. It is there to tell callers soon, and
-//! surely, instead of leaving commands in a log that nobody can commit.
+//! This does not affect what is committed; Raft decides that. It only gives callers a fast,
+//! definite error, instead of leaving their commands in a log that cannot commit them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,19 +18,19 @@ use tokio::time::Instant;
 use super::Router;
 use crate::error::Error;
 
-/// How often it is looked which nodes can be reached.
+/// The interval between reachability checks.
 const LOOK: Duration = Duration::from_millis(200);
-/// For how long a leader elsewhere is taken at its word that it lacks a quorum, before it is asked
+/// The time for which a remote leader's "no quorum" error is trusted before the leader is tried
 /// again.
 const TOLD: Duration = Duration::from_secs(5);
 
-/// What is known of the shards that lack a quorum; none, nearly always.
+/// The shards that lack a quorum; usually none.
 #[derive(Debug, Default)]
 pub(super) struct Quorums {
     lacks: watch::Sender<BTreeMap<ShardId, Lack>>,
-    /// There are some.
+    /// Whether any shard lacks a quorum; a fast path that avoids the lock.
     any: AtomicBool,
-    /// Leaders elsewhere that have said so, and when.
+    /// Remote leaders that have reported a missing quorum, with the time of the report.
     told: Mutex<BTreeMap<ShardId, (NodeId, Instant)>>,
 }
 
@@ -40,7 +41,7 @@ struct Lack {
     missing: Missing,
 }
 
-/// Which of a shard's nodes can be reached.
+/// The reachable and unreachable voters of a shard that has no quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Missing {
     shard: ShardId,
@@ -49,7 +50,7 @@ pub struct Missing {
 }
 
 impl Missing {
-    /// Of a shard whose voters are on these nodes; `None`: enough of them can be reached.
+    /// Returns the shortfall of a shard with these voters; `None` if enough of them are reachable.
     fn of(shard: ShardId, voters: &[ReplicaId], away: &BTreeSet<NodeId>) -> Option<Self> {
         let nodes = voters.iter().map(|voter| voter.node());
         let (away, there): (Vec<_>, Vec<_>) = nodes.partition(|node| away.contains(node));
@@ -65,22 +66,22 @@ impl fmt::Display for Missing {
         let away: Vec<String> = away.iter().map(ToString::to_string).collect();
         write!(
             f,
-            "shard {shard} has no quorum: {} of its {all} nodes can be reached, {needed} are \
-             needed; no answer from node {}",
+            "shard {shard} has no quorum: {} of its {all} nodes reachable, {needed} needed; no \
+             response from node {}",
             there.len(),
             away.join(" and node ")
         )
     }
 }
 
-/// The shards that lack a quorum where these nodes can't be reached.
+/// Returns the shards that lack a quorum if the nodes in `away` are unreachable.
 fn missing(catalog: &Catalog, away: &BTreeSet<NodeId>) -> Vec<Missing> {
     let founded = catalog.placements().filter(|placement| placement.founded);
     founded.filter_map(|of| Missing::of(of.shard, &of.voters, away)).collect()
 }
 
 impl Router {
-    /// Looks which nodes can be reached. Ends never.
+    /// Periodically checks which shards have a reachable quorum. Never returns.
     pub async fn watch_quorums(&self) {
         loop {
             self.look_for_quorums();
@@ -101,8 +102,7 @@ impl Router {
             return;
         }
         let now = Instant::now();
-        // Of a shard that another node leads, that node knows: it may reach those that this one
-        // can't.
+        // Trust a remote leader: it may reach nodes that this node cannot.
         lacking.retain(|missing| !self.is_led_elsewhere(missing.shard, now));
         quorums.any.store(!lacking.is_empty(), Ordering::Relaxed);
         quorums.lacks.send_if_modified(|lacks| {
@@ -117,7 +117,7 @@ impl Router {
         });
     }
 
-    /// Whether another node leads a shard, can be asked, and has not said that it lacks a quorum.
+    /// Whether the shard has a reachable remote leader that has not reported a missing quorum.
     fn is_led_elsewhere(&self, shard: ShardId, now: Instant) -> bool {
         let leader = self.leader(shard).filter(|leader| *leader != self.0.node);
         let Some(leader) = leader.filter(|leader| self.0.raft.reachable(*leader)) else {
@@ -128,14 +128,14 @@ impl Router {
         told.get(&shard).is_none_or(|(by, _)| *by != leader)
     }
 
-    /// A leader elsewhere has said that it lacks a quorum.
+    /// Records that a remote leader has reported a missing quorum.
     pub(super) fn lacks_quorum(&self, shard: ShardId, leader: NodeId) {
         let told = (leader, Instant::now());
         let mut all = self.0.quorums.told.lock().expect("nothing panics under this lock");
         all.insert(shard, told);
     }
 
-    /// What a shard lacks for a quorum at this moment, if anything.
+    /// Returns the details if the shard currently has no quorum.
     pub fn missing(&self, shard: ShardId) -> Option<Missing> {
         let quorums = &self.0.quorums;
         if !quorums.any.load(Ordering::Relaxed) {
@@ -145,7 +145,7 @@ impl Router {
     }
 
     /// Resolves when a shard has lacked a quorum for `broker.route.quorum_wait_ms`, but not before
-    /// `from`: for whoever hasn't said that they wait longer than that.
+    /// `from`. Lets requests without a longer timeout fail early.
     pub async fn given_up(&self, shard: ShardId, from: Instant) -> Missing {
         let wait = Duration::from_millis(self.0.options.quorum_wait_ms);
         let mut lacks = self.0.quorums.lacks.subscribe();
@@ -160,7 +160,7 @@ impl Router {
             };
             tokio::select! {
                 biased;
-                // The router has the sender.
+                // Cannot fail: the router owns the sender.
                 _ = lacks.changed() => {}
                 () = time => {
                     if let Some(lack) = lack {
@@ -171,7 +171,7 @@ impl Router {
         }
     }
 
-    /// Nothing was done, for want of a leader.
+    /// Returns the error for a request that was not applied because there was no leader.
     pub fn no_leader(&self, shard: ShardId) -> Error {
         match self.missing(shard) {
             Some(missing) => Error::no_quorum(&missing),
@@ -179,7 +179,7 @@ impl Router {
         }
     }
 
-    /// Something may have been done.
+    /// Returns the error for a request whose outcome is unknown.
     pub fn unknown(&self, shard: ShardId) -> Error {
         let leader = format!("the leader of shard {shard}");
         match self.missing(shard) {
@@ -213,8 +213,8 @@ mod tests {
     #[test]
     fn it_says_what_is_missing() {
         let said = missing(&[1, 2, 3], &[1, 2]).expect("no quorum").to_string();
-        let expected = "shard 3 has no quorum: 1 of its 3 nodes can be reached, 2 are needed; no \
-                        answer from node 1 and node 2";
+        let expected = "shard 3 has no quorum: 1 of its 3 nodes reachable, 2 needed; no response \
+                        from node 1 and node 2";
         assert_eq!(said, expected);
     }
 }

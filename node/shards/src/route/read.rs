@@ -1,7 +1,7 @@
-//! Reads, by the leader of a shard.
+//! Routes reads to the leader of a shard.
 //!
-//! A node that is asked and falls silent is left as soon as another one leads: what changes nothing
-//! is asked there.
+//! A read on an unresponsive node is abandoned as soon as another node leads. Reads without side
+//! effects are retried on the new leader.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use crate::error::{Code, Error, Kind};
 use crate::read::Answer;
 use crate::wire::{Request, Response};
 
-/// Where a read ended that wasn't answered, and why.
+/// A failed read attempt.
 struct Failed {
-    /// Who was asked, if anybody was.
+    /// The node that was tried, if any.
     asked: Option<NodeId>,
     why: Error,
 }
@@ -31,8 +31,9 @@ impl Failed {
 }
 
 impl Router {
-    /// Reads from the leader of a shard: here with `serve`, or on the node that leads. Says whether
-    /// that was here. What is served once, and may have been, ends with [`Kind::Unknown`].
+    /// Reads from the leader of a shard: locally with `serve`, or on the leader's node. Also
+    /// returns whether the read was local. A non-idempotent read that may have been served fails
+    /// with [`Kind::Unknown`].
     pub async fn read<S, F>(
         &self,
         shard: ShardId,
@@ -55,7 +56,7 @@ impl Router {
             let given_up = async {
                 let missing = self.given_up(shard, options.patience).await;
                 if options.retries == Retries::Unsafe {
-                    // The leader knows more, if it can tell.
+                    // Give the leader time to respond with a definite result.
                     tokio::time::sleep(self.settle()).await;
                 }
                 missing
@@ -84,13 +85,13 @@ impl Router {
                 self.refused(shard, node, &why);
             }
             turn += 1;
-            // Two that take each other for the leader aren't asked by turns without a pause.
+            // Never skip the backoff twice in a row: two nodes may each name the other as leader.
             let next = self.leader(shard);
             hurried = !hurried && asked.is_some() && next.is_some() && next != asked;
             if hurried {
                 continue;
             }
-            // Time is up while nothing is asked: then it is known that nothing was done.
+            // If the deadline passes between attempts, the request was definitely not served.
             tokio::select! {
                 () = self.wait_for_leader(shard) => {}
                 () = tokio::time::sleep_until(options.deadline) => {}
@@ -122,11 +123,11 @@ impl Router {
         if options.routing == Routing::LeaderOnly {
             return Err(failed(Error::not_leader(&format!("shard {shard}"), Some(node))));
         }
-        // A silent node could never say what it has done. It isn't asked while the shard has no
+        // An unreachable node could not report the outcome, so do not try it while the shard has no
         // quorum.
         let is_silent = !self.0.raft.reachable(node) && self.missing(shard).is_some();
         if options.retries == Retries::Unsafe && is_silent {
-            return Err(failed(Error::unreachable(node, "its link is down")));
+            return Err(failed(Error::unreachable(node, "the connection is down")));
         }
         let read = self.read_from(node, shard, &request, options).await;
         read.map(|answer| (answer, false)).map_err(failed)
@@ -152,7 +153,7 @@ impl Router {
         let moved = async {
             let leader = self.successor(shard, node).await;
             if options.retries == Retries::Unsafe {
-                // One that is there says what it has done, or that it doesn't lead any more.
+                // Give a live former leader time to respond with its result or "not leader".
                 tokio::time::sleep(self.settle()).await;
             }
             leader
@@ -161,7 +162,7 @@ impl Router {
             biased;
             answer = tokio::time::timeout(left, client.read(message)) => answer,
             leader = moved => {
-                tracing::debug!(%shard, %node, %leader, "a silent leader is left");
+                tracing::debug!(%shard, %node, %leader, "abandoning unresponsive leader");
                 return Err(match options.retries {
                     Retries::Safe => Error::not_leader(&format!("shard {shard}"), Some(leader)),
                     Retries::Unsafe => self.unknown(shard),
@@ -171,7 +172,7 @@ impl Router {
         self.answered(node, shard, options.retries, answer.ok())
     }
 
-    /// What an answer says, or its absence.
+    /// Converts a response, a transport error or a timeout (`None`) into the read's result.
     fn answered(
         &self,
         node: NodeId,
@@ -182,12 +183,12 @@ impl Router {
         let answer = match answer {
             Some(Ok(answer)) => answer.into_inner(),
             Some(Err(status)) if retries == Retries::Unsafe && may_have_arrived(&status) => {
-                tracing::debug!(%shard, %node, %status, "an answer is lost");
+                tracing::debug!(%shard, %node, %status, "read response lost");
                 return Err(self.unknown(shard));
             }
             Some(Err(status)) => return Err(Error::unreachable(node, status.message())),
             None if retries == Retries::Unsafe => return Err(self.unknown(shard)),
-            None => return Err(Error::unreachable(node, "no answer in time")),
+            None => return Err(Error::unreachable(node, "request timed out")),
         };
         match answer.failure {
             Some(failure) => Err(failure.into()),
@@ -198,13 +199,13 @@ impl Router {
         }
     }
 
-    /// How long a former leader has to say what became of what it was asked.
+    /// The time that a former leader gets to respond to its in-flight requests.
     pub(super) fn settle(&self) -> Duration {
         Duration::from_millis(self.0.options.settle_ms)
     }
 }
 
-/// Whether a call may have reached the other node, for all that is known.
+/// Whether a failed call may have reached the other node.
 fn may_have_arrived(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {

@@ -1,23 +1,23 @@
-//! What subscriptions ask of leaders.
+//! The requests that subscriptions send to shard leaders.
 
 use kontiki_state::filter::FilterText;
 use minicbor::{Decode, Encode};
 
 use super::Failed;
 
-/// Records of partitions of one shard that match a filter.
+/// A request for the records that match a filter, from partitions of one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Select {
     #[n(0)]
     pub partitions: Vec<SelectPart>,
-    /// None: all records match.
+    /// `None` matches all records.
     #[n(1)]
     pub filter: Option<FilterText>,
-    /// Batches of so many bytes are looked at, but at least one; and where not all of their records
-    /// are wanted, those that are don't take more, but for one.
+    /// The maximum bytes of batches to scan (at least one batch). If only some records match, it
+    /// also limits the bytes returned (at least one record).
     #[n(2)]
     pub max_bytes: u32,
-    /// How long to wait for any record to look at.
+    /// The time to wait for a record to scan.
     #[n(3)]
     pub wait_ms: u32,
 }
@@ -27,12 +27,12 @@ pub struct Select {
 pub struct SelectPart {
     #[n(0)]
     pub partition: u64,
-    /// One below the log start stands for the log start.
+    /// The first offset to scan. An offset below the log start means the log start.
     #[n(1)]
     pub offset: u64,
 }
 
-/// What was selected of one partition.
+/// The result of a [`Select`] for one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum SelectedPart {
     #[n(0)]
@@ -46,30 +46,30 @@ pub enum SelectedPart {
     },
 }
 
-/// See [`SelectedPart`].
+/// The records selected from one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Selected {
     #[n(0)]
     pub partition: u64,
-    /// Everything below it has been looked at.
+    /// All offsets below this one have been scanned.
     #[n(1)]
     pub next_offset: u64,
     /// The high watermark.
     #[n(2)]
     pub end_offset: u64,
-    /// The next payloads of the answer, record batches, are its own: for each of them the offsets
-    /// of its records. None: those that the batch says.
+    /// One item for each of this partition's payloads (record batches), in order: the offsets of
+    /// its records. An empty list means that the batch's own offsets apply.
     #[n(3)]
     pub batches: Vec<Vec<u64>>,
-    /// Records that don't match.
+    /// The number of records that did not match.
     #[n(4)]
     pub unmatched: u64,
-    /// Records on which the filter has failed: they don't match either.
+    /// The number of records on which the filter failed; they are treated as not matching.
     #[n(5)]
     pub failed: u64,
 }
 
-/// The positions of one durable subscription.
+/// A request for the committed positions of one durable subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Positions {
     #[n(0)]
@@ -78,12 +78,12 @@ pub struct Positions {
     pub partitions: Vec<u64>,
 }
 
-/// A request of a consumer of a durable subscription.
+/// A consumer's request to attach to or detach from a durable subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Attach {
     #[n(0)]
     pub subscription: u64,
-    /// Chosen by the consumer's node at random.
+    /// A random session id, chosen by the consumer's node.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub session: [u8; 16],
     /// The consumer's node.
@@ -93,31 +93,31 @@ pub struct Attach {
     pub holding: Holding,
 }
 
-/// What it wants.
+/// The action of an [`Attach`] request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Holding {
-    /// To be the one, if there is no other.
+    /// Attach, unless another consumer is attached.
     #[n(0)]
     Begin,
-    /// To be the one, whoever is.
+    /// Attach, replacing any other consumer.
     #[n(1)]
     TakeOver,
-    /// To go on.
+    /// Extend the attachment.
     #[n(2)]
     Renew,
-    /// To go.
+    /// Detach.
     #[n(3)]
     End,
 }
 
-/// What has become of such a request.
+/// The response to an [`Attach`] request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Attached {
-    /// The node of another consumer that has the subscription; `None`: the asker has it.
+    /// The node of another consumer that is attached; `None` if the caller is attached.
     #[n(0)]
     pub other: Option<u32>,
-    /// Of one that has just begun, or taken over: higher than those of all consumers before it.
-    /// Earlier releases say none.
+    /// After attaching or taking over: a fencing number, higher than that of any earlier consumer.
+    /// Earlier releases omit it.
     #[n(1)]
     pub generation: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! The cluster's health for `/metrics`, as this node saw it last.
+//! Cluster health metrics for `/metrics`, from this node's latest health check.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use kontiki_state::catalog::NodeState;
 use crate::Cluster;
 use crate::describe::ShardDescription;
 
-/// See the module.
+/// The Prometheus collector for cluster health.
 pub struct Figures(pub(crate) Cluster);
 
 impl fmt::Debug for Figures {
@@ -23,28 +23,26 @@ impl fmt::Debug for Figures {
 
 type Column = (&'static str, &'static str, fn(&ShardDescription) -> bool);
 
-/// Shards are counted and not named: there may be thousands.
+/// Gauges that count shards by condition. There is no label per shard: there may be thousands.
 const SHARDS: [Column; 6] = [
-    ("cluster_shards", "Shards, the catalog included", |_| true),
-    (
-        "cluster_shards_without_quorum",
-        "Shards that can do nothing, because too few of their nodes can be reached from this one",
-        |shard| !shard.has_quorum,
-    ),
-    ("cluster_shards_without_leader", "Shards without a leader, as this node sees them", |shard| {
+    ("cluster_shards", "Number of shards, including the catalog", |_| true),
+    ("cluster_shards_without_quorum", "Shards without a quorum, as seen by this node", |shard| {
+        !shard.has_quorum
+    }),
+    ("cluster_shards_without_leader", "Shards without a leader, as seen by this node", |shard| {
         shard.leader.is_none()
     }),
     (
         "cluster_shards_at_risk",
-        "Shards that stop if one more node fails, as this node sees them",
+        "Shards that lose their quorum if one more node fails, as seen by this node",
         |shard| shard.at_risk,
     ),
     (
         "cluster_shards_under_replicated",
-        "Shards whose replicas are missing, unreachable or far behind, as this node sees them",
+        "Shards with missing, unreachable or lagging replicas, as seen by this node",
         |shard| shard.under_replicated,
     ),
-    ("cluster_shards_moving", "Shards on their way to other nodes", |shard| {
+    ("cluster_shards_moving", "Shards whose replicas are being moved to other nodes", |shard| {
         !shard.moving.is_empty()
     }),
 ];
@@ -56,7 +54,11 @@ impl Collector for Figures {
             let metric = ConstGauge::new(value);
             metric.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
         };
-        gauge("node_ready", "1 where this node is ready, as /readyz says", is_ready.into())?;
+        gauge(
+            "node_ready",
+            "1 if this node is ready (same as /readyz), otherwise 0",
+            is_ready.into(),
+        )?;
         for (name, help, is) in SHARDS {
             gauge(name, help, seen.shards.iter().filter(|shard| is(shard)).count() as u64)?;
         }
@@ -64,8 +66,8 @@ impl Collector for Figures {
         let others = others.filter(|one| one.state != NodeState::Removed);
         let others: Vec<_> = others.filter(|one| one.node != seen.answered_by).collect();
         let away = others.iter().filter(|one| !one.reachable).count() as u64;
-        gauge("cluster_nodes_unreachable", "Nodes that this one can't reach", away)?;
-        let help = "For how long this node can't reach another one, in seconds; 0 where it can";
+        gauge("cluster_nodes_unreachable", "Nodes that are unreachable from this node", away)?;
+        let help = "Seconds for which a peer has been unreachable from this node; 0 if reachable";
         let name = "cluster_node_unreachable_seconds";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         let now_ms = self.0.0.raft.time_ms();
@@ -75,7 +77,7 @@ impl Collector for Figures {
             let labels = [("node", other.node.0)];
             ConstGauge::new(seconds.max(0.0)).encode(family.encode_family(&labels)?)?;
         }
-        let help = "Round-trip time from this node to another one, in seconds";
+        let help = "Round-trip time from this node to a peer, in seconds";
         let name = "cluster_node_round_trip_seconds";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (node, time) in self.0.0.raft.measured_round_trips() {

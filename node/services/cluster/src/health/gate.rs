@@ -1,9 +1,8 @@
-//! When a node is ready: for whoever sends clients to it, and for whoever restarts one node after
-//! the other and waits for this one.
+//! Decides whether this node is ready, for load balancers and rolling restarts.
 //!
-//! After its start, its own replicas must have caught up with their leaders. From then on it is
-//! ready as long as the catalog and some of its shards work: if every node said that it isn't ready
-//! because of one shard, clients could reach none of the others.
+//! After a start, the node's replicas must first catch up with their leaders. From then on, the
+//! node is ready while the catalog and at least one of its shards have a leader. If a single failed
+//! shard made every node unready, clients could not reach the healthy shards either.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,30 +16,30 @@ use super::leaders::{Leaders, Led};
 use super::survey::Around;
 use crate::describe::{ClusterDescription, ShardDescription};
 
-/// A node that was ready stays so for this long while nothing works: a leader that fails is
-/// replaced sooner.
+/// The time for which a ready node stays ready without working shards. A leader election takes
+/// less.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// After this time, a node that starts doesn't wait any longer for shards that lack a quorum: their
-/// other nodes may be gone for good.
+/// The time after which a starting node stops waiting for shards without a quorum: their other
+/// nodes may be permanently lost.
 const MISSED: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The readiness state of this node.
 pub(super) struct Gate {
     begun: Instant,
-    /// Up to which index the leader had applied its log when this node asked first, for the replica
-    /// that is here.
+    /// For each shard: the id of the local replica, and the log index that it must reach, which is
+    /// the leader's applied index at the first check.
     goals: BTreeMap<ShardId, (u64, u64)>,
-    /// Its replicas have caught up.
+    /// Whether the local replicas have caught up since the start.
     open: bool,
-    /// When it served last.
+    /// The last time at which the node could serve clients.
     served: Instant,
 }
 
-/// What is there for clients.
+/// The availability of the cluster's shards to clients.
 pub(super) struct Served<'a> {
     pub(super) seen: &'a ClusterDescription,
-    /// What is wrong with it.
+    /// A summary of the current problems, reported when the node is not ready.
     pub(super) why: String,
 }
 
@@ -49,7 +48,7 @@ impl Gate {
         Self { begun: now, goals: BTreeMap::new(), open: false, served: now }
     }
 
-    /// Whether the node is ready, or why not.
+    /// Checks readiness. The error is the reason why the node is not ready.
     pub(super) fn look(
         &mut self,
         placements: &[&Placement],
@@ -94,8 +93,8 @@ impl Gate {
                 continue;
             }
             if placement.shard == ShardId::CATALOG {
-                // What it says about the others may be old.
-                return Err("this node's copy of the catalog hasn't caught up yet".to_owned());
+                // The placements of the other shards may be stale until the catalog has caught up.
+                return Err("this node's copy of the catalog has not caught up yet".to_owned());
             }
             if led.leader.is_some() || !is_late {
                 left.push(placement.shard);
@@ -105,7 +104,10 @@ impl Gate {
             return Ok(());
         }
         let shards = super::problems::listed("shard", &left);
-        Err(format!("{} of the {all} replicas here haven't caught up yet: {shards}", left.len()))
+        Err(format!(
+            "{} of {all} replicas on this node have not caught up yet: {shards}",
+            left.len()
+        ))
     }
 
     fn has_caught_up(
@@ -119,9 +121,10 @@ impl Gate {
         let here = own.shards.iter().find(|here| here.shard == id.0 && !here.failed);
         let Some(here) = here else { return false };
         let is_wanted = match placement.replica_on(node) {
-            // A new one counts when it votes: before, the shard has one voter less.
+            // A new replica counts only once it is a voter; until then the shard is one voter
+            // short.
             Some(wanted) => here.replica == wanted.0 && placement.voters.contains(&wanted),
-            // Every node follows the catalog.
+            // Every node replicates the catalog, even if it is not a voter.
             None => id == ShardId::CATALOG,
         };
         if !is_wanted || placement.lost.iter().any(|replica| replica.node() == node) {
@@ -140,7 +143,8 @@ impl Gate {
 }
 
 impl Served<'_> {
-    /// Whether the catalog works, and some shard: of those that this node has, if it has any.
+    /// Checks that the catalog and at least one data shard have a leader. If this node hosts data
+    /// shards, only those count.
     fn works(&self, node: NodeId) -> Result<(), String> {
         let (mut catalog, mut own, mut others) = (None, Vec::new(), Vec::new());
         for shard in &self.seen.shards {
@@ -151,7 +155,7 @@ impl Served<'_> {
             }
         }
         let Some(catalog) = catalog else {
-            return Err("this node doesn't know the cluster's catalog yet".to_owned());
+            return Err("this node has not received the catalog yet".to_owned());
         };
         let data = if own.is_empty() { others } else { own };
         let works = |shard: &&ShardDescription| shard.leader.is_some();

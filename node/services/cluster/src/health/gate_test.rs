@@ -1,4 +1,4 @@
-//! Tests of when a node is ready, step by step as it starts.
+//! Tests of readiness during node startup.
 
 use std::sync::Arc;
 
@@ -27,14 +27,14 @@ fn placement(shard: u32) -> Placement {
     }
 }
 
-/// A catalog and a data shard, led by node 1, as node 3 sees them.
+/// A catalog shard and a data shard, both led by node 1, as seen by node 3.
 struct Scene {
     gate: Gate,
     begun: Instant,
     placements: [Placement; 2],
     /// Whether each shard has a leader.
     led: [bool; 2],
-    /// What the leader and this node have applied of each.
+    /// For each shard: the applied index of the leader and of this node.
     applied: [[u64; 2]; 2],
     /// This node's replica of the data shard.
     here: ReplicaId,
@@ -100,15 +100,15 @@ impl Scene {
 fn its_replicas_catch_up_first_with_where_their_leaders_were() {
     let mut scene = Scene::new();
     scene.applied = [[100, 40], [50, 20]];
-    let catalog = Err("this node's copy of the catalog hasn't caught up yet".to_owned());
+    let catalog = Err("this node's copy of the catalog has not caught up yet".to_owned());
     assert_eq!(scene.look(0), catalog);
-    // The leader goes on; who is never quite there has caught up all the same.
+    // The leader advances; reaching its index from the first check is enough.
     scene.applied = [[200, 100], [50, 20]];
-    let data = Err("1 of the 2 replicas here haven't caught up yet: shard 1".to_owned());
+    let data = Err("1 of 2 replicas on this node have not caught up yet: shard 1".to_owned());
     assert_eq!(scene.look(1), data);
     scene.applied = [[300, 299], [90, 50]];
     assert_eq!(scene.look(2), Ok(()));
-    // Later, that is for others to worry about.
+    // Lag after startup does not affect readiness.
     scene.applied[1] = [9_000, 60];
     assert_eq!(scene.look(3), Ok(()));
 }
@@ -117,11 +117,11 @@ fn its_replicas_catch_up_first_with_where_their_leaders_were() {
 fn a_replica_that_was_lost_counts_when_the_new_one_votes() {
     let mut scene = Scene::new();
     scene.placements[1].lost = vec![replica(3, 1)];
-    assert!(scene.look(0).is_err(), "nobody has decided yet what takes its place");
+    assert!(scene.look(0).is_err(), "no replacement is planned yet");
     let new = replica(3, 2);
     scene.placements[1].target = Some(vec![replica(1, 1), replica(2, 1), new]);
     scene.here = new;
-    assert!(scene.look(20).is_err(), "it copies its data");
+    assert!(scene.look(20).is_err(), "the new replica is still catching up");
     scene.placements[1].lost.clear();
     scene.placements[1].voters = scene.placements[1].target.take().expect("set above");
     assert_eq!(scene.look(21), Ok(()));
@@ -131,7 +131,7 @@ fn a_replica_that_was_lost_counts_when_the_new_one_votes() {
 fn a_node_that_was_ready_is_so_while_leaders_change_but_not_for_long() {
     let mut scene = Scene::new();
     scene.led = [false; 2];
-    assert_eq!(scene.look(0), Err("it is broken".to_owned()), "it was never ready");
+    assert_eq!(scene.look(0), Err("it is broken".to_owned()), "the node was never ready");
     scene.led = [true; 2];
     assert_eq!(scene.look(1), Ok(()));
     scene.led = [false; 2];
@@ -147,7 +147,7 @@ fn a_shard_without_quorum_is_waited_for_but_not_for_ever() {
     let mut third = placement(2);
     third.voters = vec![replica(3, 1), replica(4, 1), replica(5, 1)];
     scene.placements[0].shard = ShardId::CATALOG;
-    // Its shard 1 works; of this one nothing is heard.
+    // Shard 1 works, but no node reports on shard 2.
     scene.placements[1] = third;
     scene.led = [true, true];
     assert!(scene.look(1).is_err());

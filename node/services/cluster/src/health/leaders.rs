@@ -1,4 +1,4 @@
-//! Who leads each shard, by what the nodes say about their own replicas.
+//! Determines the leader of each shard from the nodes' reports on their own replicas.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +7,35 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::survey::Reports;
 
-/// What a node says about its replica of a shard.
+/// A node's report on its replica of a shard.
 type Word<'a> = (NodeId, &'a status_response::Shard);
 
-/// By shard.
+/// The leadership of each shard.
 pub(crate) type Leaders<'a> = BTreeMap<ShardId, Led<'a>>;
 
-/// The leader of a shard.
+/// The leadership state of a shard.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Led<'a> {
     /// The highest Raft term that any node knows.
     pub(crate) term: u64,
-    /// Where it is, if there is one.
+    /// The leader's node, if there is a leader.
     pub(crate) leader: Option<NodeId>,
-    /// Whether it hears of a quorum; `None`: it hasn't been asked since it leads, or can't say.
+    /// Whether the leader is in contact with a quorum. `None`: it has not reported since its
+    /// election, or runs a release that does not report this.
     pub(crate) has_quorum: Option<bool>,
-    /// What it says about its replica.
+    /// The leader's report on its own replica.
     pub(crate) word: Option<&'a status_response::Shard>,
 }
 
 impl Led<'_> {
-    /// Entries that a voter lacks, where that is known; `here` is what its node says of it.
+    /// Returns the lag of a voter in log entries, if known. `here` is the voter's own report.
     pub(crate) fn lag(&self, voter: ReplicaId, here: &status_response::Shard) -> Option<u64> {
         let word = self.word?;
         if word.replica == voter.0 {
             return Some(0);
         }
         if word.behind.is_empty() {
-            // An earlier release doesn't say.
+            // Earlier releases do not report the lag of each voter.
             return Some(word.last_index.saturating_sub(here.last_index));
         }
         let at = word.voters.iter().position(|known| *known == voter.0)?;
@@ -52,8 +53,8 @@ pub(super) fn leaders(reports: &Reports) -> Leaders<'_> {
     words.into_iter().map(|(shard, words)| (shard, led(&words))).collect()
 }
 
-/// The newest that says of itself that it leads; or the one that others have elected since they
-/// were asked, unless it says otherwise.
+/// Picks the replica that reports itself as leader in the highest term. A leader that others report
+/// in a later term takes precedence, if its own report predates that term.
 fn led<'a>(words: &[Word<'a>]) -> Led<'a> {
     let term = words.iter().map(|(_, word)| word.term).max().unwrap_or(0);
     let leading = words.iter().filter(|(_, word)| leads(word));
@@ -121,10 +122,10 @@ mod tests {
 
     #[test]
     fn followers_that_remember_a_leader_are_no_proof_of_it() {
-        // All of them were restarted: each has read from its disk that node 1 led.
+        // All nodes have restarted, and their stored state names node 1 as the leader.
         let restarted = [1, 2, 3].map(|node| word(node, Role::Follower, 5, 1));
         assert_eq!(found(&restarted), (None, None));
-        // Node 1 is gone.
+        // Node 1 is down.
         assert_eq!(found(&restarted[1..]), (None, None));
     }
 

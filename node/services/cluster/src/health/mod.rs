@@ -1,16 +1,16 @@
-//! Whether the cluster is well, as this node sees it: one description for readiness, the log,
-//! metrics, `kontiki cluster` and the page.
+//! Cluster health as seen by this node: one description for readiness, the log, metrics, `kontiki
+//! cluster` and the console.
 //!
-//! Nothing is taken from what a replica believes: one that follows goes on believing in a leader
-//! that is gone as long as there is no quorum for another. Each node says what its own replicas do,
-//! and a leader says whether it hears of a quorum.
+//! A follower's view of its leader is not trusted: it keeps naming a failed leader while there is
+//! no quorum to elect another. Instead, each node reports the roles of its own replicas, and a
+//! leader reports whether it is in contact with a quorum.
 //!
-//! * `survey`: what the others say, and since when they can't be reached
-//! * `leaders`: who leads, by that
-//! * `problems`: what is wrong and what to do about it
-//! * `gate`: when this node is ready
-//! * `told`: since when something is wrong, and what the log has been told
-//! * `figures`: metrics
+//! * `survey`: polls the status of other nodes, and tracks unreachable ones
+//! * `leaders`: determines each shard's leader from the status reports
+//! * `problems`: problem descriptions and advice for operators
+//! * `readiness`: decides whether this node is ready
+//! * `problem_log`: tracks how long problems last, and logs them
+//! * `metrics`: Prometheus metrics
 
 mod figures;
 mod gate;
@@ -36,14 +36,14 @@ use crate::Cluster;
 use crate::describe::{ClusterDescription, describe};
 use crate::standing::{REMOVED, Standing};
 
-/// What is known, and what it comes to.
+/// The status reports of all nodes, and the result of the latest health check.
 pub(crate) struct Health {
     pub(crate) survey: Survey,
     looks: Mutex<Looks>,
     latest: Mutex<Latest>,
 }
 
-/// What one look leaves for the next.
+/// State that is carried from one health check to the next.
 struct Looks {
     gate: Gate,
     told: Told,
@@ -66,11 +66,11 @@ impl Health {
         }
     }
 
-    /// The node begins anew, and has to catch up again.
+    /// Resets readiness: the node rejoins its cluster and has to catch up again.
     pub(crate) fn begin_anew(&self) {
         let mut looks = self.looks.lock().expect("nothing panics under this lock");
         looks.gate = Gate::new(Instant::now());
-        self.latest().ready = Err("the node joins its cluster again".to_owned());
+        self.latest().ready = Err("the node is rejoining its cluster".to_owned());
     }
 
     fn latest(&self) -> MutexGuard<'_, Latest> {
@@ -79,31 +79,31 @@ impl Health {
 }
 
 impl Cluster {
-    /// The cluster as this node saw it last, about a second ago. Costs nothing: for whoever asks
-    /// often, such as a page that is open.
+    /// Returns the cached description from the latest health check, about a second old. Cheap
+    /// enough for frequent polling, such as by the console.
     #[must_use]
     pub fn latest(&self) -> Arc<ClusterDescription> {
         Arc::clone(&self.0.health.latest().description)
     }
 
-    /// The cluster as it is now: all nodes are asked.
+    /// Polls all nodes and returns a current description of the cluster.
     pub async fn describe(&self) -> ClusterDescription {
         self.ask_others().await;
         Arc::unwrap_or_clone(self.look())
     }
 
-    /// Whether this node can serve clients: its own replicas have caught up since it started, and
-    /// the catalog and some of its shards work.
+    /// Checks that this node can serve clients: its replicas have caught up since it started, and
+    /// the catalog and at least one of its shards have a leader.
     ///
     /// # Errors
-    /// Why not, for people.
+    /// The human-readable reason why the node is not ready.
     pub fn is_ready(&self) -> Result<(), String> {
         if *self.standing() == Standing::Removed {
             return Err(REMOVED.to_owned());
         }
         if self.cluster_id().is_none() {
             let why = self.0.waits_for.lock().expect("nothing panics under this lock").clone();
-            return Err(format!("this node isn't in a cluster yet: {why}"));
+            return Err(format!("this node has not joined a cluster yet: {why}"));
         }
         if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.is_withdrawn()) {
             return Err("the disk of this node is stalled: use another node".to_owned());
@@ -112,9 +112,9 @@ impl Cluster {
         self.0.shards.catalog.require_current().map_err(|error| error.detail)
     }
 
-    /// Looks at everything, again and again. Ends never.
+    /// Polls the other nodes and checks health periodically. Never returns.
     pub(crate) async fn watch_health(&self) {
-        // A task of its own, because the caller's task also syncs the disk. It ends with the set.
+        // A separate task, because the caller's task also syncs the disk. Aborted with the set.
         let mut tasks = tokio::task::JoinSet::new();
         tasks.spawn(self.clone().report_stalls());
         let asks = async {
@@ -127,14 +127,14 @@ impl Cluster {
             let mut disk = self.0.raft.watch_disk();
             loop {
                 self.look();
-                // A node that refuses records says why at once. The sender lives as long as it.
+                // Rechecks as soon as disk space runs low. The sender lives as long as the node.
                 let _ = tokio::time::timeout(self.pause(), disk.changed()).await;
             }
         };
         tokio::join!(asks, looks);
     }
 
-    /// While somebody may wait for this node, it looks more often.
+    /// The interval between health checks: shorter while the node is not ready.
     fn pause(&self) -> Duration {
         let check = self.0.options.check();
         if self.0.health.latest().ready.is_ok() { check } else { check / 8 }

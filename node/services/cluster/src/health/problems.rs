@@ -1,4 +1,4 @@
-//! What is wrong, and what to do about it, in words.
+//! Descriptions of cluster problems, with advice for operators.
 
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
@@ -8,50 +8,50 @@ use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::describe::{ClusterDescription, NodeDescription, ReplicaState, ShardDescription};
 
-/// How bad something is.
+/// The severity of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// It ends by itself, or can wait.
+    /// Resolves by itself, or is not urgent.
     Notice,
-    /// Everything works, with less safety than it should have.
+    /// The cluster works, but with reduced fault tolerance.
     Warning,
-    /// Something doesn't work.
+    /// Part of the cluster is unavailable.
     Critical,
 }
 
-/// Kinds of problems, the worst first.
+/// Kinds of problems, most severe first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
-    /// Shards can decide nothing.
+    /// Shards have no quorum, and cannot commit.
     NoQuorum,
-    /// Shards could have a leader, and have none.
+    /// Shards have a quorum but no leader.
     NoLeader,
-    /// A node can't be reached.
+    /// A node is unreachable.
     NodeUnreachable,
-    /// A node's syncs take longer than `raft.sync_stall_ms`.
+    /// A node's disk syncs take longer than `raft.sync_stall_ms`.
     DiskStalled,
-    /// Shards stop when one more of their nodes fails.
+    /// Shards lose their quorum if one more node fails.
     AtRisk,
-    /// A node accepts no new records.
+    /// A node is low on disk space, and rejects new records.
     LowDisk,
-    /// A node has lost the data of shards.
+    /// A node has lost the data of some replicas.
     Rebuilding,
-    /// A node lacks much of what the leaders of its shards have.
+    /// A node's replicas lag far behind their leaders.
     Behind,
-    /// The round trip to a node is too long for the timeouts.
+    /// The round-trip time to a node is too long for the configured timeouts.
     SlowLink,
-    /// Shards have fewer replicas than they could have.
+    /// Shards have fewer replicas than the replication factor and the active nodes allow.
     TooFewReplicas,
-    /// Shards are on their way to other nodes.
+    /// Shards are being moved to other nodes.
     Moving,
     /// A node is being removed.
     Leaving,
-    /// All nodes can do more than they may.
+    /// All nodes support a newer feature level than the active one.
     OldFeatureLevel,
 }
 
 impl ProblemKind {
-    /// Its name for programs.
+    /// Returns the stable, machine-readable name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -71,7 +71,7 @@ impl ProblemKind {
         }
     }
 
-    /// How bad it is.
+    /// Returns the severity of this kind of problem.
     #[must_use]
     pub fn severity(self) -> Severity {
         match self {
@@ -89,24 +89,25 @@ impl ProblemKind {
     }
 }
 
-/// Something that is wrong.
+/// A problem in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// Its kind.
+    /// The kind of problem.
     pub kind: ProblemKind,
-    /// What is wrong.
+    /// A human-readable description.
     pub text: String,
-    /// What to do about it.
+    /// The recommended action for the operator.
     pub advice: String,
-    /// Since when this node knows of it, in milliseconds since 1970.
+    /// The time at which this node first detected the problem, in milliseconds since 1970.
     pub since_ms: i64,
-    /// The nodes that it is about.
+    /// The affected nodes.
     pub nodes: Vec<NodeId>,
-    /// The shards that it is about.
+    /// The affected shards.
     pub shards: Vec<ShardId>,
 }
 
-/// All that is wrong, the worst first; `newest` is the feature level that all nodes speak.
+/// Returns all problems, most severe first. `newest` is the highest feature level that all nodes
+/// support.
 pub(super) fn of(seen: &ClusterDescription, newest: u32) -> Vec<Problem> {
     let mut problems = Vec::new();
     of_shards(seen, &mut problems);
@@ -114,10 +115,10 @@ pub(super) fn of(seen: &ClusterDescription, newest: u32) -> Vec<Problem> {
     members.for_each(|node| of_node(node, seen, &mut problems));
     if newest > seen.feature_level {
         let text = format!(
-            "all nodes run releases that speak feature level {newest}, and level {} is in force",
+            "all nodes support feature level {newest}, but the cluster is at level {}",
             seen.feature_level
         );
-        let advice = "after the upgrade of all nodes, run `kontiki cluster raise-feature-level`";
+        let advice = "once all nodes are upgraded, run `kontiki cluster raise-feature-level`";
         problems.push(problem(ProblemKind::OldFeatureLevel, text, advice));
     }
     problems.sort_by_key(|problem| problem.kind);
@@ -129,10 +130,10 @@ fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Proble
     Problem { kind, text, advice: advice.into(), since_ms: 0, nodes, shards }
 }
 
-/// Shards that have something in common.
+/// Shards that have the same problem.
 struct Group {
     shards: Vec<ShardId>,
-    /// Their nodes that can't be reached.
+    /// The unreachable nodes of these shards.
     away: Vec<NodeId>,
 }
 
@@ -146,7 +147,7 @@ impl Group {
         (!shards.is_empty()).then_some(Self { shards, away })
     }
 
-    /// "shard 1 has" or "shards 1 and 2 have".
+    /// Returns the shard list with a singular or plural verb: "shard 1 has", "shards 1 and 2 have".
     fn text(&self, one: &str, many: &str) -> String {
         let verb = if self.shards.len() > 1 { many } else { one };
         format!("{} {verb}", listed("shard", &self.shards))
@@ -160,34 +161,35 @@ impl Group {
 fn of_shards(seen: &ClusterDescription, problems: &mut Vec<Problem>) {
     if let Some(group) = Group::of(seen, |shard| !shard.has_quorum) {
         let has = group.text("has", "have");
-        let text = format!("{has} no quorum: too many of the nodes can't be reached");
+        let text = format!("{has} no quorum: too many nodes are unreachable");
         let advice = format!(
-            "start {} again, or repair the network; until enough nodes are back, nothing can be \
-             written to these shards or read from them",
+            "restart {}, or repair the network; these shards cannot be read or written until \
+             enough nodes are back",
             listed("node", &group.away)
         );
         problems.push(group.problem(ProblemKind::NoQuorum, text, advice));
     }
     if let Some(group) = Group::of(seen, |shard| shard.has_quorum && shard.leader.is_none()) {
         let text = format!("{} no leader", group.text("has", "have"));
-        let advice = "wait for some seconds: the nodes elect one. If it lasts, look for errors in \
-                      their logs";
+        let advice = "wait a few seconds for the leader election; if this persists, check the node \
+                      logs for errors";
         problems.push(group.problem(ProblemKind::NoLeader, text, advice));
     }
     if let Some(group) = Group::of(seen, |shard| shard.at_risk) {
-        let text = format!("{} if one more node fails", group.text("stops", "stop"));
-        let advice = "stop no other node before the rest of this list is solved";
+        let text = format!("{} quorum if one more node fails", group.text("loses", "lose"));
+        let advice = "do not stop another node until the other problems in this list are resolved";
         problems.push(group.problem(ProblemKind::AtRisk, text, advice));
     }
     let few = |shard: &ShardDescription| shard.replicas.len() < shard.replicas_wanted as usize;
     if let Some(group) = Group::of(seen, few) {
-        let text = format!("{} fewer replicas than there could be", group.text("has", "have"));
+        let text =
+            format!("{} fewer replicas than the replication factor", group.text("has", "have"));
         let advice = "run `kontiki cluster rebalance`";
         problems.push(group.problem(ProblemKind::TooFewReplicas, text, advice));
     }
     if let Some(group) = Group::of(seen, |shard| !shard.moving.is_empty()) {
         let text = format!("{} moving to other nodes", group.text("is", "are"));
-        let advice = "wait: new replicas are copied before old ones go";
+        let advice = "wait: new replicas catch up before the old ones are removed";
         problems.push(group.problem(ProblemKind::Moving, text, advice));
     }
 }
@@ -198,38 +200,38 @@ fn of_node(node: &NodeDescription, seen: &ClusterDescription, problems: &mut Vec
         problems.push(Problem { nodes: vec![id], ..problem(kind, text, advice) });
     };
     if !node.reachable {
-        let text = format!("node {id} ({}) can't be reached", node.peer_address);
+        let text = format!("node {id} ({}) is unreachable", node.peer_address);
         let advice = format!(
-            "start it again, or repair the network to it; if it is gone for good, run `kontiki \
-             cluster remove-node {id}`, after a new node has joined where there are only three"
+            "restart the node, or repair the network; if the node is permanently lost, run \
+             `kontiki cluster remove-node {id}` (in a three-node cluster, add a new node first)"
         );
         add(ProblemKind::NodeUnreachable, text, advice);
     }
     if node.disk_stalled {
         let text =
             format!("the disk of node {id} is stalled: syncs take longer than raft.sync_stall_ms");
-        let advice = "check the disk and the kernel's log, and repair or replace the disk; nodes \
-                      with responsive disks take over meanwhile, where they are a majority";
+        let advice = "check the disk and the kernel log, and repair or replace the disk; \
+                      meanwhile, nodes with responsive disks take over if they form a majority";
         add(ProblemKind::DiskStalled, text, advice.to_owned());
     }
     if let Some(disk) = node.disk.filter(|disk| disk.low) {
         let text = format!(
-            "low disk space on node {id}: {} MiB are free, and it accepts no new records",
+            "low disk space on node {id}: {} MiB free, new records are rejected",
             disk.free_bytes >> 20
         );
         let advice = "delete records or topics, remove other files, or enlarge the disk";
         add(ProblemKind::LowDisk, text, advice.to_owned());
     }
     if node.state == NodeState::Draining {
-        let text =
-            format!("node {id} is being removed: {} replicas are still there", node.replicas);
-        let advice = format!("wait, or keep it: `kontiki cluster remove-node {id} --cancel`");
+        let text = format!("node {id} is being removed: {} replicas left to move", node.replicas);
+        let advice =
+            format!("wait, or cancel the removal: `kontiki cluster remove-node {id} --cancel`");
         add(ProblemKind::Leaving, text, advice);
     }
     of_replicas(id, seen, problems);
 }
 
-/// Replicas on a node that can be reached, and don't have what they should.
+/// Adds the problems of lost and lagging replicas on a reachable node.
 fn of_replicas(node: NodeId, seen: &ClusterDescription, problems: &mut Vec<Problem>) {
     let (mut lost, mut late, mut most) = (Vec::new(), Vec::new(), 0);
     let mut stuck = Vec::new();
@@ -248,41 +250,42 @@ fn of_replicas(node: NodeId, seen: &ClusterDescription, problems: &mut Vec<Probl
     let nodes = vec![node];
     if !stuck.is_empty() {
         let text = format!(
-            "the data of {} on node {node} is damaged, unreadable or missing, and too few other \
-             replicas are sound to rebuild it",
+            "the data of {} on node {node} is corrupt, unreadable or missing, and too few other \
+             replicas are healthy to rebuild it",
             listed("shard", &stuck)
         );
-        let advice = "delete no data directory. Start nodes that are down, and check the disks: \
-                      unreadable data is retried. If it is lost for good, restore a backup";
+        let advice = "do not delete any data directory. Start the nodes that are down, and check \
+                      the disks: failed reads are retried. If the data is permanently lost, \
+                      restore a backup";
         let problem = problem(ProblemKind::Rebuilding, text, advice);
         problems.push(Problem { nodes: nodes.clone(), shards: stuck, ..problem });
     }
     if !lost.is_empty() {
-        let text = format!("node {node} has no data of {} yet", listed("shard", &lost));
-        let advice = "wait: it copies them from the other nodes. If that doesn't end, look for \
-                      errors in its log and check its disk";
+        let text = format!("node {node} has no data for {} yet", listed("shard", &lost));
+        let advice = "wait while the node copies the data from other replicas; if this does not \
+                      finish, check its log for errors and check its disk";
         let problem = problem(ProblemKind::Rebuilding, text, advice);
         problems.push(Problem { nodes: nodes.clone(), shards: lost, ..problem });
     }
     if !late.is_empty() {
-        let mut text = format!("node {node} hasn't caught up in {}", listed("shard", &late));
+        let mut text = format!("node {node} is lagging on {}", listed("shard", &late));
         if most != u64::MAX {
-            write!(text, ": it lacks up to {most} entries").expect("a string takes everything");
+            write!(text, ": up to {most} entries behind").expect("writing to a String cannot fail");
         }
-        let advice = "wait. If the number doesn't fall, the node's disk or network is too slow";
+        let advice = "wait; if the lag does not decrease, the node's disk or network is too slow";
         let problem = problem(ProblemKind::Behind, text, advice);
         problems.push(Problem { nodes, shards: late, ..problem });
     }
 }
 
-/// A rebuild changes the shard's members, which takes a majority of them.
+/// A rebuild changes the shard's Raft membership, which requires a majority of healthy replicas.
 fn can_rebuild(shard: &ShardDescription) -> bool {
     let states = shard.replicas.iter().map(|replica| replica.state);
     let sound = states.filter(|it| matches!(it, ReplicaState::CaughtUp | ReplicaState::Behind(_)));
     sound.count() * 2 > shard.replicas.len()
 }
 
-/// Peers whose round trip from node `own` is longer than the `limit` of its timeouts.
+/// Returns a problem for each peer whose round-trip time from node `own` exceeds `limit`.
 pub(super) fn slow_links(
     own: NodeId,
     round_trips: &[(NodeId, Duration)],
@@ -304,10 +307,10 @@ pub(super) fn slow_links(
     slow.map(describe).collect()
 }
 
-/// So many are named one by one.
+/// The maximum number of ids that a list shows.
 const NAMED_MAX: usize = 8;
 
-/// "node 1", "nodes 1, 2 and 3", "nodes 1, 2, 3, 4, 5, 6, 7, 8 and 12 more".
+/// Formats a list: "node 1", "nodes 1, 2 and 3", "nodes 1, 2, 3, 4, 5, 6, 7, 8 and 12 more".
 pub(super) fn listed(noun: &str, all: &[impl Display]) -> String {
     let named: Vec<String> = all.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let more = all.len() - named.len();

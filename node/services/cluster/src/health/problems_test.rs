@@ -1,4 +1,4 @@
-//! Tests of what is said about clusters that aren't well.
+//! Tests of the problems that are reported for unhealthy clusters.
 
 use super::*;
 use crate::describe::{DiskSpace, ReplicaDescription};
@@ -66,14 +66,14 @@ fn without_two_of_three_nodes_it_says_what_is_needed() {
         (shard.has_quorum, shard.leader, shard.under_replicated) = (false, None, true);
     }
     let expected = [
-        "shards 0 and 1 have no quorum: too many of the nodes can't be reached",
-        "node 2 (n2:9641) can't be reached",
-        "node 3 (n3:9641) can't be reached",
+        "shards 0 and 1 have no quorum: too many nodes are unreachable",
+        "node 2 (n2:9641) is unreachable",
+        "node 3 (n3:9641) is unreachable",
     ];
     assert_eq!(said(&seen), expected);
     assert!(!seen.is_whole());
     let problems = of(&seen, 3);
-    assert!(problems[0].advice.starts_with("start nodes 2 and 3 again"), "{problems:?}");
+    assert!(problems[0].advice.starts_with("restart nodes 2 and 3,"), "{problems:?}");
     assert_eq!(problems[0].nodes, [NodeId(2), NodeId(3)]);
     assert_eq!(problems[0].kind.severity(), Severity::Critical);
 }
@@ -92,14 +92,14 @@ fn every_state_of_nodes_and_shards_is_named_the_worst_first() {
     seen.shards[1].replicas.truncate(2);
     let expected = [
         "shard 0 has no leader",
-        "shard 1 stops if one more node fails",
-        "low disk space on node 1: 300 MiB are free, and it accepts no new records",
-        "node 2 has no data of shard 0 yet",
-        "node 2 hasn't caught up in shard 1: it lacks up to 7000 entries",
-        "node 3 hasn't caught up in shard 0",
-        "shard 1 has fewer replicas than there could be",
+        "shard 1 loses quorum if one more node fails",
+        "low disk space on node 1: 300 MiB free, new records are rejected",
+        "node 2 has no data for shard 0 yet",
+        "node 2 is lagging on shard 1: up to 7000 entries behind",
+        "node 3 is lagging on shard 0",
+        "shard 1 has fewer replicas than the replication factor",
         "shard 1 is moving to other nodes",
-        "node 2 is being removed: 2 replicas are still there",
+        "node 2 is being removed: 2 replicas left to move",
     ];
     assert_eq!(said(&seen), expected);
 }
@@ -125,7 +125,7 @@ fn long_lists_are_cut_off() {
 fn damage_that_cannot_be_repaired_is_named() {
     let mut seen = cluster();
     seen.shards[1].replicas[0].state = ReplicaState::Rebuilding;
-    assert_eq!(said(&seen), ["node 1 has no data of shard 1 yet"]);
+    assert_eq!(said(&seen), ["node 1 has no data for shard 1 yet"]);
     seen.shards[1].replicas[1].state = ReplicaState::Rebuilding;
     let said = said(&seen);
     assert_eq!(said.len(), 2);

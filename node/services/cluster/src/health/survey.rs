@@ -1,4 +1,5 @@
-//! What all nodes say about their replicas, and since when some can't be asked.
+//! Polls the status of all nodes and their replicas, and tracks how long nodes have been
+//! unreachable.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,36 +16,36 @@ use tokio::time::Instant;
 use crate::Cluster;
 use crate::lead::lag;
 
-/// By node.
+/// The latest status report of each node.
 pub(crate) type Reports = BTreeMap<NodeId, Arc<StatusResponse>>;
 
-/// When a node has answered, the next one has this much time more.
+/// The time to wait for the next response once one node has responded.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// A node that has been silent for so long can't be reached, though the connection is there.
+/// A node whose last report is older than this counts as unreachable, even if it is connected.
 const VALID: Duration = Duration::from_secs(10);
 
-/// What the others have said.
+/// The cached status reports of the other nodes.
 #[derive(Default)]
 pub(crate) struct Survey {
     reports: Mutex<BTreeMap<NodeId, (Instant, Arc<StatusResponse>)>>,
     away: Mutex<BTreeMap<NodeId, i64>>,
-    /// The data directory with which this node was removed.
+    /// The disk id that this node had when a peer reported it as removed.
     removed: Mutex<Option<DiskId>>,
 }
 
-/// The nodes as they are seen from one of them.
+/// One node's view of all nodes.
 pub(crate) struct Around {
-    /// Who looks.
+    /// The observing node.
     pub(crate) by: NodeId,
-    /// What those say that can be reached, this one included.
+    /// The reports of the reachable nodes, including the observer.
     pub(crate) reports: Reports,
-    /// Since when the others can't be, in milliseconds since 1970.
+    /// The time at which each unreachable node became unreachable, in milliseconds since 1970.
     pub(crate) away: BTreeMap<NodeId, i64>,
 }
 
 impl Cluster {
-    /// Asks all nodes how they are.
+    /// Requests a status report from every reachable node.
     pub(super) async fn ask_others(&self) {
         let disk = self.disk();
         let request = StatusRequest { from_node: self.0.node.0, disk: disk.0.to_vec().into() };
@@ -55,7 +56,7 @@ impl Cluster {
                 async move { self.within(peer.status(self.request(request))).await.ok() }
             });
         let mut asked: FuturesUnordered<_> = asked.collect();
-        // Those that answer know what a silent one would say.
+        // Do not wait long for a slow node: the other reports cover its shards.
         let mut patience = self.0.options.call_timeout();
         while let Ok(Some(answer)) = tokio::time::timeout(patience, asked.next()).await {
             let Some(answer) = answer else { continue };
@@ -70,13 +71,13 @@ impl Cluster {
         }
     }
 
-    /// Whether another node has said that this one was removed, with the data that it has.
+    /// Whether a peer has reported that this node, with its current disk, was removed.
     pub(crate) fn was_told_to_leave(&self) -> bool {
         let removed = &self.0.health.survey.removed;
         *removed.lock().unwrap_or_else(PoisonError::into_inner) == Some(self.disk())
     }
 
-    /// Whether something is true of what the catalog's leader says about its replica.
+    /// Whether the catalog leader's report on its own replica satisfies the predicate.
     pub(crate) fn word_of_catalog_leader(
         &self,
         is: impl FnOnce(&status_response::Shard) -> bool,
@@ -86,12 +87,12 @@ impl Cluster {
         leaders.get(&ShardId::CATALOG).and_then(|led| led.word).is_some_and(is)
     }
 
-    /// Whether another node has reported that the catalog knows this node with another disk.
+    /// Whether a peer has reported that the catalog lists this node with a different disk.
     pub(crate) fn is_reported_with_other_disk(&self) -> bool {
         self.around().reports.values().any(|report| report.other_disk)
     }
 
-    /// What is known now.
+    /// Returns the current view from the cached reports.
     pub(super) fn around(&self) -> Around {
         let survey = &self.0.health.survey;
         let (now, by) = (Instant::now(), self.0.node);
@@ -112,7 +113,7 @@ impl Cluster {
         Around { by, reports, away: away.clone() }
     }
 
-    /// Answers another node: how this one and its replicas are.
+    /// Handles a peer's status request: returns the state of this node and its replicas.
     #[must_use]
     pub fn status_for(&self, request: &StatusRequest) -> StatusResponse {
         let removed = self.with_catalog(|catalog| {

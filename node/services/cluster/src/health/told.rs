@@ -1,5 +1,5 @@
-//! Since when something is wrong, and what the log has been told: a line when it begins, and one
-//! when it is over.
+//! Tracks how long each problem has lasted, and logs one line when it starts and one when it is
+//! resolved.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,33 +9,33 @@ use tokio::time::Instant;
 
 use super::problems::{Problem, ProblemKind, Severity};
 
-/// What is over sooner is not told: elections, connections that are made again.
+/// Shorter problems, such as elections and reconnects, are not logged.
 const LASTS: Duration = Duration::from_secs(2);
 
-/// What makes a problem the same as one of the look before.
+/// Identifies a problem across health checks.
 type Key = (ProblemKind, Vec<NodeId>, Vec<ShardId>);
 
 struct Known {
     since: Instant,
     since_ms: i64,
-    /// What the log was told.
+    /// The logged text, if the problem has been logged.
     told: Option<String>,
 }
 
-/// See the module.
+/// The current problems, with their start times.
 #[derive(Default)]
 pub(super) struct Told(BTreeMap<Key, Known>);
 
-/// Something to be logged.
+/// A log line about a problem.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Line {
     Begins(Problem),
-    /// With its text.
+    /// A problem is resolved; holds the text that was logged for it.
     Over(String),
 }
 
 impl Told {
-    /// Notes since when each problem is there, and returns what is new.
+    /// Sets the start time of each problem, and returns the lines to log.
     pub(super) fn look(
         &mut self,
         problems: &mut [Problem],
@@ -44,7 +44,7 @@ impl Told {
     ) -> Vec<Line> {
         let mut lines = Vec::new();
         let mut before = std::mem::take(&mut self.0);
-        // Of shards that are more or fewer now, it is still the same trouble.
+        // A problem keeps its start time when the set of affected shards changes.
         let mut began: BTreeMap<(ProblemKind, Vec<NodeId>), i64> = BTreeMap::new();
         for ((kind, nodes, _), known) in &before {
             let began = began.entry((*kind, nodes.clone())).or_insert(known.since_ms);
@@ -84,7 +84,7 @@ fn key(problem: &Problem) -> Key {
         | ProblemKind::Behind
         | ProblemKind::SlowLink
         | ProblemKind::Leaving => (*kind, nodes.clone(), Vec::new()),
-        // Which shards these are may change all the time.
+        // The affected shards may change constantly, so they are not part of the key.
         ProblemKind::NoLeader
         | ProblemKind::AtRisk
         | ProblemKind::TooFewReplicas
@@ -105,13 +105,13 @@ impl Line {
                     }
                 }
             }
-            Self::Over(text) => tracing::info!("solved: {text}"),
+            Self::Over(text) => tracing::info!("resolved: {text}"),
         }
     }
 }
 
-/// What keeps a node from serving, in one line: shards that don't work, and nodes that can't be
-/// reached, each with how long that has been so.
+/// Summarizes in one line why a node cannot serve clients: unavailable shards and unreachable
+/// nodes, each with its duration.
 pub(super) fn summary(problems: &[Problem], now_ms: i64) -> String {
     let is_cause = |problem: &&Problem| {
         problem.kind == ProblemKind::NodeUnreachable
@@ -139,7 +139,7 @@ mod tests {
     fn away(node: u32) -> Problem {
         Problem {
             kind: ProblemKind::NodeUnreachable,
-            text: format!("node {node} can't be reached"),
+            text: format!("node {node} is unreachable"),
             advice: "start it".to_owned(),
             since_ms: 0,
             nodes: vec![NodeId(node)],
@@ -156,12 +156,12 @@ mod tests {
             (lines, problems.iter().map(|problem| problem.since_ms).collect::<Vec<_>>())
         };
         assert_eq!(look(10, vec![away(1)]), (vec![], vec![10_000]));
-        // Over at once.
+        // The first problem is resolved too quickly to be logged.
         assert_eq!(look(11, vec![away(2)]), (vec![], vec![11_000]));
         let begins = Line::Begins(Problem { since_ms: 11_000, ..away(2) });
         assert_eq!(look(13, vec![away(2)]), (vec![begins], vec![11_000]));
         assert_eq!(look(60, vec![away(2)]), (vec![], vec![11_000]));
-        assert_eq!(look(61, vec![]), (vec![Line::Over("node 2 can't be reached".into())], vec![]));
+        assert_eq!(look(61, vec![]), (vec![Line::Over("node 2 is unreachable".into())], vec![]));
         assert_eq!(look(70, vec![away(2)]), (vec![], vec![70_000]));
     }
 
@@ -182,7 +182,7 @@ mod tests {
     fn what_keeps_a_node_from_serving_is_said_with_its_age() {
         let behind = Problem { kind: ProblemKind::Behind, ..away(1) };
         let problems = [away(1), behind, Problem { since_ms: -300_000, ..away(2) }];
-        let said = "node 1 can't be reached (for 7 s); node 2 can't be reached (for 5 min)";
+        let said = "node 1 is unreachable (for 7 s); node 2 is unreachable (for 5 min)";
         assert_eq!(summary(&problems, 7_000), said);
         assert_eq!([lasting(7_200_000), lasting(1 << 30)], ["2 h", "12 days"]);
     }
