@@ -1,17 +1,17 @@
-//! The whole keyspace, on one page. Only this module builds keys.
+//! The layout of the whole keyspace. Only this module builds keys.
 //!
-//! Numbers are big-endian, so that keys sort as their numbers do. A change of this layout needs a
-//! new [`VERSION`] and a migration; frozen-bytes tests hold it in place.
+//! Numbers are big-endian, so that keys sort numerically. A layout change needs a new [`VERSION`]
+//! and a migration; frozen-bytes tests guard the layout.
 //!
 //! ```text
 //! family Log     [shard u32][kind u8]...
 //!   1  vote
 //!   2  purged      the last log id that was purged
 //!   3  entry       [index u64]
-//!   4  reverted    the replica that has lost entries which it had acknowledged
+//!   4  reverted    id of a replica that lost entries which it had acknowledged
 //! family State   [shard u32][generation u32][kind u8]...       a Space is shard and generation
 //!   generation 0, one row per shard
-//!   0  generation  which generation is current
+//!   0  generation  the current generation
 //!   generation 1 and up, one Space for each state of a shard
 //!   1  applied     [] last applied log id, membership, time
 //!   2  cluster     []
@@ -31,19 +31,19 @@
 //!   18 producer    [partition u64][producer u64]
 //!   20 position    [partition u64][subscription u64]
 //!   21 level       [] the feature level that the shard has reached
-//!   22 restore     [] how far a backup has been restored into the shard
-//!   23 restored    [part u64] rows of a backup that wait in the catalog until it is complete
-//!   24 group       [name] of a consumer group; see [`group`]
-//!   25 group state [name] who its members are, and what they have
-//!   26 committed   [length of name u8][name][topic u64][partition u32] how far a group has come
+//!   22 restore     [] progress of restoring a backup into the shard
+//!   23 restored    [part u64] backup rows staged in the catalog until the restore finishes
+//!   24 group       [name] a consumer group; see [`group`]
+//!   25 group state [name] a group's members and their assignments
+//!   26 committed   [length of name u8][name][topic u64][partition u32] a committed offset
 //!   31 floor       [] no partition with a lower id can be created any more
-//!   32 to 48: what is waiting or leased in a queue, see [`queue`]; each [partition u64]...
-//!   shard u32::MAX, generation 0: rows of this node alone
-//!   64 identity    [] who this node is
-//!   65 replica     [shard u32] which replica of a shard is here
-//!   66 payload_ref [segment u64][offset u32] the key of the row that refers to it
-//!   67 live        [segment u64][shard u32][generation u32] live bytes in it
-//!   68 promise     [] for how long its replicas elect nobody but their leader
+//!   32 to 48: message state of a queue, see [`queue`]; each [partition u64]...
+//!   shard u32::MAX, generation 0: node-local rows
+//!   64 identity    [] this node's identity
+//!   65 replica     [shard u32] id of the shard's local replica
+//!   66 payload_ref [segment u64][offset u32] key of the row that refers to the payload
+//!   67 live        [segment u64][shard u32][generation u32] live bytes in the segment
+//!   68 promise     [] duration for which local replicas vote only for their leader
 //! ```
 
 pub mod access;
@@ -77,7 +77,7 @@ use crate::engine::KeyRange;
 use crate::error::Error;
 use crate::id::ShardId;
 
-/// Of this layout; kept in the node's identity.
+/// The version of the key layout; stored in the node's identity row.
 pub const VERSION: u8 = 1;
 
 /// The generation of a shard's first state.
@@ -115,20 +115,21 @@ const PAYLOAD_REF: u8 = 66;
 const LIVE: u8 = 67;
 const PROMISE: u8 = 68;
 
-/// Bytes of a space in front of a key.
+/// Length of the [`Space`] prefix of a key, in bytes.
 const SPACE_BYTES: usize = 8;
 
-/// One state of a shard: a snapshot comes in under the next generation and is switched to whole.
+/// The key prefix of one generation of a shard's state. A snapshot is installed into the next
+/// generation, and the shard then switches to it atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Space {
     /// The shard.
     pub shard: ShardId,
-    /// Which of its states.
+    /// The generation of the shard's state.
     pub generation: u32,
 }
 
 impl Space {
-    /// A shard's first state.
+    /// Returns the space of a shard's first generation.
     #[must_use]
     pub fn first(shard: ShardId) -> Self {
         Self { shard, generation: FIRST_GENERATION }
@@ -143,13 +144,13 @@ fn state_key(space: Space, kind: u8, more: usize) -> BytesMut {
     key
 }
 
-/// Which generation of a shard is current.
+/// Key of a shard's current generation number.
 #[must_use]
 pub fn generation(shard: ShardId) -> Bytes {
     state_key(Space { shard, generation: 0 }, GENERATION, 0).freeze()
 }
 
-/// The value of a [`generation`] row.
+/// Encodes the value of a [`generation`] row.
 #[must_use]
 pub fn encode_generation(generation: u32) -> Bytes {
     let mut value = BytesMut::with_capacity(5);
@@ -158,38 +159,38 @@ pub fn encode_generation(generation: u32) -> Bytes {
     value.freeze()
 }
 
-/// Reads what [`encode_generation`] wrote.
+/// Decodes the output of [`encode_generation`].
 ///
 /// # Errors
 /// [`Error::Corrupt`].
 pub fn decode_generation(value: &[u8]) -> Result<u32, Error> {
     match value {
         [VERSION, number @ ..] if number.len() == 4 => {
-            Ok(u32::from_be_bytes(number.try_into().expect("four bytes")))
+            Ok(u32::from_be_bytes(number.try_into().expect("the length was checked")))
         }
         _ => Err(Error::corrupt("a generation row", format!("{} bytes", value.len()))),
     }
 }
 
-/// What has been applied.
+/// Key of the last applied log id, membership and time.
 #[must_use]
 pub fn applied(space: Space) -> Bytes {
     state_key(space, APPLIED, 0).freeze()
 }
 
-/// The feature level at which a data shard applies its commands.
+/// Key of the feature level at which a data shard applies its commands.
 #[must_use]
 pub fn level(space: Space) -> Bytes {
     state_key(space, LEVEL, 0).freeze()
 }
 
-/// How far a backup has been restored into a shard.
+/// Key of the progress of restoring a backup into a shard.
 #[must_use]
 pub fn restore(space: Space) -> Bytes {
     state_key(space, RESTORE, 0).freeze()
 }
 
-/// One part of a backup's rows, which wait in the catalog until all of them are there.
+/// Key of one part of a backup's rows, staged in the catalog until all parts have arrived.
 #[must_use]
 pub fn restored(space: Space, part: u64) -> Bytes {
     let mut key = state_key(space, RESTORED, 8);
@@ -197,26 +198,26 @@ pub fn restored(space: Space, part: u64) -> Bytes {
     key.freeze()
 }
 
-/// All of these parts.
+/// Key range of all staged backup parts.
 #[must_use]
 pub fn all_restored(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, RESTORED, 0))
 }
 
-/// Whether a backup has rows of this kind; the key is one without its space. What belongs to the
-/// nodes of one cluster is not in its backups. Rows of users lose their secrets on the way.
+/// Whether backups include the row with this key, given without its space prefix. Rows specific to
+/// one cluster's nodes are excluded. User rows are included without their secrets.
 #[must_use]
 pub fn is_backed_up(key: &[u8]) -> bool {
     !matches!(key.first(), None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR)))
 }
 
-/// All rows of a state, as a snapshot copies them.
+/// Key ranges that a snapshot of a space copies.
 #[must_use]
 pub fn snapshot_ranges(space: Space) -> Vec<KeyRange> {
     vec![space_rows(space)]
 }
 
-/// All rows of a state.
+/// Key range of all rows in a space.
 #[must_use]
 pub fn space_rows(space: Space) -> KeyRange {
     let mut prefix = BytesMut::with_capacity(SPACE_BYTES);
@@ -225,34 +226,34 @@ pub fn space_rows(space: Space) -> KeyRange {
     KeyRange::prefix(&prefix)
 }
 
-/// The rows of a state that may refer to payloads.
+/// Key range of the rows in a space that may refer to payloads.
 #[must_use]
 pub fn payload_owners(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, BATCH, 0))
 }
 
-/// Everything applied of a shard, of all generations.
+/// Key range of a shard's applied state, across all generations.
 #[must_use]
 pub fn shard_state(shard: ShardId) -> KeyRange {
     KeyRange::prefix(&shard.0.to_be_bytes())
 }
 
-/// The row of this key refers to a payload (or has it inside).
+/// Whether the row with this key refers to a payload or holds one inline.
 #[must_use]
 pub fn owns_payload(key: &[u8]) -> bool {
     key.get(SPACE_BYTES) == Some(&BATCH)
 }
 
-/// A key of a state without its space.
+/// Returns a state key without its space prefix.
 ///
 /// # Panics
-/// Where the key is shorter than a space.
+/// If the key is shorter than the prefix.
 #[must_use]
 pub fn strip_space(key: &[u8]) -> &[u8] {
     &key[SPACE_BYTES..]
 }
 
-/// The key of a state that [`strip_space`] has made shorter, in another space.
+/// Prefixes a key from [`strip_space`] with another space.
 #[must_use]
 pub fn with_space(space: Space, key: &[u8]) -> Bytes {
     let mut full = BytesMut::with_capacity(SPACE_BYTES + key.len());
@@ -262,7 +263,7 @@ pub fn with_space(space: Space, key: &[u8]) -> Bytes {
     full.freeze()
 }
 
-/// Which space a key of a state belongs to.
+/// Returns the space of a state key.
 #[must_use]
 pub fn space_of(key: &[u8]) -> Option<Space> {
     let shard = u32::from_be_bytes(key.get(..4)?.try_into().ok()?);

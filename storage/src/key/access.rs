@@ -1,35 +1,35 @@
-//! Rows of the catalog that say who may do what.
+//! Keys of the catalog's users, roles and rules.
 
 use bytes::{BufMut as _, Bytes};
 
 use super::{ROLE, RULE, Space, USER, state_key};
 use crate::engine::KeyRange;
 
-/// A user, by name.
+/// Key of a user.
 #[must_use]
 pub fn user(space: Space, name: &str) -> Bytes {
     named(space, USER, name)
 }
 
-/// All users.
+/// Key range of all users.
 #[must_use]
 pub fn users(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, USER, 0))
 }
 
-/// A role, by name.
+/// Key of a role.
 #[must_use]
 pub fn role(space: Space, name: &str) -> Bytes {
     named(space, ROLE, name)
 }
 
-/// All roles.
+/// Key range of all roles.
 #[must_use]
 pub fn roles(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, ROLE, 0))
 }
 
-/// A rule, by its number.
+/// Key of a rule.
 #[must_use]
 pub fn rule(space: Space, rule: u64) -> Bytes {
     let mut key = state_key(space, RULE, 8);
@@ -37,7 +37,7 @@ pub fn rule(space: Space, rule: u64) -> Bytes {
     key.freeze()
 }
 
-/// All rules.
+/// Key range of all rules.
 #[must_use]
 pub fn rules(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, RULE, 0))
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
     use crate::id::ShardId;
 
-    /// A line that changes here breaks what is stored.
+    /// Changing these bytes breaks compatibility with stored data.
     #[test]
     fn keys_are_frozen() {
         let space = Space::first(ShardId::CATALOG);

@@ -8,19 +8,19 @@ use super::{
 use crate::engine::KeyRange;
 use crate::id::{NodeId, ShardId, SubscriptionId, TopicId};
 
-/// The cluster's row in the catalog.
+/// Key of the cluster row.
 #[must_use]
 pub fn cluster(space: Space) -> Bytes {
     state_key(space, CLUSTER, 0).freeze()
 }
 
-/// What the catalog has given out.
+/// Key of the catalog's version and id counters.
 #[must_use]
 pub fn counters(space: Space) -> Bytes {
     state_key(space, COUNTERS, 0).freeze()
 }
 
-/// A node in the catalog.
+/// Key of a node.
 #[must_use]
 pub fn node(space: Space, node: NodeId) -> Bytes {
     let mut key = state_key(space, NODE, 4);
@@ -28,13 +28,13 @@ pub fn node(space: Space, node: NodeId) -> Bytes {
     key.freeze()
 }
 
-/// All nodes in the catalog.
+/// Key range of all nodes.
 #[must_use]
 pub fn nodes(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, NODE, 0))
 }
 
-/// Where a shard is, in the catalog.
+/// Key of a shard's replica placement.
 #[must_use]
 pub fn placement(space: Space, shard: ShardId) -> Bytes {
     let mut key = state_key(space, PLACEMENT, 4);
@@ -42,13 +42,13 @@ pub fn placement(space: Space, shard: ShardId) -> Bytes {
     key.freeze()
 }
 
-/// All placements.
+/// Key range of all placements.
 #[must_use]
 pub fn placements(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, PLACEMENT, 0))
 }
 
-/// A topic in the catalog.
+/// Key of a topic.
 #[must_use]
 pub fn topic(space: Space, topic: TopicId) -> Bytes {
     let mut key = state_key(space, TOPIC, 8);
@@ -56,13 +56,13 @@ pub fn topic(space: Space, topic: TopicId) -> Bytes {
     key.freeze()
 }
 
-/// All topics.
+/// Key range of all topics.
 #[must_use]
 pub fn topics(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, TOPIC, 0))
 }
 
-/// An exchange in the catalog.
+/// Key of an exchange.
 #[must_use]
 pub fn exchange(space: Space, name: &str) -> Bytes {
     let mut key = state_key(space, EXCHANGE, name.len());
@@ -70,13 +70,13 @@ pub fn exchange(space: Space, name: &str) -> Bytes {
     key.freeze()
 }
 
-/// All exchanges.
+/// Key range of all exchanges.
 #[must_use]
 pub fn exchanges(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, EXCHANGE, 0))
 }
 
-/// A binding in the catalog, by its number.
+/// Key of a binding.
 #[must_use]
 pub fn binding(space: Space, binding: u64) -> Bytes {
     let mut key = state_key(space, BINDING, 8);
@@ -84,13 +84,13 @@ pub fn binding(space: Space, binding: u64) -> Bytes {
     key.freeze()
 }
 
-/// All bindings.
+/// Key range of all bindings.
 #[must_use]
 pub fn bindings(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, BINDING, 0))
 }
 
-/// A durable subscription in the catalog.
+/// Key of a durable subscription.
 #[must_use]
 pub fn subscription(space: Space, subscription: SubscriptionId) -> Bytes {
     let mut key = state_key(space, SUBSCRIPTION, 8);
@@ -98,7 +98,7 @@ pub fn subscription(space: Space, subscription: SubscriptionId) -> Bytes {
     key.freeze()
 }
 
-/// All durable subscriptions.
+/// Key range of all durable subscriptions.
 #[must_use]
 pub fn subscriptions(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, SUBSCRIPTION, 0))

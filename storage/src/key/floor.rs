@@ -1,11 +1,11 @@
-//! The key of a data shard's creation floor. Backups leave it out: it refuses late commands, and
-//! those of the old cluster never reach a restored one.
+//! The key of a data shard's creation floor, which rejects delayed commands to create old
+//! partitions. Backups exclude it, because the old cluster's commands never reach a restored one.
 
 use bytes::Bytes;
 
 use super::{FLOOR, Space, state_key};
 
-/// The id below which no partition can be created any more.
+/// Key of the partition id below which no partition can be created anymore.
 #[must_use]
 pub fn row(space: Space) -> Bytes {
     state_key(space, FLOOR, 0).freeze()

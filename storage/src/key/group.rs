@@ -1,7 +1,7 @@
-//! Rows of consumer groups, on the shard that their name leads to.
+//! Keys of consumer groups, which are stored on the shard that the group name maps to.
 //!
-//! A group is one small row, so that all of them can be listed, and one with its members, which is
-//! written where they change. Each partition in which it has committed an offset has a row.
+//! Each group has a small row for listing, a row with its members that is rewritten when they
+//! change, and one row per partition with a committed offset.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
@@ -9,37 +9,37 @@ use super::{COMMITTED, GROUP, GROUP_STATE, SPACE_BYTES, Space, state_key};
 use crate::engine::KeyRange;
 use crate::id::TopicId;
 
-/// Longest name of a group, in bytes: its length is one byte of a key.
+/// Maximum length of a group name, in bytes. Keys store the length in one byte.
 pub const NAME_BYTES_MAX: usize = 255;
 
-/// A group.
+/// Key of a group's summary row.
 #[must_use]
 pub fn group(space: Space, name: &str) -> Bytes {
     named(space, GROUP, name)
 }
 
-/// All groups.
+/// Key range of all groups.
 #[must_use]
 pub fn groups(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, GROUP, 0))
 }
 
-/// The name in a key of [`group`] or [`state`].
+/// Returns the group name in a [`group`] or [`state`] key.
 #[must_use]
 pub fn name_of(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(SPACE_BYTES + 1..)?).ok()
 }
 
-/// The members of a group.
+/// Key of a group's members and their assignments.
 #[must_use]
 pub fn state(space: Space, name: &str) -> Bytes {
     named(space, GROUP_STATE, name)
 }
 
-/// How far a group has come in a partition of a topic.
+/// Key of a group's committed offset for one partition.
 ///
 /// # Panics
-/// Where the name is longer than [`NAME_BYTES_MAX`].
+/// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn committed(space: Space, name: &str, topic: TopicId, partition: u32) -> Bytes {
     let mut key = committed_of(space, name, 12);
@@ -48,16 +48,16 @@ pub fn committed(space: Space, name: &str, topic: TopicId, partition: u32) -> By
     key.freeze()
 }
 
-/// All offsets that a group has committed.
+/// Key range of all committed offsets of a group.
 ///
 /// # Panics
-/// Where the name is longer than [`NAME_BYTES_MAX`].
+/// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn all_committed(space: Space, name: &str) -> KeyRange {
     KeyRange::prefix(&committed_of(space, name, 0))
 }
 
-/// Which partition a [`committed`] key names.
+/// Returns the topic and partition number in a [`committed`] key.
 #[must_use]
 pub fn partition_of(key: &[u8]) -> Option<(TopicId, u32)> {
     let (_, end) = key.split_last_chunk::<12>()?;
@@ -66,7 +66,7 @@ pub fn partition_of(key: &[u8]) -> Option<(TopicId, u32)> {
     Some((TopicId(u64::from_be_bytes(*topic)), u32::from_be_bytes(partition)))
 }
 
-/// Which kind of row of a group a key is for.
+/// The type of a group row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Row {
     /// See [`group`].
@@ -77,7 +77,7 @@ pub enum Row {
     Committed,
 }
 
-/// `None`: it is not for a row of a group.
+/// Returns the type of group row that a key belongs to; `None` for other keys.
 #[must_use]
 pub fn row_of(key: &[u8]) -> Option<Row> {
     match *key.get(SPACE_BYTES)? {
@@ -95,7 +95,7 @@ fn named(space: Space, kind: u8, name: &str) -> Bytes {
 }
 
 fn committed_of(space: Space, name: &str, more: usize) -> BytesMut {
-    let length = u8::try_from(name.len()).expect("the name of a group was checked before");
+    let length = u8::try_from(name.len()).expect("the group name was validated");
     let mut key = state_key(space, COMMITTED, 1 + name.len() + more);
     key.put_u8(length);
     key.put_slice(name.as_bytes());
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
     use crate::id::ShardId;
 
-    /// A line that changes here breaks what is stored.
+    /// Changing these bytes breaks compatibility with stored data.
     #[test]
     fn keys_are_frozen() {
         let space = Space::first(ShardId(3));

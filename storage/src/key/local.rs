@@ -8,20 +8,20 @@ use crate::id::{SegmentId, ShardId};
 
 const OWN: Space = Space { shard: ShardId::NODE, generation: 0 };
 
-/// Who this node is.
+/// Key of this node's identity.
 #[must_use]
 pub fn identity() -> Bytes {
     state_key(OWN, IDENTITY, 0).freeze()
 }
 
-/// For how long a replica of this node elects nobody else after it has answered a leader:
-/// milliseconds, a `u64`.
+/// Key of the duration for which a local replica votes for no other candidate after responding to a
+/// leader. The value is a `u64` in milliseconds.
 #[must_use]
 pub fn promise() -> Bytes {
     state_key(OWN, PROMISE, 0).freeze()
 }
 
-/// Which replica of a shard is on this node.
+/// Key of the id of a shard's local replica.
 #[must_use]
 pub fn replica(shard: ShardId) -> Bytes {
     let mut key = state_key(OWN, REPLICA, 4);
@@ -29,20 +29,20 @@ pub fn replica(shard: ShardId) -> Bytes {
     key.freeze()
 }
 
-/// All replicas on this node.
+/// Key range of all local replicas.
 #[must_use]
 pub fn replicas() -> KeyRange {
     KeyRange::prefix(&state_key(OWN, REPLICA, 0))
 }
 
-/// Which shard a [`replica`] key names.
+/// Returns the shard in a [`replica`] key.
 #[must_use]
 pub fn replica_shard(key: &[u8]) -> Option<ShardId> {
     let shard = key.get(9..13)?.try_into().ok()?;
     Some(ShardId(u32::from_be_bytes(shard)))
 }
 
-/// Which row refers to the payload at a place.
+/// Key of the back-reference from a payload location to the row that refers to it.
 #[must_use]
 pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
     let mut key = state_key(OWN, PAYLOAD_REF, 12);
@@ -51,7 +51,7 @@ pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
     key.freeze()
 }
 
-/// All references to payloads of a segment.
+/// Key range of all payload back-references of a segment.
 #[must_use]
 pub fn payload_refs(segment: SegmentId) -> KeyRange {
     let mut key = state_key(OWN, PAYLOAD_REF, 8);
@@ -59,7 +59,7 @@ pub fn payload_refs(segment: SegmentId) -> KeyRange {
     KeyRange::prefix(&key)
 }
 
-/// Which segment and offset a [`payload_ref`] key names.
+/// Returns the segment and offset in a [`payload_ref`] key.
 #[must_use]
 pub fn payload_ref_of(key: &[u8]) -> Option<(SegmentId, u32)> {
     let segment = u64::from_be_bytes(key.get(9..17)?.try_into().ok()?);
@@ -67,7 +67,7 @@ pub fn payload_ref_of(key: &[u8]) -> Option<(SegmentId, u32)> {
     Some((SegmentId(segment), offset))
 }
 
-/// Live bytes of a state in a segment.
+/// Key of the live byte count of one space (shard and generation) in a segment.
 #[must_use]
 pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
     let mut key = state_key(OWN, LIVE, 16);
@@ -77,13 +77,13 @@ pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
     key.freeze()
 }
 
-/// All live sums.
+/// Key range of all live byte counts.
 #[must_use]
 pub fn segments_live() -> KeyRange {
     KeyRange::prefix(&state_key(OWN, LIVE, 0))
 }
 
-/// Which segment and state a [`segment_live`] key names.
+/// Returns the segment and space in a [`segment_live`] key.
 #[must_use]
 pub fn segment_live_of(key: &[u8]) -> Option<(SegmentId, Space)> {
     let segment = u64::from_be_bytes(key.get(9..17)?.try_into().ok()?);

@@ -17,25 +17,26 @@ fn log_key(shard: ShardId, kind: u8) -> BytesMut {
     key
 }
 
-/// Raft's vote of a shard.
+/// Key of a shard's Raft vote.
 #[must_use]
 pub fn raft_vote(shard: ShardId) -> Bytes {
     log_key(shard, VOTE).freeze()
 }
 
-/// The last purged log id of a shard.
+/// Key of a shard's last purged log id.
 #[must_use]
 pub fn raft_purged(shard: ShardId) -> Bytes {
     log_key(shard, PURGED).freeze()
 }
 
-/// Marks a shard's replica as having lost acknowledged entries: its id, a `u64`.
+/// Key of the marker that a shard's replica lost acknowledged entries. The value is the replica id,
+/// a `u64`.
 #[must_use]
 pub fn raft_reverted(shard: ShardId) -> Bytes {
     log_key(shard, REVERTED).freeze()
 }
 
-/// An entry of a shard's log.
+/// Key of an entry in a shard's log.
 #[must_use]
 pub fn raft_entry(shard: ShardId, index: u64) -> Bytes {
     let mut key = log_key(shard, ENTRY);
@@ -43,19 +44,19 @@ pub fn raft_entry(shard: ShardId, index: u64) -> Bytes {
     key.freeze()
 }
 
-/// Entries from an index up to, not including, another; `u64::MAX` is the end.
+/// Key range of the entries `from..to`. Pass `u64::MAX` for the end of the log.
 #[must_use]
 pub fn raft_entries(shard: ShardId, from: u64, to: u64) -> KeyRange {
     KeyRange { start: raft_entry(shard, from), end: raft_entry(shard, to) }
 }
 
-/// Everything that Raft has stored of a shard.
+/// Key range of all Raft rows of a shard.
 #[must_use]
 pub fn raft_rows(shard: ShardId) -> KeyRange {
     KeyRange::prefix(&shard.0.to_be_bytes())
 }
 
-/// Which index an entry's key names.
+/// Returns the log index in an entry key.
 #[must_use]
 pub fn entry_index(key: &[u8]) -> Option<LogIndex> {
     let index = key.get(5..13)?.try_into().ok()?;

@@ -1,11 +1,11 @@
-//! Rows of the catalog that describe virtual hosts.
+//! Keys of the catalog's parameters: virtual hosts and their permissions, policies and limits.
 
 use bytes::{BufMut as _, Bytes};
 
 use super::{PARAMETER, Space, state_key};
 use crate::engine::KeyRange;
 
-/// One parameter. The name of a virtual host has no zero byte.
+/// Key of a parameter. A zero byte ends the virtual host name, which cannot contain one.
 #[must_use]
 pub fn one(space: Space, component: u8, host: &str, name: &str) -> Bytes {
     let mut key = state_key(space, PARAMETER, 2 + host.len() + name.len());
@@ -16,7 +16,7 @@ pub fn one(space: Space, component: u8, host: &str, name: &str) -> Bytes {
     key.freeze()
 }
 
-/// All parameters.
+/// Key range of all parameters.
 #[must_use]
 pub fn all(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, PARAMETER, 0))

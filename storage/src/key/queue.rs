@@ -1,23 +1,23 @@
-//! Keys of what a queue keeps besides its record batches. All of them begin with the partition
-//! that holds the queue's messages, so that one range for each kind is the whole queue.
+//! Keys of a queue's rows other than its record batches. After the row type, each key has the
+//! queue's partition id, so one range per row type covers the whole queue.
 //!
 //! ```text
 //! 32 queue        []                                counters and positions
-//! 33 held         [offset u64]                      leased, or to be delivered again
-//! 34 mark         [offset u64]                      what a waiting message has that others haven't
-//! 35 due          [time u64][offset u64]            to be delivered from then on; its mark again
-//! 36 expiry       [time u64][offset u64]            not to be delivered from then on
-//! 37 ready        [class u8][offset u64]            waiting out of order; its mark again
-//! 38 group        [group u64][offset u64]           waiting messages of a FIFO group
-//! 39 free_group   [offset u64]                      a group that may go on, at this message
-//! 40 settled      [base offset u64]                 how many messages of a batch are settled
+//! 33 held         [offset u64]                      leased, or awaiting redelivery
+//! 34 mark         [offset u64]                      per-message state of an unleased message
+//! 35 due          [time u64][offset u64]            scheduled for this time; copy of its mark
+//! 36 expiry       [time u64][offset u64]            expires at this time
+//! 37 ready        [class u8][offset u64]            available out of order; copy of its mark
+//! 38 group        [group u64][offset u64]           pending messages of a FIFO group
+//! 39 free_group   [offset u64]                      an unblocked FIFO group, by its next message
+//! 40 settled      [base offset u64]                 number of settled messages in a batch
 //! 41 seen         [id 16 bytes]                     a deduplication id
-//! 42 seen_until   [time u64][id 16 bytes]           when it is forgotten
-//! 43 outbox       [sequence u64]                    to be moved to another queue
-//! 44 origin       [partition u64]                   what has been taken over from another queue
-//! 45 history      [offset u64]                      how the deliveries of a message failed
+//! 42 seen_until   [time u64][id 16 bytes]           expiry of a deduplication id
+//! 43 outbox       [sequence u64]                    awaiting transfer to another queue
+//! 44 origin       [partition u64]                   progress of transfers from a source queue
+//! 45 history      [offset u64]                      failed deliveries of a message
 //! 46 redrive      [number u64]                      a task that moves messages to other queues
-//! 47 parked       [target u64][number u64]          to be moved, and its target doesn't take it
+//! 47 parked       [target u64][number u64]          a transfer that its target does not accept
 //! 48 renumbered   [partition u64]                   like origin, for messages that were parked for
 //!                                                   another queue before
 //! ```
@@ -47,7 +47,7 @@ const REDRIVE: u8 = 46;
 const PARKED: u8 = 47;
 const RENUMBERED: u8 = 48;
 
-/// Bytes in front of what follows the partition.
+/// Length of the key prefix up to and including the partition id, in bytes.
 const HEAD: usize = 17;
 
 fn begin(space: Space, kind: u8, queue: PartitionId, more: usize) -> BytesMut {
@@ -73,68 +73,71 @@ fn u64_at(key: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_be_bytes(key.get(at..at + 8)?.try_into().ok()?))
 }
 
-/// The row of a queue.
+/// Key of a queue's counters and positions.
 #[must_use]
 pub fn queue(space: Space, queue: PartitionId) -> Bytes {
     begin(space, QUEUE, queue, 0).freeze()
 }
 
-/// All queues of a shard.
+/// Key range of all queues of a shard.
 #[must_use]
 pub fn queues(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, QUEUE, 0))
 }
 
-/// A message that is leased, or that is to be delivered again.
+/// Key of a message that is leased or awaiting redelivery.
 #[must_use]
 pub fn held(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, HELD, queue, offset.0)
 }
 
-/// All of them of all queues of a shard.
+/// Key range of the [`held`] rows of all queues of a shard.
 #[must_use]
 pub fn all_held(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, HELD, 0))
 }
 
-/// What a waiting message has that others haven't.
+/// Key of the per-message state of an unleased message. Messages with only default state have no
+/// such row.
 #[must_use]
 pub fn mark(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, MARK, queue, offset.0)
 }
 
-/// The marks of a queue from an offset up to, not including, another.
+/// Key range of a queue's [`mark`] rows with offsets in `from..to`.
 #[must_use]
 pub fn marks(space: Space, queue: PartitionId, from: Offset, to: Offset) -> KeyRange {
     KeyRange { start: mark(space, queue, from), end: mark(space, queue, to) }
 }
 
-/// Which offset a key of a message ends with.
+/// Returns the offset at the end of a per-message key.
 #[must_use]
 pub fn offset_of(key: &[u8]) -> Option<Offset> {
     u64_at(key, key.len().checked_sub(8)?).map(Offset)
 }
 
-/// When a message may be delivered. Times before 1970 count as 1970.
+/// Key of a message that is scheduled for `time_ms`. Negative times are stored as 0.
 #[must_use]
 pub fn due(space: Space, queue: PartitionId, time_ms: i64, offset: Offset) -> Bytes {
     with_time(space, DUE, queue, time_ms, offset)
 }
 
-/// Messages of a queue that are due from one moment and offset up to the end of another moment.
+/// Key range of a queue's scheduled messages, from a time and offset up to and including
+/// `through_ms`.
 #[must_use]
 pub fn dues(space: Space, queue: PartitionId, from: (i64, Offset), through_ms: i64) -> KeyRange {
     let end = due(space, queue, through_ms.saturating_add(1), Offset(0));
     KeyRange { start: due(space, queue, from.0, from.1), end }
 }
 
-/// From when on a message is not delivered any more.
+/// Key of a message that expires at `time_ms`.
 #[must_use]
 pub fn expiry(space: Space, queue: PartitionId, time_ms: i64, offset: Offset) -> Bytes {
     with_time(space, EXPIRY, queue, time_ms, offset)
 }
 
-/// Messages of a queue that expire, from one moment and offset up to the end of another moment.
+/// Key range of a queue's expiring messages, from a time and offset up to and including
+/// `through_ms`.
 #[must_use]
 pub fn expiries(
     space: Space,
@@ -146,14 +149,14 @@ pub fn expiries(
     KeyRange { start: expiry(space, queue, from.0, from.1), end }
 }
 
-/// The time and the offset in a [`due`] or [`expiry`] key.
+/// Returns the time and offset in a [`due`] or [`expiry`] key.
 #[must_use]
 pub fn time_of(key: &[u8]) -> Option<(i64, Offset)> {
     let time = i64::try_from(u64_at(key, HEAD)?).ok()?;
     Some((time, Offset(u64_at(key, HEAD + 8)?)))
 }
 
-/// A message that waits out of order. Class 0 is delivered first.
+/// Key of a message that is available out of offset order. Class 0 is delivered first.
 #[must_use]
 pub fn ready(space: Space, queue: PartitionId, class: u8, offset: Offset) -> Bytes {
     let mut key = begin(space, READY, queue, 9);
@@ -162,14 +165,14 @@ pub fn ready(space: Space, queue: PartitionId, class: u8, offset: Offset) -> Byt
     key.freeze()
 }
 
-/// Messages of one class from an offset on.
+/// Key range of the [`ready`] rows of one class, from an offset on.
 #[must_use]
 pub fn ready_class(space: Space, queue: PartitionId, class: u8, from: Offset) -> KeyRange {
     let end = ready(space, queue, class, Offset(u64::MAX));
     KeyRange { start: ready(space, queue, class, from), end }
 }
 
-/// A waiting message of a FIFO group.
+/// Key of a pending message of a FIFO group.
 #[must_use]
 pub fn group(space: Space, queue: PartitionId, group: u64, offset: Offset) -> Bytes {
     let mut key = begin(space, GROUP, queue, 16);
@@ -178,32 +181,33 @@ pub fn group(space: Space, queue: PartitionId, group: u64, offset: Offset) -> By
     key.freeze()
 }
 
-/// Waiting messages of a group, by their offsets.
+/// Key range of a FIFO group's pending messages within `offsets`.
 #[must_use]
 pub fn in_group(space: Space, queue: PartitionId, id: u64, offsets: Range<Offset>) -> KeyRange {
     let Range { start, end } = offsets;
     KeyRange { start: group(space, queue, id, start), end: group(space, queue, id, end) }
 }
 
-/// A FIFO group that may go on, by the message at which it does. The row says which group.
+/// Key of an unblocked FIFO group, by the offset of its next message. The value identifies the
+/// group.
 #[must_use]
 pub fn free_group(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, FREE_GROUP, queue, offset.0)
 }
 
-/// All such groups of all queues of a shard.
+/// Key range of the unblocked FIFO groups of all queues of a shard.
 #[must_use]
 pub fn all_free_groups(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, FREE_GROUP, 0))
 }
 
-/// How many messages of a batch are settled, where some are and some are not.
+/// Key of the number of settled messages in a partially settled batch.
 #[must_use]
 pub fn settled(space: Space, queue: PartitionId, base_offset: Offset) -> Bytes {
     with_u64(space, SETTLED, queue, base_offset.0)
 }
 
-/// A deduplication id that has been seen.
+/// Key of a stored deduplication id.
 #[must_use]
 pub fn seen(space: Space, queue: PartitionId, id: [u8; 16]) -> Bytes {
     let mut key = begin(space, SEEN, queue, 16);
@@ -211,7 +215,7 @@ pub fn seen(space: Space, queue: PartitionId, id: [u8; 16]) -> Bytes {
     key.freeze()
 }
 
-/// Until when it is remembered.
+/// Key of a deduplication id in the index by expiry time.
 #[must_use]
 pub fn seen_until(space: Space, queue: PartitionId, time_ms: i64, id: [u8; 16]) -> Bytes {
     let mut key = begin(space, SEEN_UNTIL, queue, 24);
@@ -220,7 +224,7 @@ pub fn seen_until(space: Space, queue: PartitionId, time_ms: i64, id: [u8; 16]) 
     key.freeze()
 }
 
-/// Deduplication ids that are forgotten from one moment up to the end of another one.
+/// Key range of the deduplication ids that expire in `from_ms..=through_ms`.
 #[must_use]
 pub fn seen_through(space: Space, queue: PartitionId, from_ms: i64, through_ms: i64) -> KeyRange {
     KeyRange {
@@ -229,44 +233,44 @@ pub fn seen_through(space: Space, queue: PartitionId, from_ms: i64, through_ms: 
     }
 }
 
-/// The time and the id in a [`seen_until`] key.
+/// Returns the time and id in a [`seen_until`] key.
 #[must_use]
 pub fn seen_until_of(key: &[u8]) -> Option<(i64, [u8; 16])> {
     let time = i64::try_from(u64_at(key, HEAD)?).ok()?;
     Some((time, key.get(HEAD + 8..HEAD + 24)?.try_into().ok()?))
 }
 
-/// A message that is to be moved to another queue.
+/// Key of a message in the outbox, awaiting transfer to another queue.
 #[must_use]
 pub fn outbox(space: Space, queue: PartitionId, sequence: u64) -> Bytes {
     with_u64(space, OUTBOX, queue, sequence)
 }
 
-/// Messages to be moved, from one sequence up to, not including, another.
+/// Key range of the outbox messages with sequence numbers in `from..to`.
 #[must_use]
 pub fn outboxes(space: Space, queue: PartitionId, from: u64, to: u64) -> KeyRange {
     KeyRange { start: outbox(space, queue, from), end: outbox(space, queue, to) }
 }
 
-/// What has been taken over from another queue.
+/// Key of the progress of transfers from the queue `source`.
 #[must_use]
 pub fn origin(space: Space, queue: PartitionId, source: PartitionId) -> Bytes {
     with_u64(space, ORIGIN, queue, source.0)
 }
 
-/// The same of messages with numbers that they got when they were parked.
+/// Like [`origin`], for messages that were renumbered when they were [`parked`].
 #[must_use]
 pub fn renumbered(space: Space, queue: PartitionId, source: PartitionId) -> Bytes {
     with_u64(space, RENUMBERED, queue, source.0)
 }
 
-/// All [`origin`] rows of a shard, or all [`renumbered`] ones.
+/// Key range of all [`origin`] rows of a shard, or of all [`renumbered`] rows.
 #[must_use]
 pub fn all_origins(space: Space, renumbered: bool) -> KeyRange {
     KeyRange::prefix(&state_key(space, if renumbered { RENUMBERED } else { ORIGIN }, 0))
 }
 
-/// A message that waits until another queue takes it.
+/// Key of a parked message: one that is set aside until its target queue accepts it.
 #[must_use]
 pub fn parked(space: Space, queue: PartitionId, target: PartitionId, number: u64) -> Bytes {
     let mut key = begin(space, PARKED, queue, 16);
@@ -275,7 +279,7 @@ pub fn parked(space: Space, queue: PartitionId, target: PartitionId, number: u64
     key.freeze()
 }
 
-/// Messages that wait for one queue, from one number up to, not including, another.
+/// Key range of the messages parked for `target` within `numbers`.
 #[must_use]
 pub fn parked_for(
     space: Space,
@@ -287,56 +291,56 @@ pub fn parked_for(
     KeyRange { start: parked(space, queue, target, start), end: parked(space, queue, target, end) }
 }
 
-/// All messages of a queue that wait for others.
+/// Key range of all parked messages of a queue.
 #[must_use]
 pub fn all_parked(space: Space, queue: PartitionId) -> KeyRange {
     KeyRange::prefix(&begin(space, PARKED, queue, 0))
 }
 
-/// Messages that wait for queues behind one.
+/// Key range of the messages parked for targets with ids above `target`.
 #[must_use]
 pub fn parked_behind(space: Space, queue: PartitionId, target: PartitionId) -> KeyRange {
     let all = all_parked(space, queue);
     KeyRange { start: parked(space, queue, PartitionId(target.0.saturating_add(1)), 0), ..all }
 }
 
-/// The queue that a [`parked`] message waits for.
+/// Returns the target queue in a [`parked`] key.
 #[must_use]
 pub fn target_of(key: &[u8]) -> Option<PartitionId> {
     u64_at(key, HEAD).map(PartitionId)
 }
 
-/// How the deliveries of a message failed.
+/// Key of a message's history of failed deliveries.
 #[must_use]
 pub fn history(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, HISTORY, queue, offset.0)
 }
 
-/// A task that moves messages to other queues.
+/// Key of a redrive, a task that moves messages to other queues.
 #[must_use]
 pub fn redrive(space: Space, queue: PartitionId, number: u64) -> Bytes {
     with_u64(space, REDRIVE, queue, number)
 }
 
-/// All of them of a queue.
+/// Key range of all redrives of a queue.
 #[must_use]
 pub fn redrives(space: Space, queue: PartitionId) -> KeyRange {
     KeyRange::prefix(&begin(space, REDRIVE, queue, 0))
 }
 
-/// All of them of all queues of a shard.
+/// Key range of the redrives of all queues of a shard.
 #[must_use]
 pub fn all_redrives(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, REDRIVE, 0))
 }
 
-/// The part of [`rows_of`] that can outlast a queue's messages, without the queue's own row.
+/// The ranges of [`rows_of`] whose rows can outlive a queue's messages, except the queue's own row.
 pub fn lasting_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
     let kinds = [SEEN, SEEN_UNTIL, ORIGIN, HISTORY, REDRIVE, RENUMBERED];
     kinds.into_iter().map(move |kind| KeyRange::prefix(&begin(space, kind, queue, 0)))
 }
 
-/// Everything that a queue keeps besides its batches, one range for each kind.
+/// Key ranges of all rows of a queue except its batches, one range per row type.
 pub fn rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
     (QUEUE..=RENUMBERED).map(move |kind| KeyRange::prefix(&begin(space, kind, queue, 0)))
 }

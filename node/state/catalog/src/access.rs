@@ -1,7 +1,7 @@
-//! Who may do what: users with what they prove themselves by, roles, and rules.
+//! Access control data: users with their credentials, roles, and rules.
 //!
-//! Nobody is let in here: how somebody proves who they are is the business of the node that they
-//! connect to. A rule may name users that have no row, because somebody else vouches for them.
+//! Authentication happens on the node that a client connects to, not here. A rule may name users
+//! that have no row, because they are authenticated externally.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,24 +11,24 @@ use minicbor::{Decode, Encode};
 
 use super::parameter::Parameter;
 
-/// Users that a cluster may have; all of them are in memory on every node.
+/// Maximum number of users in a cluster. Every node keeps all of them in memory.
 pub const USERS_MAX: usize = 10_000;
-/// Roles that a cluster may have, on top of those that are always there.
+/// Maximum number of roles in a cluster, not counting the built-in roles.
 pub const ROLES_MAX: usize = 1_000;
-/// Rules that a cluster may have.
+/// Maximum number of rules in a cluster.
 pub const RULES_MAX: usize = 10_000;
-/// Access keys of one user.
+/// Maximum number of access keys per user.
 pub const KEYS_MAX: usize = 8;
-/// Longest name of a user, role or thing in a rule, in bytes.
+/// Maximum length of a user, role or resource name, in bytes.
 pub const PRINCIPAL_BYTES_MAX: usize = 255;
 
-/// Whoever has this role may do everything, whatever rules say.
+/// Built-in role that permits everything, regardless of rules.
 pub const ADMINISTRATOR: &str = "administrator";
-/// Whoever has this role may read everything but who may do what.
+/// Built-in role that permits reading everything except users, roles and rules.
 pub const READER: &str = "reader";
-/// Whoever has this role may read and write everything, but create and change nothing.
+/// Built-in role that permits reading and writing all data, but not creating or altering resources.
 pub const WRITER: &str = "writer";
-/// The roles that are always there.
+/// The built-in roles.
 pub const ROLES: [&str; 3] = [ADMINISTRATOR, READER, WRITER];
 
 macro_rules! named {
@@ -43,10 +43,10 @@ macro_rules! named {
         }
 
         impl $type {
-            /// All of them, in the order of their numbers.
+            /// All variants, in numeric order.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// Its name for people and programs.
+            /// Returns the name used in APIs and output.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -54,7 +54,7 @@ macro_rules! named {
                 }
             }
 
-            /// The one of this name.
+            /// Returns the variant with the given name.
             #[must_use]
             pub fn named(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.name() == name)
@@ -70,25 +70,25 @@ macro_rules! named {
 }
 
 named! {
-    /// What may be done with a thing.
+    /// An operation that a rule allows or denies on a resource.
     Right {
         /// Read records, receive and settle messages.
         Read = 0 "read",
         /// Produce records, send and publish messages.
         Write = 1 "write",
-        /// Create it.
+        /// Create the resource.
         Create = 2 "create",
-        /// Change what it is set to.
+        /// Change the resource's settings.
         Alter = 3 "alter",
-        /// Delete it, or what is in it.
+        /// Delete the resource or its contents.
         Delete = 4 "delete",
-        /// See that it is there, and how it is. Every other right to a thing includes it.
+        /// List and describe the resource. Implied by every other right on the resource.
         Describe = 5 "describe",
     }
 }
 
 named! {
-    /// The kind of a thing.
+    /// The type of a resource.
     Kind {
         /// A topic.
         Topic = 0 "topic",
@@ -100,9 +100,9 @@ named! {
         Subscription = 3 "subscription",
         /// A consumer group.
         Group = 4 "group",
-        /// The cluster itself; its name is `cluster`.
+        /// The cluster itself; the resource name is `cluster`.
         Cluster = 5 "cluster",
-        /// Users, roles and rules; their name is `access`.
+        /// Users, roles and rules; the resource name is `access`.
         Access = 6 "access",
     }
 }
@@ -113,101 +113,100 @@ named! {
 pub struct Rights(#[n(0)] pub u32);
 
 impl Rights {
-    /// All of them, also those that later releases add.
+    /// All rights, including any that later releases add.
     pub const ALL: Self = Self(u32::MAX);
 
-    /// Those with these.
+    /// Returns the set of the given rights.
     #[must_use]
     pub fn of(rights: &[Right]) -> Self {
         rights.iter().fold(Self::default(), |set, right| set.with(*right))
     }
 
-    /// The same with one more.
+    /// Returns this set with `right` added.
     #[must_use]
     pub fn with(self, right: Right) -> Self {
         Self(self.0 | 1 << right as u32)
     }
 
-    /// Whether it is among them.
+    /// Whether the set contains `right`.
     #[must_use]
     pub fn has(self, right: Right) -> bool {
         self.0 & 1 << right as u32 != 0
     }
 }
 
-/// Whom a rule is about.
+/// The users that a rule applies to.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Who {
     /// One user.
     #[n(0)]
     User(#[n(0)] String),
-    /// Whoever has a role.
+    /// All users with this role.
     #[n(1)]
     Role(#[n(0)] String),
-    /// Whoever has proved to be somebody.
+    /// All authenticated users.
     #[n(2)]
     Everybody,
 }
 
-/// The names that a rule is about.
+/// The resource names that a rule applies to.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Names {
-    /// This one.
+    /// Exactly this name.
     #[n(0)]
     Exactly(#[n(0)] String),
-    /// All that begin so; an empty text: all.
+    /// All names with this prefix. An empty prefix matches every name.
     #[n(1)]
     Prefix(#[n(0)] String),
 }
 
-/// Who may, or may not, do what with which things.
+/// An access rule: allows or denies operations on resources for a user or role.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Rule {
-    /// Who.
+    /// The users that the rule applies to.
     #[n(0)]
     pub who: Who,
-    /// May; if not, may not, whatever other rules say.
+    /// Whether the rule allows or denies. A deny rule overrides all allow rules.
     #[n(1)]
     pub allow: bool,
-    /// Do what.
+    /// The operations that are allowed or denied.
     #[n(2)]
     pub rights: Rights,
-    /// With things of which kind; none: of every kind.
+    /// The resource type; `None` matches all types.
     #[n(3)]
     pub kind: Option<Kind>,
-    /// With which names.
+    /// The resource names.
     #[n(4)]
     pub names: Names,
 }
 
-/// The row of a rule.
+/// A stored rule.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RuleRow {
-    /// Its number: the version of the catalog that it came with, so it is never used again.
+    /// The rule number: the catalog version that added the rule, so it is never reused.
     #[n(0)]
     pub number: u64,
     /// The rule.
     #[n(1)]
     pub rule: Rule,
-    /// When it was added, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[n(2)]
     pub created_ms: i64,
 }
 
-/// A password as SCRAM (RFC 5802) stores it with one hash function: it can be checked against, and
-/// not found out.
+/// SCRAM credentials (RFC 5802) for one hash function. They verify a password without revealing it.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ScramKeys {
-    /// So many times the hash function was applied.
+    /// The PBKDF2 iteration count.
     #[n(0)]
     pub iterations: u32,
-    /// Random bytes.
+    /// The random salt.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub salt: Vec<u8>,
-    /// What a client's proof leads to.
+    /// SCRAM's `StoredKey`, which verifies the client's proof.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub stored_key: Vec<u8>,
-    /// What the server proves itself with.
+    /// SCRAM's `ServerKey`, which authenticates the server to the client.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub server_key: Vec<u8>,
 }
@@ -218,41 +217,43 @@ impl fmt::Debug for ScramKeys {
     }
 }
 
-/// A password, for both hash functions that clients use.
+/// A stored password: SCRAM credentials for both supported hash functions.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Password {
-    /// With SHA-256.
+    /// Credentials for SCRAM-SHA-256.
     #[n(0)]
     pub sha256: ScramKeys,
-    /// With SHA-512.
+    /// Credentials for SCRAM-SHA-512.
     #[n(1)]
     pub sha512: ScramKeys,
-    /// Set where only RabbitMQ's hash of the password was known: the keys are made of that hash.
+    /// Set if the password was imported as a RabbitMQ hash. The SCRAM keys are then derived from
+    /// that hash instead of the password.
     #[n(2)]
     pub imported: Option<ImportedHash>,
 }
 
-/// How RabbitMQ hashed a password: once, behind a salt.
+/// Parameters of a RabbitMQ password hash: a single hash of the salt followed by the password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct ImportedHash {
     /// The salt.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub salt: [u8; 4],
-    /// With SHA-512 instead of SHA-256.
+    /// Whether the hash is SHA-512 instead of SHA-256.
     #[n(1)]
     pub sha512: bool,
 }
 
-/// A key with a secret, for programs. The secret itself is stored: requests are signed with it.
+/// An access key for applications. The secret is stored as is, because it is needed to verify
+/// request signatures.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AccessKey {
-    /// Its id, which is no secret.
+    /// The key id, which is not secret.
     #[n(0)]
     pub id: String,
     /// The secret.
     #[n(1)]
     pub secret: String,
-    /// When it was made, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[n(2)]
     pub created_ms: i64,
 }
@@ -263,16 +264,16 @@ impl fmt::Debug for AccessKey {
     }
 }
 
-/// What somebody may take of each node; 0: as much as there is.
+/// A user's limits on each node. 0 means unlimited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Quota {
-    /// Connections at a time.
+    /// Maximum number of concurrent connections.
     #[n(0)]
     pub connections: u32,
-    /// Requests in a second.
+    /// Maximum requests per second.
     #[n(1)]
     pub requests_per_s: u32,
-    /// Bytes in a second, in and out.
+    /// Maximum bytes per second, inbound and outbound.
     #[n(2)]
     pub bytes_per_s: u64,
 }
@@ -292,7 +293,7 @@ pub struct QuotaChange {
 }
 
 impl QuotaChange {
-    /// `quota` with the new values.
+    /// Returns `quota` with the new values applied.
     #[must_use]
     pub fn apply_to(self, quota: Quota) -> Quota {
         Quota {
@@ -303,91 +304,92 @@ impl QuotaChange {
     }
 }
 
-/// The row of a user.
+/// A stored user.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct User {
-    /// Their name.
+    /// The user name.
     #[n(0)]
     pub name: String,
-    /// Without one, they prove themselves by a certificate, a token or an access key.
+    /// `None` if the user authenticates only with a certificate, a token or an access key.
     #[n(1)]
     pub password: Option<Password>,
-    /// Their roles, sorted.
+    /// The user's roles, sorted.
     #[n(2)]
     pub roles: Vec<String>,
-    /// Their access keys, in the order in which they were made.
+    /// The user's access keys, in creation order.
     #[n(3)]
     pub keys: Vec<AccessKey>,
-    /// Nobody is let in under this name.
+    /// Whether authentication as this user is denied.
     #[n(4)]
     pub disabled: bool,
-    /// What they may take; none: what the nodes are set to.
+    /// The user's own limits; `None` uses the nodes' configured defaults.
     #[n(5)]
     pub quota: Option<Quota>,
-    /// When they were created, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[n(6)]
     pub created_ms: i64,
 }
 
-/// The row of a role.
+/// A stored role.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Role {
-    /// Its name.
+    /// The role name.
     #[n(0)]
     pub name: String,
-    /// When it was created, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[n(1)]
     pub created_ms: i64,
 }
 
-/// All of it, as every node has it in memory. Cheap to clone.
+/// All users, roles, rules and virtual host permissions, as every node keeps them in memory. Cheap
+/// to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Access {
     pub(super) users: BTreeMap<String, Arc<User>>,
-    /// Whose each access key is.
+    /// User names by access key id.
     pub(super) keys: BTreeMap<String, String>,
     pub(super) roles: BTreeMap<String, Role>,
     pub(super) rules: BTreeMap<u64, Arc<RuleRow>>,
-    /// By user and virtual host.
+    /// Virtual host permissions, by user name and virtual host.
     pub(super) permissions: BTreeMap<(String, String), Arc<Parameter>>,
 }
 
 impl Access {
-    /// The user of this name.
+    /// Returns the user with the given name.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<&Arc<User>> {
         self.users.get(name)
     }
 
-    /// The user who has this access key.
+    /// Returns the user that owns the access key.
     #[must_use]
     pub fn user_with_key(&self, id: &str) -> Option<&Arc<User>> {
         self.users.get(self.keys.get(id)?)
     }
 
-    /// Users after a name, by name.
+    /// Returns the users whose names sort after `after`, in name order.
     pub fn users_after(&self, after: &str) -> impl Iterator<Item = &Arc<User>> {
         let rest = (std::ops::Bound::Excluded(after), std::ops::Bound::Unbounded);
         self.users.range::<str, _>(rest).map(|(_, user)| user)
     }
 
-    /// Whether there is such a role.
+    /// Whether the role exists, built-in or not.
     #[must_use]
     pub fn has_role(&self, name: &str) -> bool {
         ROLES.contains(&name) || self.roles.contains_key(name)
     }
 
-    /// The roles that were created, by name.
+    /// Returns all roles except the built-in ones, in name order.
     pub fn roles(&self) -> impl Iterator<Item = &Role> {
         self.roles.values()
     }
 
-    /// All rules, by number.
+    /// Returns all rules, ordered by number.
     pub fn rules(&self) -> impl Iterator<Item = &Arc<RuleRow>> {
         self.rules.values()
     }
 
-    /// What a user may do in virtual hosts, by host.
+    /// Returns a user's virtual host permissions, ordered by virtual host.
     pub fn permissions(&self, user: &str) -> impl Iterator<Item = &Arc<Parameter>> {
         let rest = self.permissions.range((user.to_owned(), String::new())..);
         rest.map(|(_, row)| row).take_while(move |row| row.key.name == user)

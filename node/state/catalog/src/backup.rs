@@ -1,4 +1,4 @@
-//! Users, roles and rules on their way into a backup. Secrets never leave the cluster.
+//! Prepares users, roles and rules for a backup. Secrets never leave the cluster.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -9,7 +9,8 @@ use super::access::User;
 use super::rows::VERSION;
 use crate::codec;
 
-/// Whether a row of the catalog may give rights to somebody. The key is one without its space.
+/// Whether a catalog row can grant permissions. `stripped` is the key without its space prefix
+/// (shard and generation).
 #[must_use]
 pub fn is_about_access(stripped: &[u8]) -> bool {
     let space = Space::first(ShardId::CATALOG);
@@ -23,10 +24,10 @@ pub fn is_about_access(stripped: &[u8]) -> bool {
     ranges.iter().any(|range| range.contains(&full))
 }
 
-/// Removes the password and the access keys from a row of the catalog, if it is that of a user.
+/// Removes the password and access keys from a catalog row, if it is a user row.
 ///
 /// # Errors
-/// The row of a user is damaged.
+/// The user row is corrupt.
 pub fn remove_secrets(stripped: &[u8], value: &mut Bytes) -> Result<(), Error> {
     let space = Space::first(ShardId::CATALOG);
     if key::access::users(space).contains(&key::with_space(space, stripped)) {

@@ -1,4 +1,4 @@
-//! The topics that changed recently, so that background work need not read all of them.
+//! Tracks recently changed topics, so that background tasks need not scan all topics.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -6,17 +6,17 @@ use kontiki_storage::id::TopicId;
 
 use super::cluster::CatalogVersion;
 
-/// Changes that are kept, 16 bytes each. A reader that is further behind reads all topics.
+/// Maximum number of changes retained, 16 bytes each. A reader that lags further scans all topics.
 const CHANGES_MAX: usize = 16_384;
 
-/// Not part of the replicated state: a replica that was just loaded knows no changes.
+/// Recent topic changes. Not replicated: the list is empty after a replica is loaded.
 #[derive(Debug, Clone, Default)]
 pub(super) struct TopicChanges {
     /// Every change after this version is in `recent`.
     complete_after: CatalogVersion,
-    /// Each with the version that the catalog had before it.
+    /// Changed topics, each with the catalog version before the change.
     recent: VecDeque<(CatalogVersion, TopicId)>,
-    /// Rises with each change of a durable subscription, or of a topic that is not a queue.
+    /// Increases with each change to a durable subscription, or to a topic that is not a queue.
     pub(super) streams: CatalogVersion,
 }
 

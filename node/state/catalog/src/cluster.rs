@@ -1,5 +1,4 @@
-//! What is true of the cluster as a whole: its identity, its fixed number of shards, its feature
-//! level and its limits.
+//! Cluster-wide state: id, shard count, feature level and limits.
 
 use std::fmt;
 
@@ -9,7 +8,7 @@ use crate::era::Lineage;
 use crate::level::FeatureLevel;
 use crate::rejection::Rejection;
 
-/// Counts the changes of the catalog; a watcher that knows version `v` has seen them up to `v`.
+/// Counts catalog changes. A watcher at version `v` has seen all changes up to `v`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct CatalogVersion(#[n(0)] pub u64);
@@ -20,30 +19,30 @@ impl fmt::Display for CatalogVersion {
     }
 }
 
-/// The largest number of data shards that a cluster may be created with.
+/// Maximum number of data shards in a cluster.
 pub const SHARDS_MAX: u32 = 4096;
-/// The largest number of replicas that a shard may be asked to have.
+/// Maximum number of replicas per shard.
 pub const REPLICATION_FACTOR_MAX: u32 = 9;
 
 /// The cluster row.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Cluster {
-    /// The name that clients see; chosen once, never changed. 1 to 64 of `[a-zA-Z0-9_-]`.
+    /// The immutable cluster id shown to clients: 1 to 64 characters from `[a-zA-Z0-9_-]`.
     #[n(0)]
     pub cluster_id: String,
-    /// When the cluster was founded, in milliseconds since 1970.
+    /// Bootstrap time, in milliseconds since the Unix epoch.
     #[n(1)]
     pub created_ms: i64,
-    /// How many data shards there are: shards `1..=shard_count`. Fixed for good.
+    /// Number of data shards, numbered `1..=shard_count`. Immutable.
     #[n(2)]
     pub shard_count: u32,
-    /// How many replicas a shard should have, once there are that many nodes.
+    /// Target number of replicas per shard, reached once the cluster has enough nodes.
     #[n(3)]
     pub replication_factor: u32,
-    /// The feature level in force.
+    /// The current feature level.
     #[n(4)]
     pub feature_level: FeatureLevel,
-    /// The limits in force.
+    /// The current limits.
     #[n(5)]
     pub limits: Limits,
     /// Set by a restore, from [`FeatureLevel::RESTORE_ERAS`] on.
@@ -52,40 +51,42 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The id of the cluster in which this one's data began: its own, unless it was restored.
+    /// Returns the id of the cluster in which the data originated: this cluster's id, unless it was
+    /// restored from a backup.
     pub fn origin_id(&self) -> &str {
         self.lineage.as_ref().map_or(&self.cluster_id, |lineage| &lineage.origin_id)
     }
 }
 
-/// How much a cluster may hold: the catalog lives in memory on every node.
+/// Cluster-wide resource limits. They bound the catalog, which every node keeps in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Limits {
-    /// Topics, including deleted ones whose partitions are not purged yet. From the feature level
-    /// [`DRAINING`](FeatureLevel::DRAINING) on, deleted queues count in no limit here.
+    /// Maximum number of topics, including deleted ones that are not purged yet. From feature level
+    /// [`DRAINING`](FeatureLevel::DRAINING) on, deleted queues do not count toward any of these
+    /// limits.
     #[n(0)]
     pub topics_max: u32,
-    /// Partitions of one topic.
+    /// Maximum number of partitions per topic.
     #[n(1)]
     pub partitions_per_topic_max: u32,
-    /// Partitions of all topics together, including deleted ones that are not purged yet.
+    /// Maximum number of partitions in the cluster, including deleted ones that are not purged yet.
     #[n(2)]
     pub partitions_max: u32,
-    /// Nodes, including removed ones.
+    /// Maximum number of nodes, including removed ones.
     #[n(3)]
     pub nodes_max: u32,
-    /// Exchanges; `None` = [`EXCHANGES_MAX`].
+    /// Maximum number of exchanges; `None` means [`EXCHANGES_MAX`].
     #[n(4)]
     pub exchanges_max: Option<u32>,
-    /// Bindings of all exchanges together; `None` = [`BINDINGS_MAX`]. Bounds memory on every node:
-    /// about 1 KiB each.
+    /// Maximum number of bindings in the cluster; `None` means [`BINDINGS_MAX`]. Each binding uses
+    /// about 1 KiB of memory on every node.
     #[n(5)]
     pub bindings_max: Option<u32>,
 }
 
-/// How many exchanges there may be where nobody has said otherwise.
+/// Default limit on the number of exchanges.
 pub const EXCHANGES_MAX: u32 = 10_000;
-/// How many bindings there may be where nobody has said otherwise.
+/// Default limit on the number of bindings.
 pub const BINDINGS_MAX: u32 = 1_000_000;
 
 impl Default for Limits {
@@ -102,10 +103,10 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Checks that every limit lets at least one thing exist.
+    /// Checks that every limit is at least 1.
     ///
     /// # Errors
-    /// [`Rejection::InvalidArgument`] names the first that doesn't.
+    /// [`Rejection::InvalidArgument`] for the first limit that is 0.
     pub fn validate(&self) -> Result<(), Rejection> {
         let rows = [
             ("topics_max", self.topics_max),

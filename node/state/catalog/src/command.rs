@@ -1,7 +1,7 @@
-//! What can be asked of the catalog, as it stands in the Raft log.
+//! Catalog commands, as stored in the Raft log.
 //!
-//! Numbers are only ever appended. A field or variant that is new in a release may be proposed
-//! only once the feature level says that every node understands it.
+//! Field and variant numbers are append-only. A new field or variant may be proposed only once the
+//! feature level guarantees that every node supports it.
 
 use std::fmt;
 
@@ -20,43 +20,44 @@ use crate::filter::{FilterText, PatternSyntax};
 use crate::queue_settings::QueueSettings;
 use crate::settings::{Overrides, SettingName};
 
-/// A command of the catalog.
+/// A catalog command.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Command {
-    /// Founds the cluster. Done once; asking again with the same cluster id changes nothing.
+    /// Bootstraps the cluster. Idempotent for the same cluster id.
     #[n(0)]
     InitCluster(#[n(0)] InitCluster),
-    /// A node starts: it is new, or comes back with its disk, or comes back without.
+    /// Registers a starting node: a new one, or a known one with or without its data.
     #[n(1)]
     JoinNode(#[n(0)] NodeSpec),
-    /// A running node's addresses, rack, labels or release changed.
+    /// Updates a running node's addresses, rack, labels or supported feature levels.
     #[n(2)]
     UpdateNode(#[n(0)] NodeSpec),
-    /// No new replicas go to the node; those it has are to be moved away.
+    /// Marks a node as draining: it gets no new replicas, and its replicas are moved away.
     #[n(3)]
     DrainNode {
         /// The node.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
     },
-    /// Takes back a drain.
+    /// Cancels a drain.
     #[n(4)]
     ActivateNode {
         /// The node.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
     },
-    /// The node is gone for good. Refused while it has replicas.
+    /// Removes a node from the cluster. Rejected while the node has replicas.
     #[n(5)]
     RemoveNode {
         /// The node.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
     },
-    /// One replica's data is gone or damaged although its node is well: it must be replaced.
+    /// Marks a replica for replacement because its data is lost or corrupt, although its node is
+    /// healthy.
     #[n(6)]
     MarkReplicaLost {
-        /// Its shard.
+        /// The replica's shard.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
         /// The replica.
@@ -69,70 +70,70 @@ pub enum Command {
     /// Changes a topic's settings.
     #[n(8)]
     AlterTopic(#[n(0)] AlterTopic),
-    /// Gives a topic more partitions.
+    /// Adds partitions to a topic.
     #[n(9)]
     AddPartitions {
         /// The topic.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
-        /// How many it is to have afterwards. Asking for as many as it has changes nothing.
+        /// The new partition count. The current count is a no-op.
         #[n(1)]
         total: u32,
-        /// Only answer whether it would be done.
+        /// Whether to validate the command without applying it.
         #[n(2)]
         validate_only: bool,
     },
-    /// Deletes a topic: its name is free at once, its partitions are then purged one by one.
-    /// Asking again changes nothing.
+    /// Deletes a topic. The name is freed immediately; the partitions are purged afterwards.
+    /// Idempotent.
     #[n(10)]
     DeleteTopic {
         /// The topic.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
     },
-    /// The shards have removed these partitions of a deleted topic.
+    /// Records that the shards have purged these partitions of a deleted topic.
     #[n(11)]
     PartitionsPurged {
         /// The topic.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
-        /// The partitions of which nothing is left.
+        /// The purged partitions.
         #[cbor(n(1), with = "crate::codec::id")]
         partitions: Vec<PartitionId>,
     },
-    /// Decides on which nodes a shard's replicas are to be.
+    /// Sets the nodes that should host a shard's replicas.
     #[n(12)]
     PlaceShard {
         /// The shard.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The version of its placement that this was decided on.
+        /// The placement version that the decision is based on.
         #[n(1)]
         version: PlacementVersion,
-        /// One replica on each of these, no others. A node whose replica is lost gets a new one.
+        /// The nodes that get one replica each. A node whose replica is lost gets a new one.
         #[cbor(n(2), with = "crate::codec::id")]
         nodes: Vec<NodeId>,
     },
-    /// Reports the voters that a shard's Raft group has now, on the way or at the end of a move.
-    /// The first report also says that the group has been initialized. Only the group's leader
-    /// reports, after a read barrier in the group, or a former leader could report the past.
+    /// Reports the current voters of a shard's Raft group, during or after a move. The first report
+    /// also marks the group as initialized. Only the group's leader reports, and only after a read
+    /// barrier; otherwise a former leader could report stale voters.
     #[n(13)]
     CommitPlacement {
         /// The shard.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The version of its placement that the report is made on, so that a delayed report
-        /// doesn't undo a later one.
+        /// The placement version that the report is based on, so that a delayed report cannot undo
+        /// a later one.
         #[n(1)]
         version: PlacementVersion,
         /// All voters, in any order.
         #[cbor(n(2), with = "crate::codec::id")]
         voters: Vec<ReplicaId>,
     },
-    /// Takes a range of producer ids that are given out nowhere else.
+    /// Allocates a range of unique producer ids.
     #[n(14)]
     AllocateProducerIds {
-        /// How many, from 1 to [`PRODUCER_IDS_MAX`].
+        /// Number of ids, from 1 to [`PRODUCER_IDS_MAX`].
         #[n(0)]
         count: u32,
     },
@@ -143,30 +144,30 @@ pub enum Command {
         #[n(0)]
         level: FeatureLevel,
     },
-    /// Changes the limits. What exists already stays, even above a new limit.
+    /// Changes the limits. Existing resources are kept even if they exceed a new limit.
     #[n(16)]
     SetLimits {
         /// The new limits.
         #[n(0)]
         limits: Limits,
     },
-    /// Creates an exchange. Asking again for the same one changes nothing.
+    /// Creates an exchange. A no-op if an equivalent exchange exists.
     #[n(17)]
     CreateExchange(#[n(0)] CreateExchange),
-    /// Deletes an exchange with all bindings that lead from it and to it.
+    /// Deletes an exchange and all bindings from and to it.
     #[n(18)]
     DeleteExchange {
-        /// Its name.
+        /// The exchange name.
         #[n(0)]
         name: String,
-        /// Refuse where bindings lead from it.
+        /// Whether to reject the command if the exchange is the source of any binding.
         #[n(1)]
         if_unused: bool,
     },
-    /// Binds a queue or an exchange to an exchange. Asking again changes nothing.
+    /// Binds a queue or an exchange to an exchange. Idempotent.
     #[n(19)]
     Bind(#[n(0)] Bind),
-    /// Takes a binding back. Where it isn't there, that changes nothing.
+    /// Removes a binding. A no-op if it does not exist.
     #[n(20)]
     Unbind {
         /// The binding.
@@ -176,10 +177,10 @@ pub enum Command {
     /// Creates a durable subscription.
     #[n(21)]
     CreateSubscription(#[n(0)] CreateSubscription),
-    /// Deletes a durable subscription; its positions are forgotten by the shards.
+    /// Deletes a durable subscription. The shards then delete its positions.
     #[n(22)]
     DeleteSubscription {
-        /// Its name.
+        /// The subscription name.
         #[n(0)]
         name: String,
     },
@@ -189,28 +190,28 @@ pub enum Command {
     /// Changes a user.
     #[n(24)]
     AlterUser(#[n(0)] AlterUser),
-    /// Deletes a user. Rules that name them stay.
+    /// Deletes a user. Rules that name the user are kept.
     #[n(25)]
     DeleteUser {
-        /// Their name.
+        /// The user name.
         #[n(0)]
         name: String,
     },
     /// Creates a role.
     #[n(26)]
     CreateRole {
-        /// Its name.
+        /// The role name.
         #[n(0)]
         name: String,
     },
-    /// Deletes a role that nobody has.
+    /// Deletes a role that no user or rule refers to.
     #[n(27)]
     DeleteRole {
-        /// Its name.
+        /// The role name.
         #[n(0)]
         name: String,
     },
-    /// Adds a rule. Asking again for the same one changes nothing.
+    /// Adds a rule. A no-op if an identical rule exists.
     #[n(28)]
     AddRule {
         /// The rule.
@@ -220,7 +221,7 @@ pub enum Command {
     /// Deletes a rule.
     #[n(29)]
     DeleteRule {
-        /// Its number.
+        /// The rule number.
         #[n(0)]
         number: u64,
     },
@@ -230,10 +231,10 @@ pub enum Command {
     /// Creates or replaces a parameter.
     #[n(31)]
     SetParameter(#[n(0)] Parameter),
-    /// Deletes a parameter, if it is there. A virtual host is deleted with everything in it.
+    /// Deletes a parameter if it exists. Deleting a virtual host also deletes its contents.
     #[n(32)]
     ClearParameter(#[n(0)] ParameterKey),
-    /// Leads a suspended SNS subscription to a new queue of its name, if both still exist.
+    /// Binds a suspended SNS subscription to a new queue with the same name, if both still exist.
     #[n(40)]
     ResumeBinding {
         /// The subscription.
@@ -248,107 +249,106 @@ pub enum Command {
 /// See [`Command::CreateUser`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateUser {
-    /// 1 to 255 bytes, without a colon.
+    /// The user name: 1 to 255 bytes, without colons.
     #[n(0)]
     pub name: String,
-    /// As SCRAM keeps it.
+    /// The password, as SCRAM credentials.
     #[n(1)]
     pub password: Option<Password>,
-    /// Roles that exist.
+    /// The user's roles, which must exist.
     #[n(2)]
     pub roles: Vec<String>,
-    /// What they may take; none: what the nodes are set to.
+    /// The user's own limits; `None` uses the nodes' configured defaults.
     #[n(3)]
     pub quota: Option<Quota>,
 }
 
-/// See [`Command::AlterUser`]. What is `None` stays as it is.
+/// See [`Command::AlterUser`]. Fields that are `None` are left unchanged.
 #[derive(Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct AlterUser {
-    /// Their name.
+    /// The user name.
     #[n(0)]
     pub name: String,
     /// A new password.
     #[n(1)]
     pub password: Option<Password>,
-    /// All roles that they are to have.
+    /// The complete new list of roles.
     #[n(2)]
     pub roles: Option<Vec<String>>,
-    /// Whether they are locked out.
+    /// Whether authentication as this user is denied.
     #[n(3)]
     pub disabled: Option<bool>,
-    /// What they may take.
+    /// The user's new limits.
     #[n(4)]
     pub quota: Option<Quota>,
-    /// A further access key: id and secret.
+    /// An access key to add: id and secret.
     #[n(5)]
     pub add_key: Option<(String, String)>,
-    /// The id of an access key that is to go.
+    /// The id of an access key to remove.
     #[n(6)]
     pub remove_key: Option<String>,
-    /// Used instead of `quota` if the user has own limits, so that concurrent changes of different
-    /// limits all take effect. Set only from `FeatureLevel::QUOTA_CHANGES` on.
+    /// Used instead of `quota` if the user already has a quota, so that concurrent changes to
+    /// different limits all take effect. Set only from `FeatureLevel::QUOTA_CHANGES` on.
     #[n(7)]
     pub quota_change: Option<QuotaChange>,
 }
 
 impl fmt::Debug for AlterUser {
-    /// Without secrets.
+    /// Omits secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AlterUser").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-/// See [`Command::CreateSubscription`]. That pattern and filter can be compiled is checked before
-/// it is proposed.
+/// See [`Command::CreateSubscription`]. The proposer checks that the pattern and filter compile.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateSubscription {
-    /// 1 to 249 of `[a-zA-Z0-9._-]`, but neither `.` nor `..`.
+    /// The subscription name: 1 to 249 characters from `[a-zA-Z0-9._-]`, and not `.` or `..`.
     #[n(0)]
     pub name: String,
-    /// Over the names of topics; at most 255 bytes.
+    /// The pattern that selects topics by name; at most 255 bytes.
     #[n(1)]
     pub pattern: String,
-    /// How the pattern is written.
+    /// The syntax of the pattern.
     #[n(2)]
     pub syntax: PatternSyntax,
-    /// Which records; none: all.
+    /// The record filter; `None` selects all records.
     #[n(3)]
     pub filter: Option<FilterText>,
-    /// Where it begins in partitions that exist already.
+    /// The start position in partitions that already exist.
     #[n(4)]
     pub start: Start,
-    /// Identifies the request, so that it can be repeated after an unknown outcome.
+    /// Identifies the request, so that it can be retried after an unknown outcome.
     #[n(5)]
     pub request: Option<RequestId>,
 }
 
-/// The most producer ids that one command may take.
+/// Maximum number of producer ids that one command may allocate.
 pub const PRODUCER_IDS_MAX: u32 = 1_000_000;
 
 /// See [`Command::InitCluster`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct InitCluster {
-    /// The name that clients see; 1 to 64 of `[a-zA-Z0-9_-]`.
+    /// The cluster id shown to clients: 1 to 64 characters from `[a-zA-Z0-9_-]`.
     #[n(0)]
     pub cluster_id: String,
-    /// How many data shards; fixed for good.
+    /// Number of data shards. Immutable.
     #[n(1)]
     pub shard_count: u32,
-    /// How many replicas a shard should have.
+    /// Target number of replicas per shard.
     #[n(2)]
     pub replication_factor: u32,
-    /// The founding nodes. Those that join later get replicas by rebalancing.
+    /// The initial nodes. Nodes that join later get replicas through rebalancing.
     #[n(3)]
     pub nodes: Vec<NodeSpec>,
-    /// The nodes whose replicas, of incarnation 1, found the catalog shard itself. The Raft
-    /// group in which this command is committed already consists of them.
+    /// The nodes that host the catalog shard's initial replicas (incarnation 1). They already form
+    /// the Raft group that commits this command.
     #[cbor(n(4), with = "crate::codec::id")]
     pub catalog_nodes: Vec<NodeId>,
-    /// The limits to begin with.
+    /// The initial limits.
     #[n(5)]
     pub limits: Limits,
-    /// The feature level to begin with.
+    /// The initial feature level.
     #[n(6)]
     pub feature_level: FeatureLevel,
 }
@@ -356,22 +356,22 @@ pub struct InitCluster {
 /// See [`Command::CreateTopic`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateTopic {
-    /// 1 to 249 of `[a-zA-Z0-9._-]`, but neither `.` nor `..`.
+    /// The topic name: 1 to 249 characters from `[a-zA-Z0-9._-]`, and not `.` or `..`.
     #[n(0)]
     pub name: String,
-    /// How many partitions, from 1.
+    /// Number of partitions, at least 1.
     #[n(1)]
     pub partitions: u32,
     /// The settings that differ from the defaults.
     #[n(2)]
     pub overrides: Overrides,
-    /// Identifies the request, so that it can be repeated after an unknown outcome.
+    /// Identifies the request, so that it can be retried after an unknown outcome.
     #[n(3)]
     pub request: Option<RequestId>,
-    /// Only answer whether it would be done.
+    /// Whether to validate the command without applying it.
     #[n(4)]
     pub validate_only: bool,
-    /// Set where it is to be a queue: then it has one partition.
+    /// Set to create a queue, which must have exactly one partition.
     #[n(5)]
     pub queue: Option<QueueSettings>,
 }
@@ -382,19 +382,19 @@ pub struct AlterTopic {
     /// The topic.
     #[cbor(n(0), with = "crate::codec::id")]
     pub topic: TopicId,
-    /// The settings to choose.
+    /// The settings to override.
     #[n(1)]
     pub set: Overrides,
-    /// The settings to bring back to their defaults; done before `set`.
+    /// The settings to reset to their defaults; applied before `set`.
     #[n(2)]
     pub reset: Vec<SettingName>,
-    /// Refuse unless the topic's settings still have this version.
+    /// If set, the command is rejected unless the topic's settings still have this version.
     #[n(3)]
     pub settings_version: Option<u64>,
-    /// Only answer whether it would be done.
+    /// Whether to validate the command without applying it.
     #[n(4)]
     pub validate_only: bool,
-    /// What a queue is to be set to, all of it; `None` leaves that as it is.
+    /// The complete new queue settings; `None` leaves them unchanged.
     #[n(5)]
     pub queue: Option<QueueSettings>,
 }
@@ -402,31 +402,31 @@ pub struct AlterTopic {
 /// See [`Command::CreateExchange`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateExchange {
-    /// 1 to 1,024 bytes; names that begin with `kontiki.` or `amq.` are reserved.
+    /// The exchange name: 1 to 1,024 bytes. The prefixes `kontiki.` and `amq.` are reserved.
     #[n(0)]
     pub name: String,
-    /// How it chooses among its bindings.
+    /// The routing algorithm.
     #[n(1)]
     pub kind: ExchangeKind,
-    /// The exchange that gets messages for which no binding was chosen. It need not be there.
+    /// The exchange that receives messages that match no binding. It need not exist.
     #[n(2)]
     pub alternate: Option<String>,
-    /// Clients may not publish to it.
+    /// Whether clients are forbidden to publish to the exchange.
     #[n(3)]
     pub internal: bool,
-    /// It is deleted when the last binding that leads from it is removed.
+    /// Whether the exchange is deleted when its last outgoing binding is removed.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub auto_delete: bool,
-    /// A message that is published to it waits for the milliseconds in its header `x-delay`.
+    /// Whether published messages are delayed by the milliseconds in their `x-delay` header.
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub delayed: bool,
-    /// Free text that is kept with it.
+    /// Free-form labels stored with the exchange.
     #[cbor(n(6), with = "crate::codec::unset", has_nil)]
     pub labels: Labels,
 }
 
 impl CreateExchange {
-    /// An exchange with nothing but a name and a kind.
+    /// Returns a command with the given name and kind, and defaults for the rest.
     pub fn new(name: impl Into<String>, kind: ExchangeKind) -> Self {
         Self {
             name: name.into(),
@@ -439,7 +439,7 @@ impl CreateExchange {
         }
     }
 
-    /// The exchange that it creates.
+    /// Returns the exchange that this command creates.
     pub fn at(self, created_ms: i64) -> Exchange {
         let Self { name, kind, alternate, internal, auto_delete, delayed, labels } = self;
         Exchange { name, kind, alternate, internal, created_ms, auto_delete, delayed, labels }
@@ -449,13 +449,13 @@ impl CreateExchange {
 /// See [`Command::AlterExchange`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AlterExchange {
-    /// Its name.
+    /// The exchange name.
     #[n(0)]
     pub name: String,
-    /// The alternate exchange that it is to have.
+    /// The new alternate exchange.
     #[n(1)]
     pub alternate: Option<String>,
-    /// All labels that it is to have.
+    /// The complete new set of labels.
     #[n(2)]
     pub labels: Labels,
 }
@@ -463,13 +463,14 @@ pub struct AlterExchange {
 /// See [`Command::Bind`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Bind {
-    /// From where to where, and for which messages.
+    /// The source, destination and match criteria.
     #[n(0)]
     pub route: Route,
-    /// Which of these messages; only where it leads to a queue.
+    /// An additional content filter. Bindings to exchanges may have one only from
+    /// `FeatureLevel::EXCHANGE_FILTERS` on.
     #[n(1)]
     pub filter: Option<FilterText>,
-    /// Free text that is kept with it. Unless empty, it replaces that of the same binding.
+    /// Free-form labels. If not empty, they replace the labels of an existing identical binding.
     #[cbor(n(2), with = "crate::codec::unset", has_nil)]
     pub labels: Labels,
 }

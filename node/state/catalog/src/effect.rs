@@ -1,16 +1,16 @@
-//! Notifications that a catalog command leaves for the broker.
+//! Notifications that catalog commands emit for the broker.
 
 use crate::{CatalogVersion, RoutingChange};
 
 /// A change of the catalog that a broker may act on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// The catalog changed: watchers of an older version may look again.
+    /// The catalog changed, so watchers of an older version should read it again.
     CatalogChanged {
         /// The version after the change.
         version: CatalogVersion,
     },
-    /// An exchange or a binding came or went. No hint: whoever compiles them hears of every one, or
-    /// compiles all of them anew.
+    /// An exchange or binding was created, changed or deleted. This is not a mere hint: the routing
+    /// table must apply every such change, or be rebuilt.
     RoutingChanged(RoutingChange),
 }

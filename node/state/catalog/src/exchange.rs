@@ -1,5 +1,5 @@
-//! Exchanges and bindings: what is declared. How a message finds its way through them is compiled
-//! elsewhere, from the same rows on every node.
+//! Declarations of exchanges and bindings. Every node compiles its routing table from these rows,
+//! outside this crate.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,18 +12,18 @@ use crate::filter::{FilterText, PatternSyntax};
 use crate::name::{TEXT_BYTES_MAX, check_text, check_within};
 use crate::rejection::{ExchangeRefusal, Rejection};
 
-/// Longest name of an exchange, in bytes: it has room for that of a virtual host.
+/// Maximum length of an exchange name, in bytes, including a virtual host prefix.
 pub const EXCHANGE_NAME_BYTES_MAX: usize = 1_024;
-/// Bytes of all labels of an exchange or binding.
+/// Maximum total size of the labels of an exchange or binding, in bytes.
 const LABEL_BYTES_MAX: usize = 64 << 10;
-/// The most arguments of one binding.
+/// Maximum number of arguments per binding.
 const ARGUMENTS_MAX: usize = 64;
-/// The longest value of an argument, in bytes.
+/// Maximum length of an argument value, in bytes.
 const ARGUMENT_BYTES_MAX: usize = 4_096;
-/// Names that begin so are not for clients to declare.
+/// Prefixes of exchange names that clients may not declare.
 const RESERVED_PREFIXES: [&str; 2] = ["kontiki.", "amq."];
 
-/// The exchanges that every virtual host has. One gets a row when it is first bound or altered.
+/// The exchanges that every virtual host has. Each is stored only once it is bound or altered.
 pub const BUILT_IN_EXCHANGES: [(&str, ExchangeKind); 5] = [
     ("amq.direct", ExchangeKind::Direct),
     ("amq.fanout", ExchangeKind::Fanout),
@@ -32,35 +32,35 @@ pub const BUILT_IN_EXCHANGES: [(&str, ExchangeKind); 5] = [
     ("amq.topic", ExchangeKind::Topic),
 ];
 
-/// Free text by name, such as the arguments that a client declared.
+/// Free-form key-value pairs, such as the arguments that a client declared.
 pub type Labels = BTreeMap<String, String>;
 
-/// How an exchange chooses among its bindings.
+/// The algorithm by which an exchange selects bindings for a message.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum ExchangeKind {
-    /// Those whose key is the message's routing key.
+    /// Selects the bindings whose key equals the routing key.
     #[n(0)]
     Direct,
-    /// Those whose pattern matches the message's routing key.
+    /// Selects the bindings whose pattern matches the routing key.
     #[n(1)]
     Topic,
-    /// All of them.
+    /// Selects all bindings.
     #[n(2)]
     Fanout,
-    /// Those whose arguments match the message's headers.
+    /// Selects the bindings whose arguments match the message's headers.
     #[n(3)]
     Headers,
-    /// One of them, always the same for the same value.
+    /// Selects one binding by consistent hashing.
     #[n(4)]
     ConsistentHash {
-        /// The header whose value counts; `None` is the routing key.
+        /// The header to hash; `None` hashes the routing key.
         #[n(0)]
         header: Option<String>,
     },
-    /// One of them, at random.
+    /// Selects one binding at random.
     #[n(5)]
     Random,
-    /// One of them: the hash of the routing key, modulo their number.
+    /// Selects one binding: the hash of the routing key modulo the number of bindings.
     #[n(6)]
     ModulusHash,
 }
@@ -82,37 +82,37 @@ impl fmt::Display for ExchangeKind {
     }
 }
 
-/// The row of an exchange.
+/// A stored exchange.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Exchange {
-    /// Its name.
+    /// The exchange name.
     #[n(0)]
     pub name: String,
-    /// How it chooses.
+    /// The routing algorithm.
     #[n(1)]
     pub kind: ExchangeKind,
-    /// The exchange that gets messages for which no binding was chosen. It need not be there.
+    /// The exchange that receives messages that match no binding. It need not exist.
     #[n(2)]
     pub alternate: Option<String>,
-    /// Clients may not publish to it.
+    /// Whether clients are forbidden to publish to the exchange.
     #[n(3)]
     pub internal: bool,
-    /// When it was created, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[n(4)]
     pub created_ms: i64,
-    /// It is deleted when the last binding that leads from it is removed.
+    /// Whether the exchange is deleted when its last outgoing binding is removed.
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub auto_delete: bool,
-    /// A message that is published to it waits for the milliseconds in its header `x-delay`.
+    /// Whether published messages are delayed by the milliseconds in their `x-delay` header.
     #[cbor(n(6), with = "crate::codec::unset", has_nil)]
     pub delayed: bool,
-    /// Free text that is kept with it.
+    /// Free-form labels stored with the exchange.
     #[cbor(n(7), with = "crate::codec::unset", has_nil)]
     pub labels: Labels,
 }
 
 impl Exchange {
-    /// The built-in exchange of this name.
+    /// Returns the built-in exchange with the given name.
     pub fn built_in(name: &str) -> Option<Self> {
         let local = host::local(name);
         let (_, kind) = BUILT_IN_EXCHANGES.into_iter().find(|(known, _)| *known == local)?;
@@ -120,94 +120,95 @@ impl Exchange {
     }
 }
 
-/// Numbers bindings; never used again.
+/// The id of a binding; never reused.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct BindingId(#[n(0)] pub u64);
 
-/// Where a binding leads.
+/// The destination of a binding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum Destination {
     /// A queue, or the first partition of a topic.
     #[n(0)]
     Queue(#[cbor(n(0), with = "crate::codec::id")] TopicId),
-    /// The exchange of this name.
+    /// The exchange with this name.
     #[n(1)]
     Exchange(#[n(0)] String),
-    /// Nowhere: an SNS subscription whose queue, of this name, was deleted. Only from the feature
-    /// level [`SNS_TOPICS`](FeatureLevel::SNS_TOPICS) on.
+    /// No destination: an SNS subscription whose queue, with this name, was deleted. Only from
+    /// feature level [`SNS_TOPICS`](FeatureLevel::SNS_TOPICS) on.
     #[n(2)]
     Suspended(#[n(0)] String),
 }
 
-/// An argument of a binding: what a headers exchange asks for.
+/// A binding argument: a condition that a headers exchange matches against a message header.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Argument {
-    /// Its name.
+    /// The header name.
     #[n(0)]
     pub name: String,
-    /// Its value; `None` asks only that the header is there.
+    /// The required value; `None` requires only that the header is present.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub value: Option<Vec<u8>>,
 }
 
-/// What makes a binding what it is: two that differ in any of it are two bindings.
+/// The identity of a binding: bindings that differ in any of these fields are distinct.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Route {
-    /// The exchange whose messages it leads on.
+    /// The name of the source exchange.
     #[n(0)]
     pub source: String,
-    /// Where it leads them.
+    /// The destination of matching messages.
     #[n(1)]
     pub destination: Destination,
-    /// The routing key, pattern or weight, by the kind of the source.
+    /// The routing key, pattern or weight, depending on the kind of the source exchange.
     #[n(2)]
     pub key: String,
-    /// How a pattern is written; only topic exchanges look at it.
+    /// The syntax of the pattern; used only by topic exchanges.
     #[n(3)]
     pub syntax: PatternSyntax,
-    /// In the order of their names, none of them twice.
+    /// The arguments, sorted by name and without duplicate names.
     #[n(4)]
     pub arguments: Vec<Argument>,
 }
 
-/// The row of a binding.
+/// A stored binding.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Binding {
-    /// Its number.
+    /// The binding id.
     #[n(0)]
     pub id: BindingId,
-    /// From where to where, and for which messages.
+    /// The source, destination and match criteria.
     #[n(1)]
     pub route: Route,
-    /// Which of these messages.
+    /// An additional content filter.
     #[n(2)]
     pub filter: Option<FilterText>,
-    /// When it was made, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[n(3)]
     pub created_ms: i64,
-    /// Free text that is kept with it.
+    /// Free-form labels stored with the binding.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub labels: Labels,
 }
 
-/// Checks a name that a client wants to declare, delete or bind.
+/// Validates the name of an exchange that a client declares, deletes or binds.
 ///
 /// # Errors
-/// It is reserved, or no name.
+/// The name is reserved or malformed.
 pub(super) fn check_name(name: &str, level: FeatureLevel) -> Result<(), Rejection> {
     let local = if level >= FeatureLevel::SQS_AMQP { host::local(name) } else { name };
     if local.is_empty() || RESERVED_PREFIXES.iter().any(|prefix| local.starts_with(prefix)) {
         let name = name.chars().take(TEXT_BYTES_MAX).collect();
         return Err(ExchangeRefusal::Reserved { name }.into());
     }
-    check_name_text("name of an exchange", name, level)
+    check_name_text("exchange name", name, level)
 }
 
-/// The same for an end of a binding, which may be a built-in exchange.
+/// Like [`check_name`], but also accepts built-in exchanges, which may be the source or destination
+/// of a binding.
 pub(super) fn check_end(name: &str, level: FeatureLevel) -> Result<(), Rejection> {
     if level >= FeatureLevel::SQS_AMQP && Exchange::built_in(name).is_some() {
-        return check_name_text("name of an exchange", name, level);
+        return check_name_text("exchange name", name, level);
     }
     check_name(name, level)
 }
@@ -225,13 +226,13 @@ pub(super) fn check_labels(labels: &Labels) -> Result<(), Rejection> {
     let bytes: usize = labels.iter().map(|(name, value)| name.len() + value.len()).sum();
     if bytes > LABEL_BYTES_MAX {
         let expected = format!("at most {LABEL_BYTES_MAX} bytes");
-        return Err(Rejection::invalid("the length of the labels", bytes, &expected));
+        return Err(Rejection::invalid("total label size", bytes, &expected));
     }
     Ok(())
 }
 
 impl Route {
-    /// Before every binding of an exchange.
+    /// Returns the route that sorts before all bindings of the exchange `source`.
     pub fn first_of(source: &str) -> Self {
         Self {
             source: source.to_owned(),
@@ -242,30 +243,35 @@ impl Route {
         }
     }
 
-    /// Checks everything but that its ends are there, and brings it into its only form.
+    /// Validates the route and returns its canonical form. Does not check that the source and
+    /// destination exist.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The key or an argument is invalid, or there are too many arguments.
     pub(super) fn normal(&self, kind: &ExchangeKind) -> Result<Self, Rejection> {
         check_text("routing key", &self.key)?;
         let count = self.arguments.len();
         if count > ARGUMENTS_MAX {
             let expected = format!("at most {ARGUMENTS_MAX}");
-            return Err(Rejection::invalid("the number of arguments", count, &expected));
+            return Err(Rejection::invalid("number of arguments", count, &expected));
         }
         for argument in &self.arguments {
-            check_text("name of an argument", &argument.name)?;
+            check_text("argument name", &argument.name)?;
             let bytes = argument.value.as_ref().map_or(0, Vec::len);
             if bytes > ARGUMENT_BYTES_MAX {
                 let expected = format!("at most {ARGUMENT_BYTES_MAX} bytes");
-                return Err(Rejection::invalid("the length of an argument", bytes, &expected));
+                return Err(Rejection::invalid("argument length", bytes, &expected));
             }
         }
         let mut route = self.clone();
         route.arguments.sort_unstable();
         let twice = route.arguments.windows(2).find(|pair| pair[0].name == pair[1].name);
         if let Some(pair) = twice {
-            return Err(Rejection::invalid("argument", &pair[0].name, "each name once"));
+            return Err(Rejection::invalid(
+                "argument",
+                &pair[0].name,
+                "no duplicate argument names",
+            ));
         }
         if *kind != ExchangeKind::Topic {
             route.syntax = PatternSyntax::Amqp;

@@ -1,30 +1,32 @@
-//! Virtual hosts as name spaces. Queue `jobs` of virtual host `shop` is the queue
-//! `vhost:shop:jobs`; the virtual host `/` has the plain names.
+//! Virtual hosts as namespaces. Queue `jobs` in virtual host `shop` has the native name
+//! `vhost:shop:jobs`; names in the virtual host `/` have no prefix.
 //!
-//! Each name of a virtual host has one native name, and no two have the same.
+//! The mapping is one-to-one: each name in a virtual host has its own native name.
 
 use std::borrow::Cow;
 
-/// The virtual host that always exists.
+/// The default virtual host, which always exists.
 pub const DEFAULT: &str = "/";
-/// Native names that begin like this name their virtual host.
+/// The prefix of native names that include a virtual host.
 pub const MARK: &str = "vhost:";
 
-/// The start of all native names of a virtual host other than `/`.
+/// Returns the prefix of all native names in a virtual host other than `/`.
 pub fn prefix(host: &str) -> String {
     format!("{MARK}{}:", host.replace('%', "%25").replace(':', "%3A"))
 }
 
-/// The native name of a queue or exchange. The empty name is the host's default exchange.
+/// Returns the native name of a queue or exchange. The empty name denotes the virtual host's
+/// default exchange.
 pub fn native<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
-    // The native default exchange reaches the queues of every host, so `/` has one of its own.
+    // The native default exchange routes to the queues of every virtual host, so `/` needs a
+    // separate default exchange.
     if host == DEFAULT && !name.is_empty() && !name.starts_with(MARK) {
         return Cow::Borrowed(name);
     }
     Cow::Owned(prefix(host) + name)
 }
 
-/// The virtual host of a native name, and the name in it.
+/// Splits a native name into its virtual host and its local name.
 pub fn split(native: &str) -> (Cow<'_, str>, &str) {
     match native.strip_prefix(MARK).and_then(|rest| rest.split_once(':')) {
         Some((host, name)) if host.contains('%') => {
@@ -35,12 +37,12 @@ pub fn split(native: &str) -> (Cow<'_, str>, &str) {
     }
 }
 
-/// The name that a queue or exchange has in its virtual host.
+/// Returns the name of a queue or exchange within its virtual host.
 pub fn local(native: &str) -> &str {
     split(native).1
 }
 
-/// The virtual host whose default exchange has this native name.
+/// Returns the virtual host whose default exchange has this native name.
 pub fn of_default_exchange(native: &str) -> Option<Cow<'_, str>> {
     let (host, name) = split(native);
     (name.is_empty() && !native.is_empty()).then_some(host)

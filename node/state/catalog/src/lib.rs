@@ -1,8 +1,9 @@
-//! The catalog, shard 0: the cluster, its nodes, where the replicas of each shard are, and the
-//! topics with their partitions, exchanges and bindings.
+//! The catalog (shard 0): cluster metadata, nodes, replica placements, topics and their partitions,
+//! exchanges and bindings.
 //!
-//! [`Catalog`] is the state machine; all of it is in memory on every node, bounded by [`Limits`].
-//! [`plan`] says which replicas should move. What is decided here is carried out by the broker.
+//! [`Catalog`] is the state machine. Every node keeps all of it in memory, bounded by [`Limits`].
+//! [`plan`] computes which replicas should move. The broker carries out the decisions recorded
+//! here.
 
 pub mod access;
 mod apply;

@@ -1,4 +1,4 @@
-//! Nodes: who they are, where they are reached and whether they take replicas.
+//! Nodes: identity, addresses and state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,8 +9,8 @@ use minicbor::{Decode, Encode};
 use crate::level::{FeatureLevel, FeatureRange};
 use crate::rejection::{NodeState, Rejection};
 
-/// The identity of a node's data directory, made (at random) when the directory is. A node that
-/// joins with another one has lost its data.
+/// The random id of a node's data directory, generated when the directory is created. A node that
+/// joins with a different id has lost its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct DiskId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
@@ -20,69 +20,68 @@ impl fmt::Display for DiskId {
     }
 }
 
-/// What a node says about itself when it joins.
+/// The registration that a node sends when it joins.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NodeSpec {
-    /// Its configured number, from 1.
+    /// The configured node id, at least 1.
     #[cbor(n(0), with = "crate::codec::id")]
     pub node: NodeId,
-    /// The identity of its data directory.
+    /// The id of the node's data directory.
     #[n(1)]
     pub disk: DiskId,
-    /// `host:port` at which the other nodes reach it.
+    /// The `host:port` for connections from other nodes.
     #[n(2)]
     pub peer_address: String,
-    /// `host:port` of its native client listener.
+    /// The `host:port` of the native client listener.
     #[n(3)]
     pub client_address: String,
-    /// Advertised `host:port` of each further listener, by the listener's name.
+    /// The advertised `host:port` of each additional listener, by listener name.
     #[n(4)]
     pub listeners: BTreeMap<String, String>,
-    /// Where it stands; replicas of a shard are spread over racks.
+    /// The node's rack. Replicas of a shard are spread across racks.
     #[n(5)]
     pub rack: Option<String>,
-    /// Anything an operator wants to remember about it.
+    /// Free-form labels set by the operator.
     #[n(6)]
     pub labels: BTreeMap<String, String>,
-    /// The feature levels that its release speaks.
+    /// The feature levels that the node's release supports.
     #[n(7)]
     pub features: FeatureRange,
 }
 
-/// The row of a node.
+/// A stored node.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Node {
-    /// What it said last.
+    /// The node's latest registration.
     #[n(0)]
     pub spec: NodeSpec,
-    /// Whether it takes replicas.
+    /// Whether the node is active, draining or removed.
     #[n(1)]
     pub state: NodeState,
-    /// How many data directories it has had, from 1.
+    /// Number of data directories that the node has had, starting at 1.
     #[n(2)]
     pub incarnation: u32,
-    /// When it joined first, in milliseconds since 1970.
+    /// Time of the first join, in milliseconds since the Unix epoch.
     #[n(3)]
     pub joined_ms: i64,
 }
 
-/// What a node's own listener for Kafka clients is called among its `listeners`. No other one can
-/// have this name.
+/// The reserved name of a node's default Kafka listener in `listeners`.
 pub const KAFKA_LISTENER: &str = "node.kafka_listen";
 
-/// Longest address, listener name, rack, label name or label value, in bytes.
+/// Maximum length of an address, listener name, rack, label name or label value, in bytes.
 pub const TEXT_BYTES_MAX: usize = 255;
-/// How many labels and how many listeners a node may have.
+/// Maximum number of labels, and of listeners, per node.
 pub const ENTRIES_MAX: usize = 32;
 
 impl NodeSpec {
-    /// Checks what doesn't depend on the rest of the catalog.
+    /// Validates the fields that do not depend on the rest of the catalog.
     ///
     /// # Errors
-    /// [`Rejection::InvalidArgument`] names the first field that is out of bounds.
+    /// [`Rejection::InvalidArgument`] for the first invalid field.
     pub fn validate(&self) -> Result<(), Rejection> {
         if self.node == NodeId(0) {
-            return Err(Rejection::invalid("node", 0, "a number from 1"));
+            return Err(Rejection::invalid("node", 0, "at least 1"));
         }
         address("peer_address", &self.peer_address)?;
         address("client_address", &self.client_address)?;
@@ -107,37 +106,38 @@ impl NodeSpec {
         }
         if self.features.oldest > self.features.newest {
             let value = format!("{}..={}", self.features.oldest, self.features.newest);
-            return Err(Rejection::invalid("features", value, "oldest at most newest"));
+            return Err(Rejection::invalid("features", value, "a non-empty range"));
         }
         Ok(())
     }
 
-    /// Where clients reach this node that have come to another one by a listener of this name.
-    /// Where it has none, and for clients of a node's own listener, it is the client address.
+    /// Returns this node's address for clients that connected through the named listener of any
+    /// node. Falls back to the client address if this node has no such listener, or if `listener`
+    /// is `None`.
     #[must_use]
     pub fn client_address_at(&self, listener: Option<&str>) -> &str {
         listener.and_then(|name| self.listeners.get(name)).unwrap_or(&self.client_address)
     }
 
-    /// The same for clients who speak Kafka's protocol. Where the node has no listener of that
-    /// name, it is that of its own one; none, where it has neither.
+    /// Like [`client_address_at`](Self::client_address_at), for Kafka clients. Falls back to the
+    /// default Kafka listener, and returns `None` if the node has neither.
     #[must_use]
     pub fn kafka_address_at(&self, listener: Option<&str>) -> Option<&str> {
         let named = listener.and_then(|name| self.listeners.get(name));
         named.or_else(|| self.listeners.get(KAFKA_LISTENER)).map(String::as_str)
     }
 
-    /// The addresses that no other node may have.
+    /// Returns the addresses that must be unique in the cluster.
     pub(crate) fn addresses(&self) -> [&str; 2] {
         [&self.peer_address, &self.client_address]
     }
 
-    /// An address that both nodes claim.
+    /// Returns an address that both nodes use, if any.
     pub(crate) fn shared_address(&self, other: &Self) -> Option<&str> {
         self.addresses().into_iter().find(|address| other.addresses().contains(address))
     }
 
-    /// Refuses a feature level that the node's release doesn't speak.
+    /// Rejects a feature level that the node's release does not support.
     pub(crate) fn require_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
         if self.features.speaks(level) {
             return Ok(());
@@ -149,7 +149,7 @@ impl NodeSpec {
 
 fn text(field: &str, value: &str) -> Result<(), Rejection> {
     if value.is_empty() {
-        return Err(Rejection::invalid(field, "\"\"", "not empty"));
+        return Err(Rejection::invalid(field, "\"\"", "a non-empty value"));
     }
     if value.len() > TEXT_BYTES_MAX {
         return Err(too_long(field, value));
@@ -162,7 +162,9 @@ fn address(field: &str, value: &str) -> Result<(), Rejection> {
     let port = value.rsplit_once(':').filter(|(host, _)| !host.is_empty());
     match port.and_then(|(_, port)| port.parse::<u16>().ok()) {
         Some(1..) => Ok(()),
-        Some(0) | None => Err(Rejection::invalid(field, value, "host:port, port from 1 to 65535")),
+        Some(0) | None => {
+            Err(Rejection::invalid(field, value, "host:port with a port from 1 to 65535"))
+        }
     }
 }
 

@@ -1,6 +1,7 @@
-//! Virtual hosts and their permissions, policies and limits: small documents, by name.
+//! Parameters: small named JSON documents for virtual hosts and their permissions, policies and
+//! limits.
 //!
-//! The catalog doesn't read a document. It is checked before it is proposed.
+//! The catalog does not parse the documents. The proposer validates them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,19 +10,19 @@ use minicbor::{Decode, Encode};
 
 use super::host;
 
-/// Parameters that a cluster may have; all of them are in memory on every node.
+/// Maximum number of parameters in a cluster. Every node keeps all of them in memory.
 pub const PARAMETERS_MAX: u32 = 20_000;
-/// The longest document, in bytes.
+/// Maximum size of a document, in bytes.
 pub const PARAMETER_BYTES_MAX: usize = 4_096;
 
-/// What a parameter describes.
+/// The type of a parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Component {
     /// The virtual host itself; the name is empty.
     #[n(0)]
     Host = 0,
-    /// What the user of that name may do in it. Deleted with the user.
+    /// The named user's permissions in the virtual host. Deleted with the user.
     #[n(1)]
     Permission = 1,
     /// Defaults for the queues and exchanges that match a pattern.
@@ -33,45 +34,45 @@ pub enum Component {
     /// A limit of the virtual host.
     #[n(4)]
     Limit = 4,
-    /// The topic of that name was declared as a stream. Deleted with the topic.
+    /// Marks the named topic as declared as a stream. Deleted with the topic.
     #[n(5)]
     Stream = 5,
-    /// A value of the whole cluster; its host is `/`.
+    /// A cluster-wide value; its virtual host is `/`.
     #[n(6)]
     Global = 6,
 }
 
-/// Names a parameter.
+/// Identifies a parameter.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct ParameterKey {
-    /// What it describes.
+    /// The parameter type.
     #[n(0)]
     pub component: Component,
-    /// Its virtual host; 1 to 255 bytes.
+    /// The virtual host; 1 to 255 bytes.
     #[n(1)]
     pub host: String,
-    /// Its name; at most 255 bytes.
+    /// The parameter name; at most 255 bytes.
     #[n(2)]
     pub name: String,
 }
 
 impl ParameterKey {
-    /// The key with these parts.
+    /// Creates a key from its parts.
     pub fn new(component: Component, host: &str, name: &str) -> Self {
         Self { component, host: host.to_owned(), name: name.to_owned() }
     }
 
-    /// The key that marks a topic as a stream.
+    /// Returns the key that marks a topic as a stream.
     pub fn of_stream(topic: &str) -> Self {
         let (host, name) = host::split(topic);
         Self::new(Component::Stream, &host, name)
     }
 }
 
-/// The row of a parameter.
+/// A stored parameter.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Parameter {
-    /// Its name.
+    /// The parameter's key.
     #[n(0)]
     pub key: ParameterKey,
     /// The document, in JSON.
@@ -84,12 +85,13 @@ pub struct Parameter {
 pub struct Parameters(pub(super) BTreeMap<ParameterKey, Arc<Parameter>>);
 
 impl Parameters {
-    /// One parameter.
+    /// Returns the parameter with the given key.
     pub fn get(&self, key: &ParameterKey) -> Option<&Arc<Parameter>> {
         self.0.get(key)
     }
 
-    /// Those of a component in one virtual host or in all, by host and name.
+    /// Returns the parameters of one type, in one virtual host or in all, ordered by virtual host
+    /// and name.
     pub fn of(
         &self,
         component: Component,

@@ -1,8 +1,8 @@
-//! Where the replicas of a shard are, and where they are going.
+//! The current and target replicas of each shard.
 //!
-//! The catalog decides and remembers; moving is the broker's work, which reports what the Raft
-//! group has become. Every replica id that was ever given out stays used: a replica that lost its
-//! data comes back under the next incarnation and can never vote twice.
+//! The catalog records placement decisions; the broker moves the replicas and reports the Raft
+//! group's voters. Replica ids are never reused: a replica that lost its data is rebuilt under the
+//! next incarnation, so it cannot vote twice.
 
 use std::collections::BTreeMap;
 
@@ -11,35 +11,35 @@ use minicbor::{Decode, Encode};
 
 use crate::rejection::PlacementVersion;
 
-/// The row of a shard's placement.
+/// The stored placement of a shard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Placement {
     /// The shard; [`ShardId::CATALOG`] has a placement as well.
     #[cbor(n(0), with = "crate::codec::id")]
     pub shard: ShardId,
-    /// Grows with every change.
+    /// Increases with every change.
     #[n(1)]
     pub version: PlacementVersion,
-    /// Whether the Raft group has been initialized. Until it has, `voters` is what it is to be
-    /// initialized with; from then on it must never be initialized again.
+    /// Whether the Raft group has been initialized. Until then, `voters` is its initial membership.
+    /// Afterwards the group must never be initialized again.
     #[n(2)]
     pub founded: bool,
     /// The voters of the Raft group as last reported, sorted.
     #[cbor(n(3), with = "crate::codec::id")]
     pub voters: Vec<ReplicaId>,
-    /// What the voters are to become, sorted; `None` when nothing is under way.
+    /// The target voters, sorted; `None` if no move is in progress.
     #[cbor(n(4), with = "crate::codec::id")]
     pub target: Option<Vec<ReplicaId>>,
-    /// Replicas among `voters` and `target` whose data is gone, sorted: they must be replaced.
+    /// The replicas in `voters` or `target` that lost their data and must be replaced, sorted.
     #[cbor(n(5), with = "crate::codec::id")]
     pub lost: Vec<ReplicaId>,
-    /// The highest incarnation given out per node; it never falls.
+    /// The highest incarnation issued for each node; never decreases.
     #[cbor(n(6), with = "crate::codec::id")]
     pub incarnations: BTreeMap<NodeId, u32>,
 }
 
 impl Placement {
-    /// A shard that is to be founded with one replica on each of `nodes`.
+    /// Returns the placement of an uninitialized shard with one replica on each of `nodes`.
     pub(crate) fn found(shard: ShardId, nodes: &[NodeId]) -> Self {
         let mut placement = Self {
             shard,
@@ -55,20 +55,20 @@ impl Placement {
         placement
     }
 
-    /// Gives out the next replica id on `node`.
+    /// Issues the next replica id for `node`.
     pub(crate) fn issue(&mut self, node: NodeId) -> ReplicaId {
         let incarnation = self.incarnations.entry(node).or_insert(0);
         *incarnation += 1;
         ReplicaId::new(node, *incarnation)
     }
 
-    /// Whether `replica` was ever given out.
+    /// Whether this replica id was ever issued.
     pub fn issued(&self, replica: ReplicaId) -> bool {
         let highest = self.incarnations.get(&replica.node()).copied().unwrap_or(0);
         (1..=highest).contains(&replica.incarnation())
     }
 
-    /// Every replica that exists or is being built: the voters and the target, each once, sorted.
+    /// Returns the union of the current and target voters, sorted.
     pub fn replicas(&self) -> Vec<ReplicaId> {
         let mut replicas = self.voters.clone();
         replicas.extend(self.target.iter().flatten());
@@ -77,18 +77,19 @@ impl Placement {
         replicas
     }
 
-    /// The replica that `node` has or is to get, if any; a lost one doesn't count.
+    /// Returns the current or target replica on `node`, ignoring lost replicas.
     pub fn replica_on(&self, node: NodeId) -> Option<ReplicaId> {
         let usable = |replica: &ReplicaId| replica.node() == node && !self.lost.contains(replica);
         self.replicas().into_iter().rev().find(usable)
     }
 
-    /// What the placement is heading for: the target, or the voters when nothing is under way.
+    /// Returns the target voters, or the current voters if no move is in progress.
     pub fn goal(&self) -> &[ReplicaId] {
         self.target.as_deref().unwrap_or(&self.voters)
     }
 
-    /// Closes a change: forgets lost replicas that are no longer part of it, and counts it.
+    /// Completes a change: drops lost replicas that have left the placement, and increments the
+    /// version.
     pub(crate) fn changed(&mut self) {
         let replicas = self.replicas();
         self.lost.retain(|replica| replicas.contains(replica));
@@ -97,17 +98,21 @@ impl Placement {
     }
 
     pub(crate) fn check(&self) {
-        assert!(self.voters.is_sorted(), "shard {}: voters out of order", self.shard);
-        assert!(self.goal().is_sorted(), "shard {}: target out of order", self.shard);
-        assert!(!self.voters.is_empty(), "shard {}: without voters", self.shard);
+        assert!(self.voters.is_sorted(), "shard {}: voters are not sorted", self.shard);
+        assert!(self.goal().is_sorted(), "shard {}: target is not sorted", self.shard);
+        assert!(!self.voters.is_empty(), "shard {}: no voters", self.shard);
         for replica in self.replicas() {
             assert!(
                 self.issued(replica),
-                "shard {}: replica {replica} was never given out",
+                "shard {}: replica {replica} was never issued",
                 self.shard
             );
         }
         let known = |replica: &ReplicaId| self.replicas().contains(replica);
-        assert!(self.lost.iter().all(known), "shard {}: lost a replica it never had", self.shard);
+        assert!(
+            self.lost.iter().all(known),
+            "shard {}: a lost replica is not in the placement",
+            self.shard
+        );
     }
 }

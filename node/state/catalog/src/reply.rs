@@ -1,4 +1,4 @@
-//! What the catalog answers when it did what it was asked.
+//! Results of successful catalog commands.
 
 use kontiki_storage::id::{ProducerId, ReplicaId, ShardId, SubscriptionId, TopicId};
 use minicbor::{Decode, Encode};
@@ -7,64 +7,64 @@ use super::PlacementVersion;
 use super::topic::PartitionPlacement;
 use crate::settings::Settings;
 
-/// The answer to a command of the catalog.
+/// The result of a successful catalog command.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Reply {
-    /// Done; there is nothing to add.
+    /// The command succeeded and returns no data.
     #[n(0)]
     Done,
-    /// It would have been done: the command only asked.
+    /// A validate-only command would have succeeded.
     #[n(1)]
     Valid,
-    /// The node is known under this incarnation.
+    /// The node is registered.
     #[n(2)]
     NodeJoined {
-        /// How many data directories the node has had, from 1.
+        /// Number of data directories that the node has had, starting at 1.
         #[n(0)]
         incarnation: u32,
-        /// Replicas whose data went with the former directory; they are to be replaced.
+        /// Replicas that were lost with the previous data directory and must be replaced.
         #[n(1)]
         lost: Vec<LostReplica>,
     },
-    /// The topic exists.
+    /// The topic was created.
     #[n(3)]
     TopicCreated {
-        /// Its id.
+        /// The topic id.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
-        /// Its partitions, in the order of their numbers in the topic.
+        /// The partitions, ordered by partition number.
         #[n(1)]
         partitions: Vec<PartitionPlacement>,
         /// The settings to create the partitions with.
         #[n(2)]
         settings: Settings,
-        /// It existed already: this request had been committed before.
+        /// Whether the topic already existed because this request is a retry.
         #[n(3)]
         existed: bool,
     },
-    /// The topic's settings are these.
+    /// The topic's settings after the command.
     #[n(4)]
     TopicAltered {
-        /// How often they were changed, from 1.
+        /// The settings version, starting at 1.
         #[n(0)]
         settings_version: u64,
-        /// The settings to bring to every partition.
+        /// The settings to apply to every partition.
         #[n(1)]
         settings: Settings,
         /// All partitions of the topic.
         #[n(2)]
         partitions: Vec<PartitionPlacement>,
     },
-    /// The topic has these partitions more.
+    /// Partitions were added to the topic.
     #[n(5)]
     PartitionsAdded {
-        /// The number, in the topic, of the first new one.
+        /// The partition number of the first new partition.
         #[n(0)]
         first: u32,
-        /// The new ones.
+        /// The new partitions.
         #[n(1)]
         partitions: Vec<PartitionPlacement>,
-        /// The settings to create them with.
+        /// The settings to create the partitions with.
         #[n(2)]
         settings: Settings,
     },
@@ -75,79 +75,79 @@ pub enum Reply {
         #[n(0)]
         partitions: Vec<PartitionPlacement>,
     },
-    /// The purged partitions are noted.
+    /// The purged partitions were recorded.
     #[n(7)]
     Purged {
-        /// How many of the topic are still to be purged; at 0 the topic is forgotten.
+        /// Number of partitions still to be purged. At 0 the topic's row is removed.
         #[n(0)]
         remaining: u32,
     },
-    /// The placement was decided.
+    /// The target placement was set.
     #[n(8)]
     Placed {
-        /// The version after the decision.
+        /// The placement version after the command.
         #[n(0)]
         version: PlacementVersion,
-        /// What the voters are to become, sorted.
+        /// The target voters, sorted.
         #[cbor(n(1), with = "crate::codec::id")]
         target: Vec<ReplicaId>,
     },
-    /// The report was noted.
+    /// The reported voters were recorded.
     #[n(9)]
     PlacementCommitted {
-        /// The version after the report.
+        /// The placement version after the command.
         #[n(0)]
         version: PlacementVersion,
-        /// Whether the voters are what they were to become.
+        /// Whether the voters have reached the target.
         #[n(1)]
         settled: bool,
     },
-    /// These ids, `first` up to but not including `first + count`, are the asker's.
+    /// The ids `first..first + count` were allocated to the caller.
     #[n(10)]
     ProducerIds {
-        /// The first.
+        /// The first id.
         #[cbor(n(0), with = "crate::codec::id")]
         first: ProducerId,
-        /// How many.
+        /// Number of ids.
         #[n(1)]
         count: u32,
     },
-    /// The exchange or binding is there, or gone, as it was asked for.
+    /// The exchange or binding is now in the requested state.
     #[n(11)]
     Rerouted {
-        /// Whether it was this command that changed it.
+        /// Whether this command changed anything.
         #[n(0)]
         changed: bool,
-        /// How many bindings went with an exchange.
+        /// Number of bindings deleted together with an exchange.
         #[n(1)]
         unbound: u64,
     },
-    /// The subscription exists.
+    /// The subscription was created.
     #[n(21)]
     SubscriptionCreated {
-        /// Its id.
+        /// The subscription id.
         #[cbor(n(0), with = "crate::codec::id")]
         subscription: SubscriptionId,
-        /// It existed already: this request had been committed before.
+        /// Whether the subscription already existed because this request is a retry.
         #[n(1)]
         existed: bool,
     },
-    /// The rule is there.
+    /// The rule was added.
     #[n(22)]
     RuleAdded {
-        /// Its number.
+        /// The rule number.
         #[n(0)]
         number: u64,
-        /// It was there already.
+        /// Whether an identical rule already existed.
         #[n(1)]
         existed: bool,
     },
 }
 
-/// A replica whose data is gone.
+/// A replica that lost its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct LostReplica {
-    /// Its shard.
+    /// The replica's shard.
     #[cbor(n(0), with = "crate::codec::id")]
     pub shard: ShardId,
     /// The replica.

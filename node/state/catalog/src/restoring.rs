@@ -1,7 +1,7 @@
-//! The catalog of a backup, while it comes into a new cluster: kept aside until it is complete, so
-//! that all topics, exchanges and subscriptions appear at once.
+//! Stages the catalog rows of a backup until all have arrived, so that the restored topics,
+//! exchanges and subscriptions appear atomically.
 //!
-//! Memory: as much as the rows, until then.
+//! The staged rows are also held in memory until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,19 +18,19 @@ use crate::codec;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, RestoredRow, unreadable};
 
-/// Of the rows that keep parts.
+/// Codec version of the rows that hold staged parts.
 pub(super) const VERSION: u8 = 1;
 
-/// A restore that has begun; it stays known when it is done.
+/// The state of a started restore. It is kept after the restore has finished.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Restoring {
     pub progress: Progress,
-    /// What came so far; none when it is done.
+    /// The parts received so far; empty once the restore has finished.
     pub parts: Vec<Vec<RestoredRow>>,
 }
 
 impl Restoring {
-    /// Reads one from its rows, if there is any.
+    /// Loads the restore state from storage; `None` if no restore was started.
     pub(super) fn load(view: &dyn View, space: Space) -> Result<Option<Box<Self>>, Error> {
         let Some(row) = view.get(Family::State, &key::restore(space))? else { return Ok(None) };
         let progress = Progress::decode(space.shard, &row)?;
@@ -53,13 +53,13 @@ impl Restoring {
 }
 
 impl Catalog {
-    /// Whether a backup is on its way into the cluster.
+    /// Whether a restore is in progress.
     pub fn is_restoring(&self) -> bool {
         self.restoring.as_ref().is_some_and(|restoring| !restoring.progress.done.finished)
     }
 }
 
-/// The catalog of a backup.
+/// The decoded catalog of a backup.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     pub counters: Option<Counters>,
@@ -72,10 +72,10 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Reads its rows. Those of other kinds, such as users, are left out.
+    /// Decodes the rows of a backup, skipping other row types such as users.
     ///
     /// # Errors
-    /// They contradict each other, or this release doesn't read them.
+    /// The rows are inconsistent, or this release cannot decode them.
     pub(super) fn read<'a>(
         space: Space,
         rows: impl Iterator<Item = &'a RestoredRow>,
@@ -115,13 +115,13 @@ impl Contents {
                 false
             };
             if twice {
-                return Err(unreadable("there twice"));
+                return Err(unreadable("duplicated"));
             }
         }
-        if found.is_sound() { Ok(found) } else { Err(unreadable("in contradiction to others")) }
+        if found.is_sound() { Ok(found) } else { Err(unreadable("inconsistent with other rows")) }
     }
 
-    /// Whether no id is there twice, or would be given out again.
+    /// Whether all ids are unique and below the counters, so that none is allocated again.
     fn is_sound(&self) -> bool {
         let Some(counters) = &self.counters else { return false };
         let placed = || self.topics.values().flat_map(|topic| &topic.partitions);
@@ -139,5 +139,6 @@ impl Contents {
 }
 
 pub(super) fn decode<T: for<'b> Decode<'b, ()>>(what: &str, value: &[u8]) -> Result<T, Rejection> {
-    codec::decode(super::rows::VERSION, value).map_err(|_| unreadable(what))
+    codec::decode(super::rows::VERSION, value)
+        .map_err(|_| unreadable(&format!("unreadable (type {what})")))
 }

@@ -1,7 +1,7 @@
-//! Exchanges and bindings in memory: the rows, and what is looked up among them.
+//! In-memory exchanges and bindings, with their indexes.
 //!
-//! Some 300 bytes for each binding, besides its texts. [`RoutingChange`] tells whoever compiles
-//! them what a command has changed.
+//! Each binding uses about 300 bytes plus its strings. [`RoutingChange`] reports a command's
+//! changes to the routing table.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -12,23 +12,23 @@ use std::sync::Arc;
 use super::exchange::{Binding, BindingId, Destination, Exchange, Route};
 use crate::rejection::{ExchangeRefusal, Rejection};
 
-/// What became of exchanges and bindings. In this order, each leads from one sound state to the
-/// next.
+/// A change to an exchange or binding. Applied in the order emitted, each change leaves a
+/// consistent state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoutingChange {
-    /// There is one more.
+    /// An exchange was created.
     ExchangeCreated(Arc<Exchange>),
-    /// It has another alternate exchange, or other labels.
+    /// An exchange's alternate exchange or labels changed.
     ExchangeAltered(Arc<Exchange>),
-    /// It is gone; its bindings went before it.
+    /// An exchange was deleted. Its bindings were removed by earlier changes.
     ExchangeDeleted(Arc<Exchange>),
-    /// There is one more.
+    /// A binding was created.
     Bound(Arc<Binding>),
-    /// It is gone.
+    /// A binding was removed.
     Unbound(Arc<Binding>),
 }
 
-/// A binding, in the order of its route.
+/// A binding that is ordered by its route.
 #[derive(Debug, Clone)]
 struct ByRoute(Arc<Binding>);
 
@@ -65,23 +65,23 @@ pub struct Routes {
     bindings: BTreeMap<BindingId, Arc<Binding>>,
     by_route: BTreeSet<ByRoute>,
     incoming: BTreeMap<Destination, BTreeSet<BindingId>>,
-    /// The suspended bindings whose queue's name is in use again, by source.
+    /// Suspended bindings whose queue name is in use again, by source exchange.
     resumable: BTreeSet<(String, BindingId)>,
     suspended_count: usize,
 }
 
 impl Routes {
-    /// The exchange of this name. The default exchange is not among them.
+    /// Returns the stored exchange with the given name. The default exchange is not stored.
     pub fn exchange(&self, name: &str) -> Option<&Arc<Exchange>> {
         self.exchanges.get(name)
     }
 
-    /// All exchanges, by name.
+    /// Returns all stored exchanges, in name order.
     pub fn exchanges(&self) -> impl Iterator<Item = &Arc<Exchange>> {
         self.exchanges.values()
     }
 
-    /// Exchanges from this name on (after it, unless `inclusive`), by name.
+    /// Returns the exchanges from `name` on (after it, unless `inclusive`), in name order.
     pub fn exchanges_from(
         &self,
         name: &str,
@@ -91,54 +91,55 @@ impl Routes {
         self.exchanges.range::<str, _>((start, Unbounded)).map(|(_, exchange)| exchange)
     }
 
-    /// How many exchanges there are.
+    /// Returns the number of stored exchanges.
     pub fn exchanges_count(&self) -> usize {
         self.exchanges.len()
     }
 
-    /// How many bindings there are.
+    /// Returns the number of bindings.
     pub fn bindings_count(&self) -> usize {
         self.bindings.len()
     }
 
-    /// How many of them are [suspended](Destination::Suspended).
+    /// Returns the number of [suspended](Destination::Suspended) bindings.
     pub fn suspended_count(&self) -> usize {
         self.suspended_count
     }
 
-    /// A binding by its number.
+    /// Returns the binding with the given id.
     pub fn binding(&self, id: BindingId) -> Option<&Arc<Binding>> {
         self.bindings.get(&id)
     }
 
-    /// The binding with this route, in its normal form.
+    /// Returns the binding with this route, which must be in canonical form.
     pub fn binding_of(&self, route: &Route) -> Option<&Arc<Binding>> {
         self.by_route.get(route).map(|binding| &binding.0)
     }
 
-    /// All bindings after a number, by number.
+    /// Returns the bindings with ids above `after`, in id order.
     pub fn bindings_after(&self, after: BindingId) -> impl Iterator<Item = &Arc<Binding>> {
         self.bindings.range((Excluded(after), Unbounded)).map(|(_, binding)| binding)
     }
 
-    /// The bindings that lead from an exchange.
+    /// Returns the bindings of the exchange `source`.
     pub fn bindings_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
         self.from(Route::first_of(source))
     }
 
-    /// The same without those that are [suspended](Destination::Suspended).
+    /// Returns the bindings of the exchange `source` that are not
+    /// [suspended](Destination::Suspended).
     pub fn active_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
-        // Those come last in the order of routes.
+        // Suspended bindings sort last.
         self.bindings_from(source).take_while(|binding| !is_suspended(binding))
     }
 
-    /// The suspended bindings of an exchange whose queue's name is in use again.
+    /// Returns the suspended bindings of an exchange whose queue name is in use again.
     pub fn resumable_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
         let key = |id| (source.to_owned(), BindingId(id));
         self.resumable.range(key(0)..=key(u64::MAX)).filter_map(|(_, id)| self.bindings.get(id))
     }
 
-    /// The bindings that lead to a queue or an exchange, after a number, by number.
+    /// Returns the bindings to a queue or exchange with ids above `after`, in id order.
     pub fn bindings_to(
         &self,
         destination: &Destination,
@@ -155,9 +156,9 @@ impl Routes {
         rest.map(|binding| &binding.0).take_while(move |binding| binding.route.source == source)
     }
 
-    /// Refuses a binding between exchanges if messages could come back to its source.
+    /// Rejects a binding between exchanges that would create a loop.
     pub(super) fn check_loop(&self, source: &str, destination: &str) -> Result<(), Rejection> {
-        // Breadth first: the path that is named is a shortest one.
+        // Breadth-first search, so the error reports a shortest loop.
         let mut from = BTreeMap::from([(destination.to_owned(), String::new())]);
         let mut waiting = VecDeque::from([destination.to_owned()]);
         while let Some(at) = waiting.pop_front() {
@@ -172,7 +173,7 @@ impl Routes {
                 path.reverse();
                 return Err(ExchangeRefusal::Loop { path }.into());
             }
-            // Queues come first in the order of routes.
+            // Skip the bindings to queues, which sort first.
             let destination = Destination::Exchange(String::new());
             for binding in self.from(Route { destination, ..Route::first_of(&at) }) {
                 let Destination::Exchange(next) = &binding.route.destination else { continue };
@@ -185,16 +186,16 @@ impl Routes {
         Ok(())
     }
 
-    /// Returns the exchange that it replaces.
+    /// Inserts an exchange, and returns the one that it replaces.
     pub(super) fn insert_exchange(&mut self, exchange: Arc<Exchange>) -> Option<Arc<Exchange>> {
         self.exchanges.insert(exchange.name.clone(), exchange)
     }
 
     pub(super) fn take_exchange(&mut self, name: &str) -> Arc<Exchange> {
-        self.exchanges.remove(name).expect("an exchange was removed that isn't there")
+        self.exchanges.remove(name).expect("the exchange to remove exists")
     }
 
-    /// Notes that the name of a queue has been taken or freed.
+    /// Updates the index of resumable bindings after a queue name was taken or freed.
     pub(super) fn set_resumable(&mut self, queue: &str, is_resumable: bool) {
         let Some(ids) = self.incoming.get(&Destination::Suspended(queue.to_owned())) else {
             return;
@@ -217,19 +218,22 @@ impl Routes {
         let to = self.incoming.entry(binding.route.destination.clone()).or_default();
         to.insert(binding.id);
         let is_new = self.by_route.insert(ByRoute(Arc::clone(&binding)));
-        assert!(is_new, "a binding was inserted over another");
+        assert!(is_new, "duplicate binding");
         self.bindings.insert(binding.id, binding);
     }
 
     pub(super) fn take_binding(&mut self, id: BindingId) -> Arc<Binding> {
-        let binding = self.bindings.remove(&id).expect("a binding was removed that isn't there");
-        assert!(self.by_route.remove(&binding.route), "every binding is found by its route");
+        let binding = self.bindings.remove(&id).expect("the binding to remove exists");
+        assert!(self.by_route.remove(&binding.route), "every binding is indexed by its route");
         if is_suspended(&binding) {
             self.suspended_count -= 1;
             self.resumable.remove(&(binding.route.source.clone(), id));
         }
         let destination = &binding.route.destination;
-        let to = self.incoming.get_mut(destination).expect("noted when it was inserted");
+        let to = self
+            .incoming
+            .get_mut(destination)
+            .expect("every binding is indexed by its destination");
         to.remove(&id);
         if to.is_empty() {
             self.incoming.remove(destination);

@@ -1,5 +1,5 @@
-//! The rows of the catalog: read when a machine is loaded, written with every change. A change
-//! reaches memory and the batch through the same function, so that neither is forgotten.
+//! Loads and writes the catalog's rows. One function applies each change to both memory and the
+//! write batch, so that the two cannot diverge.
 
 use std::sync::Arc;
 
@@ -21,14 +21,14 @@ use crate::codec;
 
 pub(super) const VERSION: u8 = 1;
 
-/// Rows read in one step, and the most bytes of them.
+/// Maximum rows and bytes per scan.
 const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 impl Catalog {
-    /// Reads the state from its rows.
+    /// Loads the catalog from storage.
     ///
     /// # Errors
-    /// Of storage; rows that don't decode are corrupt.
+    /// A storage error, or corruption if a row cannot be decoded.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut catalog = Self::empty(space);
         let single = |row_key: Bytes| view.get(Family::State, &row_key);
@@ -95,7 +95,7 @@ impl Catalog {
         self.changed = true;
     }
 
-    /// Removes a parameter, if it is there.
+    /// Removes a parameter if it exists.
     pub(super) fn remove_parameter(&mut self, key: &ParameterKey, batch: &mut WriteBatch) {
         if self.parameters.0.remove(key).is_none() {
             return;
@@ -180,7 +180,7 @@ impl Catalog {
         self.changed = true;
     }
 
-    /// Puts a topic, which may replace its former state.
+    /// Inserts or replaces a topic.
     pub(super) fn put_topic(&mut self, topic: Topic, batch: &mut WriteBatch) {
         let row_key = key::topic(self.space, topic.topic);
         batch.put(Family::State, row_key, codec::encode(VERSION, &topic));
@@ -197,7 +197,7 @@ impl Catalog {
         batch.delete(Family::State, key::topic(self.space, topic));
         self.topic_changes.record(self.counters.version, topic);
         let former = self.take_topic(topic);
-        assert!(former.is_some(), "a topic was removed that isn't there");
+        assert!(former.is_some(), "the topic to remove does not exist");
         if former.is_some_and(|topic| topic.queue.is_none()) {
             self.topic_changes.record_stream(self.counters.version);
         }
@@ -215,7 +215,7 @@ impl Catalog {
         self.changed = true;
     }
 
-    /// Removes an exchange that has no bindings any more.
+    /// Removes an exchange whose bindings were already removed.
     pub(super) fn remove_exchange(&mut self, name: &str, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::exchange(self.space, name));
         let exchange = self.routes.take_exchange(name);
@@ -250,7 +250,7 @@ impl Catalog {
     pub(super) fn remove_subscription(&mut self, id: SubscriptionId, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::subscription(self.space, id));
         let former = self.subscriptions.remove(&id);
-        let former = former.expect("a subscription was removed that isn't there");
+        let former = former.expect("the subscription to remove exists");
         self.subscription_names.remove(&former.name);
         self.topic_changes.record_stream(self.counters.version);
         self.changed = true;
@@ -259,10 +259,10 @@ impl Catalog {
     fn insert_subscription(&mut self, row: Subscription) {
         self.subscription_names.insert(row.name.clone(), row.id);
         let former = self.subscriptions.insert(row.id, row);
-        assert!(former.is_none(), "a subscription was inserted over another");
+        assert!(former.is_none(), "duplicate subscription id");
     }
 
-    /// Puts what has been given out. Watchers don't see it.
+    /// Writes the id counters. Does not notify watchers.
     pub(super) fn put_counters(&self, batch: &mut WriteBatch) {
         let row = codec::encode(VERSION, &self.counters);
         batch.put(Family::State, key::counters(self.space), row);

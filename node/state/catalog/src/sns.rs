@@ -1,12 +1,12 @@
-//! The names by which the catalog recognizes SNS subscriptions, which outlive their queues.
+//! Names by which the catalog recognizes SNS subscriptions, which outlive their queues.
 
-/// The exchange of a topic has this before the topic's name.
+/// Prefix of the exchange that represents an SNS topic; the topic name follows.
 pub const EXCHANGE_PREFIX: &str = "sns.";
-/// The key of a subscription with raw delivery.
+/// Binding key of a subscription with raw message delivery.
 pub const RAW: &str = "raw";
-/// The key of a subscription without it.
+/// Binding key of a subscription without raw message delivery.
 pub const NOTIFICATION: &str = "notification";
 /// The label that holds a queue's policy. Only the SQS gateway can evaluate it.
 pub const POLICY_LABEL: &str = "sqs.Policy";
-/// The label of a subscription that only its queue's policy permitted.
+/// The label that marks a subscription that only its queue's policy permitted.
 pub const NEEDS_POLICY_LABEL: &str = "sns.needs-policy";

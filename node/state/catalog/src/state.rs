@@ -1,8 +1,8 @@
-//! The catalog in memory: every row, plus what is looked up often.
+//! The in-memory catalog: all rows, plus indexes for frequent lookups.
 //!
-//! Memory is bounded by the limits in the cluster row: about 300 bytes per node and topic and 60
-//! per partition, so some 50 MB at the default limits. The rows are the truth; the indexes here
-//! are derived from them, at load and with every change, by the same functions.
+//! Memory is bounded by the cluster's limits: about 300 bytes per node or topic and 60 per
+//! partition, or about 50 MB at the default limits. The rows are authoritative; the same functions
+//! derive the indexes from them at load and on every change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use super::subscription::Subscription;
 use super::topic::{PartitionPlacement, Topic, collision_key};
 use crate::rejection::Rejection;
 
-/// What the catalog has given out. None of them ever falls.
+/// The catalog version and the id counters. None of them ever decreases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Counters {
     #[n(0)]
@@ -36,7 +36,7 @@ pub(crate) struct Counters {
     pub next_partition: PartitionId,
     #[cbor(n(3), with = "crate::codec::id")]
     pub next_producer: ProducerId,
-    /// The number that the last binding has got; `None` before the first.
+    /// The last binding id allocated; `None` before the first.
     #[n(4)]
     pub last_binding: Option<BindingId>,
 }
@@ -53,14 +53,14 @@ impl Default for Counters {
     }
 }
 
-/// Which partition of which topic a partition id stands for.
+/// The topic, partition number and shard of a partition id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionRef {
-    /// The topic, which may be deleting.
+    /// The topic, which may be in state `Deleting`.
     pub topic: TopicId,
-    /// Its number in the topic, from 0; meaningless once the topic is deleting.
+    /// The partition number, from 0; meaningless once the topic is deleted.
     pub index: u32,
-    /// The shard that hosts it.
+    /// The shard that hosts the partition.
     pub shard: ShardId,
 }
 
@@ -78,28 +78,28 @@ pub struct Catalog {
     pub(super) subscription_names: BTreeMap<String, SubscriptionId>,
     /// The active topics by name.
     names: BTreeMap<String, TopicId>,
-    /// The active topics by the form of their name in which `.` and `_` are the same.
+    /// The active topics by [`collision_key`], which treats `.` and `_` as equal.
     collisions: BTreeSet<(String, TopicId)>,
-    /// Of the labels of all queues.
+    /// Total size of the labels of all active queues.
     pub(super) label_bytes: usize,
-    /// Queues that are deleted but not purged yet.
+    /// Number of queues that are deleted but not purged yet.
     pub(super) deleted_queues: u32,
-    /// Active queues by virtual host. A host without any has no entry.
+    /// Number of active queues per virtual host; no entry if zero.
     host_queues: BTreeMap<String, usize>,
     pub(super) topic_changes: Box<TopicChanges>,
     partitions: BTreeMap<PartitionId, PartitionRef>,
-    /// How many partitions each shard hosts. A shard without any has no entry.
+    /// Number of partitions per shard; no entry if zero.
     hosted: BTreeMap<ShardId, u32>,
-    /// Elsewhere, so that this isn't much larger than the other machine that a shard may have.
+    /// Boxed, so that the catalog is not much larger than a data shard's state machine.
     pub(super) routes: Box<Routes>,
-    /// Shared with whoever decides what clients may do.
+    /// Shared with the authorization code.
     pub(super) access: Arc<Access>,
     pub(super) parameters: Box<Parameters>,
-    /// What the command being applied has changed among them.
+    /// Exchange and binding changes made by the command being applied.
     pub(super) rerouted: Vec<RoutingChange>,
-    /// A backup that is restored, or was.
+    /// The restore in progress, or the finished one.
     pub(super) restoring: Option<Box<Restoring>>,
-    /// Whether the command being applied has changed anything that watchers see.
+    /// Whether the command being applied has made a change that watchers see.
     pub(super) changed: bool,
 }
 
@@ -131,74 +131,74 @@ impl Catalog {
         }
     }
 
-    /// The same state of the same shard, with nothing in it.
+    /// Returns an empty catalog with the same space (shard and generation).
     #[must_use]
     pub fn emptied(&self) -> Self {
         Self::empty(self.space)
     }
 
-    /// Which state of which shard this is.
+    /// Returns the shard and generation of this state.
     pub fn space(&self) -> Space {
         self.space
     }
 
-    /// How often the catalog has changed.
+    /// Returns the catalog version, which increases with every change.
     pub fn version(&self) -> CatalogVersion {
         self.counters.version
     }
 
-    /// The producer id that is given out next: all below it, from 1, have been.
+    /// Returns the next producer id to allocate. All lower ids, from 1, are allocated.
     pub fn next_producer(&self) -> ProducerId {
         self.counters.next_producer
     }
 
-    /// The cluster, once it is founded.
+    /// Returns the cluster row; `None` before bootstrap.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_deref()
     }
 
-    /// Users, roles and rules.
+    /// Returns the users, roles and rules.
     pub fn access(&self) -> &Arc<Access> {
         &self.access
     }
 
-    /// Virtual hosts with their permissions and policies.
+    /// Returns the virtual hosts with their permissions and policies.
     pub fn parameters(&self) -> &Parameters {
         &self.parameters
     }
 
-    /// A node, in any state.
+    /// Returns a node, in any state.
     pub fn node(&self, node: NodeId) -> Option<&Node> {
         self.nodes.get(&node)
     }
 
-    /// All nodes, removed ones included, by number.
+    /// Returns all nodes, including removed ones, in id order.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.values()
     }
 
-    /// A topic, even one that is deleting.
+    /// Returns a topic, even if it is being deleted.
     pub fn topic(&self, topic: TopicId) -> Option<&Topic> {
         self.topics.get(&topic)
     }
 
-    /// The active topic of this name.
+    /// Returns the active topic with the given name.
     pub fn topic_named(&self, name: &str) -> Option<&Topic> {
         self.names.get(name).and_then(|topic| self.topics.get(topic))
     }
 
-    /// All topics, deleting ones included, by id.
+    /// Returns all topics, including those being deleted, in id order.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.topics.values()
     }
 
-    /// The topics that were created with this id or a later one, deleting ones included, by id.
+    /// Returns the topics from the given id on, including those being deleted, in id order.
     pub fn topics_from(&self, topic: TopicId) -> impl Iterator<Item = &Topic> {
         self.topics.range(topic..).map(|(_, topic)| topic)
     }
 
-    /// The topics that were created, changed or marked as deleting after a version, by id, and
-    /// possibly others. All topics if there is no version, or if it is too old.
+    /// Returns at least the topics that were created, altered or deleted after `version`, in id
+    /// order. Returns all topics if `version` is `None` or too old.
     pub fn topics_changed_since(&self, version: Option<CatalogVersion>) -> Vec<&Topic> {
         match version.and_then(|version| self.topic_ids_changed_since(version)) {
             Some(changed) => changed.iter().filter_map(|topic| self.topics.get(topic)).collect(),
@@ -206,34 +206,35 @@ impl Catalog {
         }
     }
 
-    /// The ids of the topics that changed after a version, removed ones included. `None` if the
-    /// changes since that version are not known.
+    /// Returns the ids of the topics that changed after `version`, including removed ones. Returns
+    /// `None` if the changes since that version are not known.
     pub fn topic_ids_changed_since(&self, version: CatalogVersion) -> Option<BTreeSet<TopicId>> {
         self.topic_changes.since(version).filter(|_| version <= self.version())
     }
 
-    /// Changes with each durable subscription and each topic that is not a queue, and when the
-    /// catalog is loaded. It may differ between replicas.
+    /// Returns a version that changes when a durable subscription or a topic other than a queue
+    /// changes, and when the catalog is loaded. It may differ between replicas.
     pub fn streams_version(&self) -> CatalogVersion {
         self.topic_changes.streams
     }
 
-    /// How many active queues a virtual host has.
+    /// Returns the number of active queues in a virtual host.
     pub fn queues_in_host(&self, host: &str) -> usize {
         self.host_queues.get(host).copied().unwrap_or(0)
     }
 
-    /// The id that the next partition gets.
+    /// Returns the next partition id to allocate.
     pub fn next_partition(&self) -> PartitionId {
         self.counters.next_partition
     }
 
-    /// Whether a partition is gone for good. Unlike its absence, this holds in a stale copy too.
+    /// Whether a partition has been purged. Unlike a failed lookup, a `true` result is reliable
+    /// even in a stale copy of the catalog.
     pub fn is_purged(&self, partition: PartitionId) -> bool {
         partition < self.next_partition() && !self.partitions.contains_key(&partition)
     }
 
-    /// The partitions with this id or a later one, those to be purged included, by id.
+    /// Returns the partitions from the id `first` on, including those awaiting purge, in id order.
     pub fn partitions_from(
         &self,
         first: PartitionId,
@@ -241,52 +242,52 @@ impl Catalog {
         self.partitions.range(first..).map(|(id, place)| (*id, *place))
     }
 
-    /// The id that the next topic gets.
+    /// Returns the next topic id to allocate.
     pub fn next_topic(&self) -> TopicId {
         self.counters.next_topic
     }
 
-    /// A durable subscription.
+    /// Returns the durable subscription with the given id.
     pub fn subscription(&self, subscription: SubscriptionId) -> Option<&Subscription> {
         self.subscriptions.get(&subscription)
     }
 
-    /// The durable subscription of this name.
+    /// Returns the durable subscription with the given name.
     pub fn subscription_named(&self, name: &str) -> Option<&Subscription> {
         let id = self.subscription_names.get(name)?;
         self.subscriptions.get(id)
     }
 
-    /// The durable subscriptions with names after `after`, by name.
+    /// Returns the durable subscriptions whose names sort after `after`, in name order.
     pub fn subscriptions_after(&self, after: &str) -> impl Iterator<Item = &Subscription> {
         use std::ops::Bound::{Excluded, Unbounded};
         let names = self.subscription_names.range::<str, _>((Excluded(after), Unbounded));
         names.filter_map(|(_, id)| self.subscriptions.get(id))
     }
 
-    /// The active topics, by name.
+    /// Returns the active topics, in name order.
     pub fn active_topics(&self) -> impl Iterator<Item = &Topic> {
         self.names.values().filter_map(|topic| self.topics.get(topic))
     }
 
-    /// The active topics with names after `after`, by name: a page of a listing.
+    /// Returns the active topics whose names sort after `after`, in name order, for pagination.
     pub fn active_topics_after(&self, after: &str) -> impl Iterator<Item = &Topic> {
         use std::ops::Bound::{Excluded, Unbounded};
         let names = self.names.range::<str, _>((Excluded(after), Unbounded));
         names.filter_map(|(_, topic)| self.topics.get(topic))
     }
 
-    /// Where a partition is, even one that is to be purged.
+    /// Returns the topic and shard of a partition, even one that awaits purge.
     pub fn partition(&self, partition: PartitionId) -> Option<PartitionRef> {
         self.partitions.get(&partition).copied()
     }
 
-    /// Exchanges and bindings.
+    /// Returns the exchanges and bindings.
     pub fn routes(&self) -> &Routes {
         &self.routes
     }
 
-    /// An exchange that has a row, or is built into a virtual host that exists.
+    /// Returns a stored exchange, or a built-in exchange of an existing virtual host.
     pub fn exchange(&self, name: &str) -> Option<Arc<Exchange>> {
         self.routes.exchange(name).cloned().or_else(|| {
             let built_in = Exchange::built_in(name)?;
@@ -294,22 +295,22 @@ impl Catalog {
         })
     }
 
-    /// The placement of a shard.
+    /// Returns the placement of a shard.
     pub fn placement(&self, shard: ShardId) -> Option<&Placement> {
         self.placements.get(&shard)
     }
 
-    /// All placements, by shard; the catalog's is the first.
+    /// Returns all placements in shard order, starting with the catalog's.
     pub fn placements(&self) -> impl Iterator<Item = &Placement> {
         self.placements.values()
     }
 
-    /// How many partitions a shard hosts, those to be purged included.
+    /// Returns the number of partitions on a shard, including those awaiting purge.
     pub fn partitions_on(&self, shard: ShardId) -> u32 {
         self.hosted.get(&shard).copied().unwrap_or(0)
     }
 
-    /// How many partitions there are, those to be purged included.
+    /// Returns the total number of partitions, including those awaiting purge.
     pub fn partitions_count(&self) -> u32 {
         u32::try_from(self.partitions.len()).expect("bounded by partitions_max, a u32")
     }
@@ -332,21 +333,21 @@ impl Catalog {
         found.ok_or(Rejection::UnknownTopic { topic })
     }
 
-    /// The active topics whose names differ from `name` at most in `.` and `_`.
+    /// Returns the active topics whose names differ from `name` at most in `.` and `_`.
     pub(super) fn colliding(&self, name: &str) -> impl Iterator<Item = &Topic> {
         let key = collision_key(name);
         let same = self.collisions.range((key.clone(), TopicId(0))..=(key, TopicId(u64::MAX)));
         same.filter_map(|(_, topic)| self.topics.get(topic))
     }
 
-    /// Takes a binding into the maps and indexes.
+    /// Adds a binding to the maps and indexes.
     pub(super) fn insert_binding(&mut self, binding: Arc<Binding>) {
         let is_resumable = matches!(&binding.route.destination, Destination::Suspended(name)
             if self.names.contains_key(name));
         self.routes.insert_binding(binding, is_resumable);
     }
 
-    /// Takes a topic into the maps and indexes.
+    /// Adds a topic to the maps and indexes.
     pub(super) fn insert_topic(&mut self, topic: Topic) {
         if topic.is_active() {
             self.names.insert(topic.name.clone(), topic.topic);
@@ -368,10 +369,10 @@ impl Catalog {
             *self.hosted.entry(*shard).or_insert(0) += 1;
         }
         let former = self.topics.insert(topic.topic, topic);
-        assert!(former.is_none(), "a topic was inserted over another");
+        assert!(former.is_none(), "duplicate topic id");
     }
 
-    /// Takes a topic out of the maps and indexes.
+    /// Removes a topic from the maps and indexes, and returns it.
     pub(super) fn take_topic(&mut self, topic: TopicId) -> Option<Topic> {
         let topic = self.topics.remove(&topic)?;
         if topic.is_active() {
@@ -380,7 +381,8 @@ impl Catalog {
             self.label_bytes -= topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
             self.routes.set_resumable(&topic.name, false);
             if let Some(host) = host_of_queue(&topic) {
-                let count = self.host_queues.get_mut(&host).expect("counted when it was inserted");
+                let count =
+                    self.host_queues.get_mut(&host).expect("the queue was counted on insertion");
                 *count -= 1;
                 if *count == 0 {
                     self.host_queues.remove(&host);
@@ -392,7 +394,8 @@ impl Catalog {
         for PartitionPlacement { partition, shard } in &topic.partitions {
             let former = self.partitions.remove(partition);
             assert!(former.is_some(), "partition {partition} was not indexed");
-            let hosted = self.hosted.get_mut(shard).expect("counted when it was inserted");
+            let hosted =
+                self.hosted.get_mut(shard).expect("the partition was counted on insertion");
             *hosted -= 1;
             if *hosted == 0 {
                 self.hosted.remove(shard);
@@ -402,7 +405,8 @@ impl Catalog {
     }
 }
 
-/// `None` for a topic, and for a queue whose name no client of a virtual host can reach.
+/// Returns the virtual host of a queue. Returns `None` for a topic, and for a queue whose name is
+/// not addressable from any virtual host.
 fn host_of_queue(topic: &Topic) -> Option<String> {
     let (owner, name) = host::split(&topic.name);
     let is_counted = topic.queue.is_some() && host::native(&owner, name) == topic.name;

@@ -1,4 +1,4 @@
-//! Topics: a name, settings and partitions, each of which lives on a shard.
+//! Topics: a name, settings, and partitions that are each hosted on one shard.
 
 use std::sync::Arc;
 
@@ -9,80 +9,81 @@ use crate::era::EraStarts;
 use crate::queue_settings::QueueSettings;
 use crate::settings::{Overrides, Settings};
 
-/// Chosen (at random) by whoever asks for a topic, so that asking again after an unknown outcome
-/// finds the topic that was made instead of a conflict.
+/// A random id chosen by the creator of a topic, so that a retry after an unknown outcome returns
+/// the created topic instead of a conflict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct RequestId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
-/// Where a partition lives.
+/// A partition and its shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct PartitionPlacement {
-    /// The cluster-wide id, never used again.
+    /// The cluster-wide partition id; never reused.
     #[cbor(n(0), with = "crate::codec::id")]
     pub partition: PartitionId,
-    /// The shard that hosts it.
+    /// The shard that hosts the partition.
     #[cbor(n(1), with = "crate::codec::id")]
     pub shard: ShardId,
 }
 
-/// Whether a topic can be used.
+/// The lifecycle state of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum TopicState {
-    /// It can.
+    /// The topic is usable.
     #[n(0)]
     Active,
-    /// It is deleted: its name is free, its partitions are being purged.
+    /// The topic is deleted: its name is free, and its partitions are being purged.
     #[n(1)]
     Deleting {
-        /// When it was deleted, in milliseconds since 1970.
+        /// Deletion time, in milliseconds since the Unix epoch.
         #[n(0)]
         since_ms: i64,
     },
 }
 
-/// The row of a topic.
+/// A stored topic.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Topic {
-    /// Its id, never used again.
+    /// The topic id; never reused.
     #[cbor(n(0), with = "crate::codec::id")]
     pub topic: TopicId,
-    /// Its name. Once it is deleting, another topic may bear the same.
+    /// The topic name. Once the topic is deleted, another topic may reuse it.
     #[n(1)]
     pub name: String,
-    /// The partitions, in the order of their numbers in the topic. While the topic is deleting:
-    /// those that are not purged yet.
+    /// The partitions, ordered by partition number. For a deleted topic, the partitions that are
+    /// not purged yet.
     #[n(2)]
     pub partitions: Vec<PartitionPlacement>,
-    /// What somebody chose; see [`Topic::settings`].
+    /// The explicitly set settings; see [`Topic::settings`].
     #[n(3)]
     pub overrides: Overrides,
-    /// How often the settings were changed, from 1.
+    /// The settings version, starting at 1 and incremented by each change.
     #[n(4)]
     pub settings_version: u64,
-    /// Whether it can be used.
+    /// The lifecycle state.
     #[n(5)]
     pub state: TopicState,
-    /// When it was created, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[n(6)]
     pub created_ms: i64,
-    /// Which request created it.
+    /// The request that created the topic, to detect retries.
     #[n(7)]
     pub request: Option<RequestId>,
-    /// Set where it is a queue: then it has one partition.
+    /// Set if the topic is a queue, which has exactly one partition.
     #[cbor(n(8), with = "crate::codec::shared", has_nil)]
     pub queue: Option<Arc<QueueSettings>>,
-    /// Set for a queue of a cluster that was restored from a backup.
+    /// The first offset of each era (period between restores). Set only for queues in a restored
+    /// cluster.
     #[cbor(n(9), with = "crate::codec::shared", has_nil)]
     pub eras: Option<Arc<EraStarts>>,
 }
 
 impl Topic {
-    /// The settings in force.
+    /// Returns the effective settings.
     pub fn settings(&self) -> Settings {
         self.overrides.effective()
     }
 
-    /// Whether clients may use it.
+    /// Whether the topic is usable, that is, not deleted.
     pub fn is_active(&self) -> bool {
         match self.state {
             TopicState::Active => true,
@@ -91,8 +92,8 @@ impl Topic {
     }
 }
 
-/// The form under which `.` and `_` are the same. Metric systems cannot tell them apart, so two
-/// names that differ only there are refused, as Kafka does.
+/// Returns `name` with `.` replaced by `_`. Metrics systems cannot distinguish the two, so names
+/// with the same key are rejected, as in Kafka.
 pub fn collision_key(name: &str) -> String {
     name.replace('.', "_")
 }

@@ -7,11 +7,11 @@ use crate::effect::Effect;
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
-/// Why a command ended early.
+/// The reason why a command did not complete.
 pub enum Stop {
-    /// It was refused, on every replica.
+    /// The command was rejected, identically on every replica.
     Refused(Rejection),
-    /// This replica can't go on.
+    /// A storage error occurred, and this replica cannot continue.
     Failed(Error),
 }
 
@@ -27,22 +27,22 @@ impl From<Error> for Stop {
     }
 }
 
-/// What a command may look at and add to.
+/// The inputs and outputs of applying a command.
 pub struct Context<'a> {
-    /// The rows in the engine.
+    /// The rows in the storage engine.
     pub view: &'a dyn View,
     /// Index, term and time of the command.
     pub stamp: Stamp,
-    /// The payloads of its log entry.
+    /// The payloads of the command's log entry.
     pub payloads: &'a [PayloadRef],
-    /// Changed rows that are not in the engine yet.
+    /// Changed rows that are not written to the storage engine yet.
     pub batch: &'a mut WriteBatch,
     /// Notifications for the broker.
     pub effects: &'a mut Vec<Effect>,
 }
 
 impl<'a> Context<'a> {
-    /// The same, for one step of several.
+    /// Reborrows the context, to pass it to one of several steps.
     pub fn again(&mut self) -> Context<'_> {
         let Self { view, stamp, payloads, batch, effects } = self;
         Context { view: *view, stamp: *stamp, payloads, batch, effects }

@@ -1,9 +1,8 @@
-//! How commands, replies and row values become bytes: one version byte, then CBOR with explicit
-//! field and variant numbers that are only ever appended to.
+//! The encoding of commands, replies and row values: one version byte, then CBOR with explicit,
+//! append-only field and variant numbers.
 //!
-//! Not a general serializer: what may be inside is decided by the types themselves. A number
-//! (`#[n(..)]`) is never reused, never changes its meaning and never moves; the frozen-bytes
-//! tests hold every released one in place.
+//! The types themselves define the schema. A number (`#[n(..)]`) is never reused, moved or given a
+//! new meaning; the frozen-bytes tests enforce this for every released number.
 
 use std::collections::BTreeMap;
 
@@ -15,23 +14,23 @@ use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 
-/// Why bytes were not understood. It says nothing about the decoder's own messages, so that
-/// what is derived from it is the same on every replica, whatever library release it runs.
+/// A decoding failure. It omits the CBOR library's message, so that rejections derived from it are
+/// identical on every replica, whichever library version it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "cannot decode {bytes} bytes of version {version} (this release understands version \
-     {supported}): they are damaged, or a newer release wrote them"
+    "cannot decode {bytes} bytes of version {version} (this release supports version {supported}): \
+     the data is corrupt or was written by a newer release"
 )]
 pub struct Undecodable {
-    /// The version byte found; 0 when there was none.
+    /// The version byte found; 0 if the input was empty.
     pub version: u8,
-    /// The newest version that this release understands.
+    /// The newest version that this release supports.
     pub supported: u8,
-    /// How many bytes were given.
+    /// The input length, in bytes.
     pub bytes: u32,
 }
 
-/// Encodes `value` behind its version byte.
+/// Encodes `value`, prefixed with the version byte.
 pub fn encode<T: Encode<()>>(version: u8, value: &T) -> Bytes {
     let mut buffer = Vec::with_capacity(96);
     buffer.push(version);
@@ -42,7 +41,7 @@ pub fn encode<T: Encode<()>>(version: u8, value: &T) -> Bytes {
 /// Decodes what [`encode`] wrote with the same version.
 ///
 /// # Errors
-/// [`Undecodable`] for another version, for damaged bytes and for bytes left over at the end.
+/// [`Undecodable`] for a different version, corrupt input or trailing bytes.
 pub fn decode<'b, T: Decode<'b, ()>>(version: u8, bytes: &'b [u8]) -> Result<T, Undecodable> {
     let undecodable = |found| Undecodable {
         version: found,
@@ -58,8 +57,8 @@ pub fn decode<'b, T: Decode<'b, ()>>(version: u8, bytes: &'b [u8]) -> Result<T, 
     if decoder.position() == body.len() { Ok(value) } else { Err(undecodable(found)) }
 }
 
-/// A value made of ids, which belong to the storage crate and therefore cannot carry the derive.
-/// Used as `#[cbor(n(0), with = "crate::codec::id")]`.
+/// Encoding for ids and collections of ids, which are defined in the storage crate and so cannot
+/// derive it. Used as `#[cbor(n(0), with = "crate::codec::id")]`.
 pub trait IdWire: Sized {
     /// Writes the ids as plain CBOR integers.
     fn write<W: Write>(&self, e: &mut Encoder<W>) -> Result<(), EncodeError<W::Error>>;
@@ -127,8 +126,8 @@ impl<T: IdWire> IdWire for Vec<T> {
     }
 
     fn read(d: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let length = d.array()?.ok_or_else(|| DecodeError::message("a list without length"))?;
-        // The length is not trusted with an allocation: damaged bytes may claim anything.
+        let length = d.array()?.ok_or_else(|| DecodeError::message("indefinite-length array"))?;
+        // Do not preallocate from the length: in corrupt input it can be arbitrary.
         (0..length).map(|_| T::read(d)).collect()
     }
 }
@@ -143,13 +142,13 @@ impl<K: IdWire + Ord, V: IdWire> IdWire for BTreeMap<K, V> {
     }
 
     fn read(d: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let length = d.map()?.ok_or_else(|| DecodeError::message("a map without length"))?;
+        let length = d.map()?.ok_or_else(|| DecodeError::message("indefinite-length map"))?;
         (0..length).map(|_| Ok((K::read(d)?, V::read(d)?))).collect()
     }
 }
 
-/// The module that field attributes name: `#[cbor(n(0), with = "crate::codec::id")]`.
-#[allow(missing_docs, reason = "they are what minicbor asks for")]
+/// Field codec for [`IdWire`] types: `#[cbor(n(0), with = "crate::codec::id")]`.
+#[allow(missing_docs, reason = "minicbor prescribes these functions")]
 pub mod id {
     use super::{DecodeError, Decoder, EncodeError, Encoder, IdWire, Write};
 
@@ -166,9 +165,9 @@ pub mod id {
     }
 }
 
-/// For a field that was added later, and is not written while it has its default:
-/// `#[cbor(n(0), with = "crate::codec::unset", has_nil)]`. What was written before has the default.
-#[allow(missing_docs, reason = "they are what minicbor asks for")]
+/// Field codec for a field that was added later and is omitted while it has its default value:
+/// `#[cbor(n(0), with = "crate::codec::unset", has_nil)]`. Older data decodes to the default.
+#[allow(missing_docs, reason = "minicbor prescribes these functions")]
 pub mod unset {
     use minicbor::data::Type;
     use minicbor::{Decode, Encode};
@@ -187,7 +186,7 @@ pub mod unset {
         d: &mut Decoder<'b>,
         context: &mut Ctx,
     ) -> Result<T, DecodeError> {
-        // A later field is set, and this one isn't.
+        // An omitted field is encoded as null if a later field is present.
         if d.datatype()? == Type::Null {
             d.null()?;
             return Ok(T::default());
@@ -205,7 +204,7 @@ pub mod unset {
 }
 
 /// Like [`unset`], for numbers whose default is [`crate::settings::UNLIMITED`].
-#[allow(missing_docs, reason = "they are what minicbor asks for")]
+#[allow(missing_docs, reason = "minicbor prescribes these functions")]
 pub mod unlimited {
     use minicbor::data::Type;
 
@@ -237,8 +236,8 @@ pub mod unlimited {
     }
 }
 
-/// For an optional field that many share: it is copied by reference.
-#[allow(missing_docs, reason = "they are what minicbor asks for")]
+/// Field codec for an `Option<Arc<T>>`, encoded like an `Option<T>`.
+#[allow(missing_docs, reason = "minicbor prescribes these functions")]
 pub mod shared {
     use std::sync::Arc;
 

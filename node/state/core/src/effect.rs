@@ -1,16 +1,16 @@
-//! Hints that a command leaves for the broker. Losing all of them costs latency, never
-//! correctness: whatever must happen is found again in the rows.
+//! Hints that commands emit for the broker. Losing them affects latency but never correctness,
+//! because all pending work can be derived from the rows.
 
 use kontiki_storage::id::{Offset, PartitionId};
 
-/// Something that a broker may want to act on once the rows of the command are in the engine.
+/// An event that the broker may act on once the command's rows are written to the storage engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Records were appended: long polls below `next_offset` may be answered.
+    /// Records were appended, so long polls below `next_offset` can complete.
     Appended {
         /// The partition that grew.
         partition: PartitionId,
-        /// Its log end offset (and, as applied means committed, its high watermark).
+        /// The log end offset. Applied records are committed, so this is also the high watermark.
         next_offset: Offset,
     },
     /// Records were removed from the head of the log.
@@ -20,21 +20,21 @@ pub enum Effect {
         /// The oldest offset that can still be read.
         log_start_offset: Offset,
     },
-    /// The partition exists since this command.
+    /// The partition was created.
     PartitionCreated {
         /// The new partition.
         partition: PartitionId,
     },
-    /// The partition is gone for clients: parked requests on it are to be refused.
+    /// The partition was deleted, so requests waiting on it must be rejected.
     PartitionDeleted {
         /// The deleted partition.
         partition: PartitionId,
     },
-    /// Messages of a queue came, went, or changed their places.
+    /// Messages of a queue were added, removed, or changed state.
     QueueChanged {
         /// The queue.
         queue: PartitionId,
     },
-    /// The shard is what a backup says: nothing that was known of it holds.
+    /// The shard was restored from a backup, so all cached state about it is invalid.
     Restored,
 }

@@ -1,18 +1,18 @@
 //! Eras keep a restored cluster from issuing an id that its predecessor issued after the backup.
 //!
-//! Those ids are unknown, and the same backup may be restored more than once, so counting on from
-//! the backup is not enough. Each restore starts an era, numbered by its time in milliseconds, and
-//! counters skip to a value derived from it. Offsets can't skip, so message ids and receipts name
-//! the era in which their message was stored.
+//! Those ids are unknown, and the same backup may be restored more than once, so continuing from
+//! the backup's counters is not enough. Each restore starts an era, numbered by its time in
+//! milliseconds, and counters skip to a value derived from it. Offsets cannot skip, so message ids
+//! and receipts include the era in which their message was stored.
 
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
 
 const DAY_MS: u64 = 86_400_000;
-/// Keeps ids below 2^53, which JSON numbers hold exactly. It is reached in the year 2248.
+/// Keeps ids below 2^53, the limit of exact JSON numbers. Reached in the year 2248.
 const ERA_MAX: u64 = (1 << 43) - DAY_MS;
 
-/// The time from one restore to the next; 0 before the first.
+/// The period from one restore to the next; 0 before the first restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Era(#[n(0)] pub u64);
@@ -21,14 +21,14 @@ impl Era {
     /// The era of a cluster that was never restored.
     pub const FIRST: Self = Self(0);
 
-    /// The era of a restore at this time.
+    /// Returns the era of a restore at the given time.
     #[must_use]
     pub fn at(time_ms: i64) -> Self {
         Self(u64::try_from(time_ms).unwrap_or(0).min(ERA_MAX))
     }
 
-    /// This era, or a later one if the clock is behind the era of the backup. The time still
-    /// counts then, so that two restores of that backup differ.
+    /// Returns this era, or a later one if the clock is behind the backup's era `previous`. The
+    /// result still depends on the time, so that two restores of the same backup differ.
     #[must_use]
     pub fn after(self, previous: Self) -> Self {
         if self > previous {
@@ -37,13 +37,15 @@ impl Era {
         Self(previous.0.saturating_add(DAY_MS + self.0 % DAY_MS).min(ERA_MAX))
     }
 
-    /// The lowest id that the catalog issues. Earlier eras had room for 1,024 per millisecond.
+    /// Returns the lowest id that the catalog issues in this era. This leaves earlier eras 1,024
+    /// ids per millisecond.
     #[must_use]
     pub fn first_id(self) -> u64 {
         self.0 << 10
     }
 
-    /// The lowest lease or sequence number. Earlier eras had room for a million per millisecond.
+    /// Returns the lowest lease or sequence number in this era. This leaves earlier eras about a
+    /// million numbers per millisecond.
     #[must_use]
     pub fn first_sequence(self) -> u64 {
         self.0 << 20
@@ -67,14 +69,14 @@ pub struct Lineage {
 pub struct EraStarts(#[n(0)] Vec<(u64, Era)>);
 
 impl EraStarts {
-    /// The era in which the message at this offset was stored.
+    /// Returns the era in which the message at this offset was stored.
     #[must_use]
     pub fn era_of(&self, offset: Offset) -> Era {
         let found = self.0.iter().rfind(|(start, _)| *start <= offset.0);
         found.map_or(Era::FIRST, |(_, era)| *era)
     }
 
-    /// Messages from `start` on belong to `era`.
+    /// Records that messages from offset `start` on belong to `era`.
     pub fn begin(&mut self, era: Era, start: Offset) {
         self.0.retain(|(earlier, _)| *earlier < start.0);
         self.0.push((start.0, era));

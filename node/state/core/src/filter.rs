@@ -1,45 +1,44 @@
-//! Content filters and patterns as they are written down: here they are texts; the broker compiles
-//! them.
+//! Content filters and patterns in source form. The broker compiles them.
 
 use minicbor::{Decode, Encode};
 
-/// Longest text of a filter, in bytes.
+/// Maximum length of a filter, in bytes.
 pub const FILTER_BYTES_MAX: usize = 8 * 1024;
 
-/// What a filter is written in, and what it looks at.
+/// The language of a filter, and the part of the message that it applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Language {
-    /// A CEL expression over headers, key, body and meta.
+    /// A CEL expression over the headers, key, body and metadata.
     #[n(0)]
     Cel,
-    /// A filter policy of Amazon SNS on the headers.
+    /// An Amazon SNS filter policy applied to the headers.
     #[n(1)]
     PolicyOnHeaders,
-    /// A filter policy of Amazon SNS on the body.
+    /// An Amazon SNS filter policy applied to the body.
     #[n(2)]
     PolicyOnBody,
 }
 
-/// A content filter: of a binding, a subscription or a redrive.
+/// The content filter of a binding, subscription or redrive.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct FilterText {
-    /// What it is written in.
+    /// The filter language.
     #[n(0)]
     pub language: Language,
-    /// At most [`FILTER_BYTES_MAX`].
+    /// The filter source; at most [`FILTER_BYTES_MAX`] bytes.
     #[n(1)]
     pub text: String,
 }
 
-/// How a pattern over words with dots between them is written.
+/// The wildcard syntax of a pattern over dot-separated words.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum PatternSyntax {
-    /// `*` is one word, `#` is any number of them.
+    /// `*` matches one word, `#` matches zero or more.
     #[n(0)]
     Amqp,
-    /// `*` is one word, `>` at the end is one or more.
+    /// `*` matches one word, a trailing `>` matches one or more.
     #[default]
     #[n(1)]
     Nats,

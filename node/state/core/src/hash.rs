@@ -1,8 +1,8 @@
-//! One number for the whole state of a shard, the same on every replica that has applied the same
-//! commands. To compare replicas in tests and in simulation; not a checksum against damage.
+//! A hash of a shard's state, equal on all replicas that have applied the same commands. Tests and
+//! the simulation use it to compare replicas; it is not a checksum against corruption.
 //!
-//! Where a payload is (inside the row, or in which segment) differs between nodes, so its length
-//! and CRC32C stand for it. What the Raft layer notes about itself is left out.
+//! A payload's location (inline or in a segment) differs between nodes, so its length and CRC32C
+//! are hashed instead. The Raft layer's own metadata is excluded.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::SegmentId;
@@ -11,13 +11,13 @@ use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View};
 
-/// Rows read in one step, and the most bytes of them.
+/// Maximum rows and bytes per scan.
 const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
-/// The hash of all rows of a state.
+/// Returns the hash of all rows in a space (one generation of a shard's state).
 ///
 /// # Errors
-/// Of storage.
+/// A storage error.
 pub fn state_hash(view: &dyn View, space: Space) -> Result<u64, Error> {
     let applied = key::applied(space);
     let mut hash = Fnv::default();
@@ -42,7 +42,7 @@ pub fn state_hash(view: &dyn View, space: Space) -> Result<u64, Error> {
     Ok(hash.0)
 }
 
-/// The row without the place of its payload.
+/// Returns the row with its payload location reduced to length and CRC.
 fn placeless(row: BatchRow) -> BatchRow {
     let (length, crc) = match &row.payload {
         PayloadRef::Inline(bytes) => {
@@ -55,7 +55,7 @@ fn placeless(row: BatchRow) -> BatchRow {
     BatchRow { payload: PayloadRef::Stored(nowhere), ..row }
 }
 
-/// FNV-1a of 64 bits, over fields with their lengths.
+/// 64-bit FNV-1a over length-prefixed fields.
 struct Fnv(u64);
 
 impl Default for Fnv {

@@ -1,4 +1,4 @@
-//! What the state machine must know about a record batch without opening it.
+//! The metadata of a record batch that the state machine needs without decoding the batch.
 
 use std::fmt;
 
@@ -18,14 +18,14 @@ impl fmt::Display for ProducerEpoch {
     }
 }
 
-/// The number of a record among those of one producer, epoch and partition: 0 to `i32::MAX`,
-/// then 0 again.
+/// A record's sequence number within one producer, epoch and partition. Wraps to 0 after
+/// `i32::MAX`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Sequence(#[n(0)] pub i32);
 
 impl Sequence {
-    /// The number `count` records further on. After `i32::MAX` comes 0.
+    /// Returns the sequence number `count` records later, wrapping to 0 after `i32::MAX`.
     pub fn advance(self, count: u32) -> Self {
         assert!(self.0 >= 0, "a sequence is never negative");
         let period = i64::from(i32::MAX) + 1;
@@ -40,13 +40,13 @@ impl fmt::Display for Sequence {
     }
 }
 
-/// Who wrote a batch, for the producers that number theirs.
+/// The id, epoch and base sequence of the idempotent producer that wrote a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct ProducerStamp {
     /// The producer.
     #[cbor(n(0), with = "crate::codec::id")]
     pub id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     #[n(1)]
     pub epoch: ProducerEpoch,
     /// The sequence of the first record.
@@ -54,16 +54,16 @@ pub struct ProducerStamp {
     pub base_sequence: Sequence,
 }
 
-/// The attributes of a batch that matter here.
+/// The batch attributes that the state machine uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Attributes {
-    /// How its records are compressed.
+    /// The compression codec of the records.
     #[n(0)]
     pub compression: Compression,
-    /// Whether it belongs to a transaction.
+    /// Whether the batch belongs to a transaction.
     #[n(1)]
     pub transactional: bool,
-    /// Whether it is a marker instead of records of a client.
+    /// Whether the batch is a control batch instead of client records.
     #[n(2)]
     pub control: bool,
 }
@@ -74,29 +74,29 @@ impl Default for Attributes {
     }
 }
 
-/// What an append says about its batch.
+/// The batch metadata that an append command carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct BatchHeader {
-    /// How many records it has, from 1.
+    /// Number of records, at least 1.
     #[n(0)]
     pub record_count: u32,
-    /// Offset of its last record relative to its first; `record_count - 1`, as a producer's
-    /// batch has no gaps.
+    /// Offset of the last record relative to the first. Must be `record_count - 1`, because
+    /// produced batches have no gaps.
     #[n(1)]
     pub last_offset_delta: u32,
-    /// Timestamp of the first record, in milliseconds since 1970; -1 = none.
+    /// Timestamp of the first record, in milliseconds since the Unix epoch; -1 = none.
     #[n(2)]
     pub base_timestamp: i64,
-    /// The newest timestamp in it; -1 = none.
+    /// The highest timestamp in the batch; -1 = none.
     #[n(3)]
     pub max_timestamp: i64,
-    /// Length of its payload.
+    /// Payload length, in bytes.
     #[n(4)]
     pub bytes: u32,
-    /// Its attributes.
+    /// The batch attributes.
     #[n(5)]
     pub attributes: Attributes,
-    /// Who wrote it, if its producer is idempotent.
+    /// The producer, if it is idempotent.
     #[n(6)]
     pub producer: Option<ProducerStamp>,
 }

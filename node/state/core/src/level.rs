@@ -4,62 +4,62 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-/// Which commands and fields may be used. It is raised by an operator once every node runs a
-/// release that understands it, and never falls.
+/// Determines which commands and fields may be used. An operator raises it once every node runs a
+/// release that supports the new level. It never decreases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct FeatureLevel(#[n(0)] pub u32);
 
 impl FeatureLevel {
-    /// The oldest level that this release still speaks.
+    /// The oldest level that this release supports.
     pub const OLDEST: Self = Self(1);
-    /// From this level on, bindings between exchanges may have a filter: before, nodes would not
-    /// ask it.
+    /// Allows filters on bindings between exchanges. Older nodes would ignore such filters.
     pub const EXCHANGE_FILTERS: Self = Self(2);
-    /// From this level on, messages on their way to a queue that doesn't take them are parked, and
-    /// hold up nothing behind them.
+    /// Parks (sets aside) messages that their target queue does not accept, so that they do not
+    /// block later transfers.
     pub const PARKING: Self = Self(3);
-    /// From this level on, queues follow what they are set to at the moment (before, messages had
-    /// copies of some settings), and new ones have a backoff.
+    /// Applies a queue's current settings to all its messages, instead of per-message copies of
+    /// some settings, and gives new queues a default backoff.
     pub const QUEUE_SETTINGS: Self = Self(3);
-    /// From this level on, there are users, roles and rules.
+    /// Enables users, roles and rules.
     pub const ACCESS: Self = Self(4);
-    /// From this level on, a backup can be restored.
+    /// Enables restoring backups.
     pub const RESTORE: Self = Self(4);
-    /// From this level on, a restore starts an [era](crate::era).
+    /// Makes each restore start an [era](crate::era).
     pub const RESTORE_ERAS: Self = Self(8);
-    /// From this level on, there are consumer groups.
+    /// Enables consumer groups.
     pub const GROUPS: Self = Self(5);
-    /// From this level on, queues and exchanges have what clients of SQS and AMQP need of them.
+    /// Enables the queue and exchange features that SQS and AMQP clients need.
     pub const SQS_AMQP: Self = Self(6);
-    /// From this level on, queues have the setting `priority_min`.
+    /// Enables the queue setting `priority_min`.
     pub const PRIORITY_MIN: Self = Self(7);
-    /// From this level on, queues have the setting `deduplication_header`.
+    /// Enables the queue setting `deduplication_header`.
     pub const DEDUPLICATION_HEADER: Self = Self(7);
-    /// From this level on, a command can change single limits of a user.
+    /// Allows changing individual limits of a user's quota.
     pub const QUOTA_CHANGES: Self = Self(8);
-    /// From this level on, an append can carry the majority's wall time.
+    /// Allows an append to carry the wall-clock time of the majority of nodes.
     pub const WALL_TIME: Self = Self(8);
-    /// From this level on, queue limits apply to each message by its own size, however messages
-    /// are batched, and queues have the setting `limit_scope`.
+    /// Applies queue limits to each message by its own size, regardless of batching, and enables
+    /// the queue setting `limit_scope`.
     pub const MESSAGE_LIMITS: Self = Self(8);
-    /// From this level on, nodes sync small writes in a journal, which older releases would ignore.
+    /// Lets nodes sync small writes to a journal, which older releases would ignore.
     pub const JOURNAL: Self = Self(7);
-    /// From this level on, all nodes hold leases on their copies of the catalog.
+    /// Makes all nodes hold leases on their copies of the catalog.
     pub const CATALOG_LEASES: Self = Self(8);
-    /// From this level on, shards remove the markers of deleted partitions at once, and the rows
-    /// that queues keep about deleted sources.
+    /// Makes shards immediately remove the tombstones of deleted partitions, and the rows that
+    /// queues keep about deleted source queues.
     pub const FORGET_DELETED: Self = Self(8);
-    /// From this level on, a deleted queue still hands over its messages in transit.
+    /// Lets a deleted queue finish its pending transfers to other queues.
     pub const DRAINING: Self = Self(8);
-    /// From this level on, SNS subscriptions outlive their queues, and each FIFO topic has its own
-    /// deduplication ids.
+    /// Lets SNS subscriptions outlive their queues, and gives each FIFO topic its own deduplication
+    /// ids.
     pub const SNS_TOPICS: Self = Self(8);
-    /// From this level on, a data directory records its level, and older releases refuse it.
+    /// Records the feature level in the data directory, so that older releases reject the
+    /// directory.
     pub const DIRECTORY_FORMAT: Self = Self(8);
-    /// The pattern of a group member matches only the topics that its user may read.
+    /// Restricts a group member's topic pattern to the topics that its user may read.
     pub const PATTERN_READER: Self = Self(8);
-    /// The newest level that this release speaks.
+    /// The newest level that this release supports.
     pub const NEWEST: Self = Self(8);
 }
 
@@ -69,19 +69,19 @@ impl fmt::Display for FeatureLevel {
     }
 }
 
-/// The levels that a node's release speaks, both ends included.
+/// The inclusive range of feature levels that a node's release supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct FeatureRange {
-    /// The oldest.
+    /// The oldest supported level.
     #[n(0)]
     pub oldest: FeatureLevel,
-    /// The newest.
+    /// The newest supported level.
     #[n(1)]
     pub newest: FeatureLevel,
 }
 
 impl FeatureRange {
-    /// The levels of this release.
+    /// The levels that this release supports.
     pub const THIS_RELEASE: Self =
         Self { oldest: FeatureLevel::OLDEST, newest: FeatureLevel::NEWEST };
 

@@ -1,20 +1,20 @@
-//! Types shared by the state machines of the catalog and of data shards. All of it is pure: there
-//! is no clock, no randomness, no thread and no I/O here beyond reading rows through a
+//! Types shared by the state machines of the catalog and of data shards. The crate is pure: no
+//! clock, randomness, threads or I/O, except reading rows through a
 //! [`View`](kontiki_storage::View).
 //!
 //! * [`apply`], [`stamp`], [`effect`]: input and output of one command
 //! * [`overlay`], [`merged`]: reads that include the changes of an unwritten batch
 //! * [`level`]: feature levels
-//! * [`settings`], [`queue_settings`]: what can be chosen for a topic and a queue
+//! * [`settings`], [`queue_settings`]: topic and queue settings
 //! * [`name`]: validation of names
-//! * [`filter`]: content filters and patterns, as texts
-//! * [`header`]: what is known of a record batch without opening it
-//! * [`rejection`]: committed refusals with stable codes
-//! * [`restore`]: a backup on its way into the shards of a new cluster
-//! * [`era`]: how ids stay unique across restores
-//! * [`codec`]: how all of it becomes bytes
+//! * [`filter`]: content filters and patterns in source form
+//! * [`header`]: record batch metadata
+//! * [`rejection`]: committed rejections with stable codes
+//! * [`restore`]: commands and progress of restoring a backup
+//! * [`era`]: keeps ids unique across restores
+//! * [`codec`]: the binary encoding of these types
 //! * [`mutant`]: deliberate bugs, for the simulation
-//! * [`hash`]: one number for a whole state, to compare replicas
+//! * [`hash`]: state hashes for comparing replicas
 
 pub mod apply;
 pub mod codec;

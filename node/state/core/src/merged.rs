@@ -1,4 +1,4 @@
-//! Rows as they will be once a batch is in the engine, for whoever loads a whole state from them.
+//! A [`View`] that includes the changes of an unwritten batch, for loading a whole state.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use kontiki_storage::batch::Op;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-/// A view, and what a batch changes of its state rows. Memory: what the batch has.
+/// A view overlaid with a batch's changes to state rows. Memory use is proportional to the batch.
 pub struct Merged<'a> {
     view: &'a dyn View,
-    /// The last change of each row; `None`: it is deleted.
+    /// The last change to each row; `None` if the row is deleted.
     changed: BTreeMap<&'a [u8], Option<&'a Bytes>>,
-    /// Ranges of which all rows of the view are deleted.
+    /// Deleted ranges, which hide the rows of the underlying view.
     removed: Vec<&'a KeyRange>,
 }
 
@@ -43,7 +43,8 @@ impl<'a> Merged<'a> {
         self.removed.iter().any(|range| range.contains(key))
     }
 
-    /// Of a range of which all rows of the view are given.
+    /// Applies the batch's changes within `range` to `stored`, which must hold all rows of the
+    /// underlying view in that range.
     fn merge(&self, stored: Vec<Row>, range: &KeyRange) -> BTreeMap<Bytes, Bytes> {
         let kept = stored.into_iter().filter(|(key, _)| !self.is_removed(key));
         let mut merged: BTreeMap<Bytes, Bytes> = kept.collect();

@@ -1,4 +1,4 @@
-//! What is read through a batch is what is read after it was written.
+//! Reads through an unwritten batch return the same rows as reads after the batch is written.
 
 use kontiki_state_fixtures::Rows;
 use kontiki_storage::key::{self, Space};

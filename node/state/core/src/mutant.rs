@@ -1,66 +1,66 @@
-//! Deliberate bugs of queues, exchanges, subscriptions and groups, for the simulation to find: it
-//! proves that its checks can fail.
-//! Compiled with the feature `mutants` only, which no release build has; each is inactive until
-//! armed. All replicas have the same bug, so that only what clients see can show it.
+//! Deliberate bugs in queues, exchanges, subscriptions and groups, which prove that the
+//! simulation's checks can fail. They are compiled only with the feature `mutants`, which no
+//! release build has, and each is inactive until armed. All replicas have the same bug, so only
+//! client-visible behavior can reveal it.
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
-    /// Delayed messages are delivered at once.
+    /// Scheduled messages are delivered immediately.
     DeliverEarly,
-    /// Now and then, a message that is acknowledged is delivered again.
+    /// An acknowledged message is occasionally redelivered.
     AcknowledgedComesBack,
-    /// A message is for others before its lease has ended.
+    /// A message is delivered to another consumer before its lease expires.
     LeaseEndsEarly,
-    /// Deduplication ids are not looked at.
+    /// Deduplication ids are ignored.
     ForgetDeduplication,
-    /// A FIFO group goes on while a message of it is leased.
+    /// A FIFO group delivers its next message while an earlier one is leased.
     GroupsOutOfOrder,
-    /// What has had all of its attempts is dropped, and not moved to the dead-letter queue.
+    /// A message that has exhausted its attempts is dropped instead of dead-lettered.
     DropExhausted,
-    /// A queue takes more messages than it may have.
+    /// A queue accepts messages beyond its length limit.
     IgnoreLength,
-    /// Now and then, an acknowledgement is not counted.
+    /// An acknowledgement is occasionally not counted.
     Miscount,
-    /// What is given back because nobody got it counts as an attempt.
+    /// Releasing a message that never reached a consumer counts as an attempt.
     ReturnCounts,
-    /// A published message goes to one of its queues only, and is confirmed.
+    /// A published message is confirmed but routed to only one of its queues.
     PublishToOne,
-    /// Bindings that are taken back still lead on.
+    /// Removed bindings still route messages.
     KeepsUnbound,
-    /// Now and then, a message that is redriven is dropped.
+    /// A redriven message is occasionally dropped.
     RedriveDrops,
-    /// A queue with a single active consumer serves all of them.
+    /// A queue with `single_active_consumer` delivers to all consumers.
     ManyActive,
-    /// Now and then, a subscription leaves records out.
+    /// A subscription occasionally skips records.
     SubscriptionSkips,
-    /// A member of a consumer group gets a partition that another one still has.
+    /// A consumer group member is assigned a partition that another member still owns.
     GroupGrantsEarly,
-    /// A new coordinator doesn't know the members of its group.
+    /// A new coordinator does not load the members of its group.
     GroupForgetsMembers,
-    /// The session of a member never ends.
+    /// A group member's session never expires.
     GroupKeepsSilent,
-    /// Now and then, a committed offset is confirmed and not stored.
+    /// An offset commit is occasionally confirmed but not stored.
     GroupLosesCommit,
     /// The stored offset is one more than the committed one.
     GroupCommitsAhead,
-    /// Now and then, a message that a consumer gives back is dropped.
+    /// A requeued message is occasionally dropped.
     RequeueDrops,
-    /// A message that a consumer gives back comes again as if it were new.
+    /// A requeued message is redelivered as if it were a first delivery.
     RequeueLooksNew,
-    /// A full queue makes twice as much room as a message needs.
+    /// A full queue frees twice the capacity that a new message needs.
     LimitDropsTooMany,
-    /// A node takes its copy of the catalog for current after its lease has expired.
+    /// A node treats its copy of the catalog as current after its lease has expired.
     CatalogLeaseNeverEnds,
-    /// An empty node founds a cluster although members of an existing one contact it.
+    /// An empty node bootstraps a cluster although members of an existing one contact it.
     FoundsAgain,
-    /// Deleting a queue discards its dead letters in transit.
+    /// Deleting a queue discards its pending dead-letter transfers.
     DeleteDropsOutbox,
-    /// A restored cluster issues the receipts and producer ids of the old one again.
+    /// A restored cluster reissues the receipts and producer ids of the old one.
     RestoreReusesIds,
 }
 
-/// Whether this process has the bug.
+/// Whether the mutant is armed in this process.
 #[cfg(not(feature = "mutants"))]
 #[must_use]
 pub const fn is(_: Mutant) -> bool {
@@ -72,7 +72,7 @@ pub use self::armed::{arm, is};
 
 #[cfg(feature = "mutants")]
 impl Mutant {
-    /// All of them.
+    /// All mutants.
     pub const ALL: [Self; 26] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
@@ -102,7 +102,7 @@ impl Mutant {
         Self::RestoreReusesIds,
     ];
 
-    /// Its name on a command line.
+    /// Returns the mutant's command-line name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -142,15 +142,15 @@ mod armed {
 
     use super::Mutant;
 
-    /// One more than the mutant's number; 0: none.
+    /// The armed mutant's discriminant plus one; 0 if none is armed.
     static ARMED: AtomicU8 = AtomicU8::new(0);
 
-    /// From now on, this process has a bug.
+    /// Activates the mutant for the whole process.
     pub fn arm(mutant: Mutant) {
         ARMED.store(mutant as u8 + 1, Ordering::Relaxed);
     }
 
-    /// Whether this process has the bug.
+    /// Whether the mutant is armed in this process.
     #[must_use]
     pub fn is(mutant: Mutant) -> bool {
         ARMED.load(Ordering::Relaxed) == mutant as u8 + 1

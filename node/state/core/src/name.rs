@@ -4,13 +4,13 @@ use crate::level::FeatureLevel;
 use crate::queue_settings::QueueSettings;
 use crate::rejection::{Rejection, TopicNameFault};
 
-/// Longest topic name, in characters (each of which is one byte).
+/// Maximum length of a topic name, in ASCII characters.
 pub const NAME_LENGTH_MAX: usize = 249;
 
-/// Checks the form of a topic name: 1 to 249 of `[a-zA-Z0-9._-]`, but neither `.` nor `..`.
+/// Validates a topic name: 1 to 249 characters from `[a-zA-Z0-9._-]`, and not `.` or `..`.
 ///
 /// # Errors
-/// [`Rejection::InvalidTopicName`] says what is wrong with it.
+/// [`Rejection::InvalidTopicName`] with the reason.
 pub fn validate_name(name: &str) -> Result<(), Rejection> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     let fault = if name.is_empty() {
@@ -24,18 +24,18 @@ pub fn validate_name(name: &str) -> Result<(), Rejection> {
     } else {
         return Ok(());
     };
-    // A name that is too long is not repeated as a whole: the refusal is a committed row.
+    // Truncate an overlong name, because the rejection is committed.
     let shown: String = name.chars().take(NAME_LENGTH_MAX).collect();
     Err(Rejection::InvalidTopicName { name: shown, fault })
 }
 
-/// Longest name of a queue: AMQP's 255 bytes for it and for its virtual host fit.
+/// Maximum length of a queue name, in bytes. Fits a 255-byte AMQP name plus its virtual host.
 const LONG_NAME_BYTES_MAX: usize = 1_024;
 
-/// Checks a name that may be any text.
+/// Validates a free-form name.
 ///
 /// # Errors
-/// It is empty, too long, or has control characters.
+/// The name is empty, too long, or contains control characters.
 pub fn check_long_name(what: &str, name: &str) -> Result<(), Rejection> {
     if (1..=LONG_NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control) {
         return Ok(());
@@ -45,18 +45,19 @@ pub fn check_long_name(what: &str, name: &str) -> Result<(), Rejection> {
     Err(Rejection::invalid(what, format!("{shown:?}"), &expected))
 }
 
-/// Checks the name of a queue.
+/// Validates a queue name.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The name is empty, too long, or contains control characters.
 pub fn validate_queue_name(name: &str) -> Result<(), Rejection> {
-    check_long_name("the name of a queue", name)
+    check_long_name("queue name", name)
 }
 
-/// Checks the name of a new topic or queue, and that a cluster at `level` knows its settings.
+/// Validates the name of a new topic or queue, and checks that feature level `level` supports its
+/// queue settings.
 ///
 /// # Errors
-/// What is wrong with either.
+/// The name is invalid, or a setting needs a higher feature level.
 pub fn validate_new(
     name: &str,
     queue: Option<&QueueSettings>,
@@ -64,7 +65,7 @@ pub fn validate_new(
 ) -> Result<(), Rejection> {
     match queue {
         Some(_) if level >= FeatureLevel::SQS_AMQP => validate_queue_name(name),
-        // A stream of a virtual host, which AMQP clients name as they name queues.
+        // A stream in a virtual host: AMQP clients name streams by the same rules as queues.
         None if level >= FeatureLevel::SQS_AMQP && name.starts_with("vhost:") => {
             validate_queue_name(name)
         }
@@ -73,10 +74,10 @@ pub fn validate_new(
     queue.map_or(Ok(()), |queue| queue.check_level(level))
 }
 
-/// Longest routing key of a binding and name of an argument, in bytes (AMQP: a short string).
+/// Maximum length of a binding key or argument name, in bytes (an AMQP short string).
 pub const TEXT_BYTES_MAX: usize = 255;
 
-/// Checks the length of a name or key, and that it can be shown.
+/// Checks that a name or key has at most [`TEXT_BYTES_MAX`] bytes and no control characters.
 pub fn check_text(what: &str, text: &str) -> Result<(), Rejection> {
     check_within(what, text, TEXT_BYTES_MAX)
 }

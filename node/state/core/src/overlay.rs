@@ -1,5 +1,5 @@
-//! Rows as they will be once a batch is in the engine: several commands share one engine write,
-//! and each must see what those before it did.
+//! Reads that include the changes of an unwritten batch. Several commands share one engine write,
+//! and each must see the changes of the earlier ones.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use kontiki_storage::batch::Op;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-/// Most bytes that one step of a scan brings into memory. One row is read whatever its size.
+/// Maximum bytes loaded per scan step. At least one row is read, whatever its size.
 const STEP_BYTES: usize = 1 << 20;
 
 fn contains(range: &KeyRange, key: &[u8]) -> bool {
     range.start.as_ref() <= key && key < range.end.as_ref()
 }
 
-/// The value of a state row. Cost: the number of changes in the batch.
+/// Returns the value of a state row. The cost is linear in the number of changes in the batch.
 pub fn get(view: &dyn View, batch: &WriteBatch, wanted: &[u8]) -> Result<Option<Bytes>, Error> {
     for op in batch.ops().iter().rev() {
         match op {
@@ -34,14 +34,15 @@ pub fn get(view: &dyn View, batch: &WriteBatch, wanted: &[u8]) -> Result<Option<
     view.get(Family::State, wanted)
 }
 
-/// The first state rows of a range, in order: at least one if there is any, at most `rows`.
+/// Returns up to `rows` state rows from the start of a range, in key order. The result is empty
+/// only if the range has no rows.
 pub fn scan(
     view: &dyn View,
     batch: &WriteBatch,
     range: KeyRange,
     rows: usize,
 ) -> Result<Vec<Row>, Error> {
-    assert!(rows > 0, "a scan of no rows would never end");
+    assert!(rows > 0, "a scan limited to zero rows would never end");
     let Changes { mut changed, removed } = changes(batch, &range);
     let mut rest = range;
     loop {
@@ -50,7 +51,7 @@ pub fn scan(
         let last = stored.last().map(|(key, _)| key.clone());
         let mut merged: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();
         merged.retain(|key, _| !removed.iter().any(|range| contains(range, key)));
-        // Beyond the last stored row of this step there may be stored rows not read yet.
+        // Defer changes beyond this step's last stored row: unread stored rows may precede them.
         let later = match &last {
             Some(last) => changed.split_off(&rest.after(last).start),
             None => BTreeMap::new(),
@@ -69,9 +70,9 @@ pub fn scan(
 }
 
 struct Changes {
-    /// The last change of each row; `None` = removed.
+    /// The last change to each row; `None` if the row is deleted.
     changed: BTreeMap<Bytes, Option<Bytes>>,
-    /// Ranges of which all stored rows are removed.
+    /// Deleted ranges, which hide stored rows.
     removed: Vec<KeyRange>,
 }
 

@@ -1,4 +1,4 @@
-//! What a scan shows of rows and a batch is what the rows are once the batch is written.
+//! Reads through an unwritten batch return the same rows as reads after the batch is written.
 
 use bytes::Bytes;
 use kontiki_state_fixtures::Rows;
@@ -38,7 +38,7 @@ fn batch(changes: &[Change]) -> WriteBatch {
                 batch.delete_range(Family::State, KeyRange::new(key(from), key(to)));
             }
         }
-        // Another family is another row.
+        // The same key in another family must not affect state rows.
         batch.put(Family::Log, key(3), vec![1]);
     }
     batch

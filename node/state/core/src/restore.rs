@@ -1,7 +1,7 @@
-//! A backup on its way into the shards of a new cluster: what they are asked, and how far they are.
+//! Commands and progress for restoring a backup into the shards of a new cluster.
 //!
-//! A shard takes the rows of a backup in parts, each of them once, and in the end becomes what they
-//! say. Until then it serves nobody else.
+//! A shard receives the backup's rows in numbered parts, applies each part once, and switches to
+//! the restored state at the end. Until then it serves no other requests.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,7 @@ use crate::rejection::Rejection;
 
 const VERSION: u8 = 1;
 
-/// Names a backup: random.
+/// The random id of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct BackupId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
@@ -27,68 +27,68 @@ impl fmt::Display for BackupId {
     }
 }
 
-/// What a shard is asked. Asking again changes nothing.
+/// A restore command for one shard. Every variant is idempotent.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Restore {
-    /// A restore begins, or goes on: how far is it?
+    /// Starts or resumes a restore, and returns its progress.
     #[n(0)]
     Begin {
-        /// Of this backup.
+        /// The backup being restored.
         #[n(0)]
         backup: BackupId,
     },
-    /// Takes the next rows.
+    /// Delivers the next rows.
     #[n(1)]
     Part {
-        /// Of this backup.
+        /// The backup being restored.
         #[n(0)]
         backup: BackupId,
-        /// The number of the part, from 0.
+        /// The part number, from 0.
         #[n(1)]
         number: u64,
-        /// In the order of their keys.
+        /// The rows, in key order.
         #[n(2)]
         rows: Vec<RestoredRow>,
     },
-    /// All parts have been taken: from here on, the shard is what they say.
+    /// Completes the restore after all parts: the shard switches to the restored state.
     #[n(2)]
     Finish {
-        /// Of this backup.
+        /// The backup being restored.
         #[n(0)]
         backup: BackupId,
-        /// How many parts there are.
+        /// The total number of parts.
         #[n(1)]
         parts: u64,
         /// Set from [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS) on.
         #[n(2)]
         era: Option<NewEra>,
     },
-    /// Asks a data shard for its [`QueueEnds`]; from
+    /// Requests a data shard's [`QueueEnds`]; from
     /// [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS) on.
     #[n(3)]
     QueueEnds {
-        /// Of this backup.
+        /// The backup being restored.
         #[n(0)]
         backup: BackupId,
     },
 }
 
-/// The next offset of each queue. Queues that never had a message are left out.
+/// The next offset of each queue. Queues that never had a message are omitted.
 pub type QueueEnds = BTreeMap<PartitionId, Offset>;
 
-/// The era that a restore starts.
+/// The [`Era`] (period until the next restore) that a restore starts.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NewEra {
-    /// For the catalog, a proposal. For a data shard, the era that the catalog has chosen.
+    /// For the catalog, the proposed era. For a data shard, the era that the catalog has chosen.
     #[n(0)]
     pub era: Era,
-    /// Of all shards; only the catalog needs them.
+    /// The next offsets of the queues on all shards. Only the catalog uses them.
     #[cbor(n(1), with = "crate::codec::id")]
     pub ends: QueueEnds,
 }
 
 impl Restore {
-    /// The era that this command starts, if any.
+    /// Returns the era that this command starts, if any.
     pub fn new_era(&self) -> Option<&NewEra> {
         match self {
             Self::Finish { era, .. } => era.as_ref(),
@@ -109,60 +109,60 @@ impl Restore {
 /// A row of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RestoredRow {
-    /// Its key, without a space.
+    /// The key, without its space prefix (shard and generation).
     #[cbor(n(0), with = "minicbor::bytes")]
     pub key: Vec<u8>,
-    /// Its value.
+    /// The value.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub value: Vec<u8>,
-    /// It refers to a payload: the next one that came with the command.
+    /// Whether the row refers to a payload, which is then the command's next payload.
     #[n(2)]
     pub payload: bool,
 }
 
-/// How far a shard is.
+/// The progress that a shard reports for a restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Restored {
-    /// Parts that it has taken.
+    /// Number of parts applied.
     #[n(0)]
     pub parts: u64,
-    /// It is what they say.
+    /// Whether the shard has switched to the restored state.
     #[n(1)]
     pub finished: bool,
 }
 
-/// The row of a restore.
+/// The stored state of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Progress {
-    /// Of this backup.
+    /// The backup being restored.
     #[n(0)]
     pub backup: BackupId,
-    /// How far it is.
+    /// The progress so far.
     #[n(1)]
     pub done: Restored,
-    /// The era that it has started, in a data shard that has finished.
+    /// The era that the restore started. Set only on data shards, once the restore has finished.
     #[n(2)]
     pub era: Option<Era>,
 }
 
-/// What is to be done for a command.
+/// The action that a restore command requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing: it was done before.
+    /// None: the command was already applied.
     Known,
-    /// Make sure that the shard is empty.
+    /// Check that the shard is empty.
     Begin,
-    /// Take the rows.
+    /// Store the rows.
     Take,
-    /// Become what they say.
+    /// Switch to the restored state.
     Finish,
 }
 
 impl Progress {
-    /// What a command means to a restore that has come so far, and how far it is then.
+    /// Returns the action that a command requires, and the progress after that action.
     ///
     /// # Errors
-    /// It belongs to another one, or is not its turn.
+    /// The command belongs to another backup or is out of order.
     pub fn step(known: Option<Self>, asked: &Restore) -> Result<(Step, Self), Rejection> {
         let backup = asked.backup();
         let Some(known) = known else {
@@ -171,14 +171,16 @@ impl Progress {
                     Ok((Step::Begin, Self { backup, done: Restored::default(), era: None }))
                 }
                 Restore::Part { .. } | Restore::Finish { .. } | Restore::QueueEnds { .. } => {
-                    Err(Rejection::NotRestorable("no restore has begun: begin one".to_owned()))
+                    Err(Rejection::NotRestorable(
+                        "no restore is in progress: start one first".to_owned(),
+                    ))
                 }
             };
         };
         if known.backup != backup {
             return Err(Rejection::NotRestorable(format!(
-                "backup {} has been restored into this cluster, or is being restored: to restore \
-                 another one, found a new cluster",
+                "backup {} is already restored or being restored into this cluster: to restore a \
+                 different backup, bootstrap a new cluster",
                 known.backup
             )));
         }
@@ -200,25 +202,25 @@ impl Progress {
         }
     }
 
-    /// The bytes of the row.
+    /// Encodes the progress as a row value.
     pub fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
     }
 
-    /// Reads a row of a shard.
+    /// Decodes the restore row of a shard.
     ///
     /// # Errors
-    /// It is corrupt.
+    /// The row is corrupt.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
             .map_err(|fault| Error::corrupt_row(shard, "restore", fault.to_string()))
     }
 }
 
-/// A row that this release doesn't read.
+/// Returns the rejection for a backup row that this release cannot read.
 pub fn unreadable(what: &str) -> Rejection {
-    let expected = "a row as this release writes it, or an earlier one";
-    Rejection::invalid("a row of the backup", what, expected)
+    let expected = "a valid row written by this release or an earlier one";
+    Rejection::invalid("a backup row", what, expected)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! What can be chosen for a topic: each setting with its unit, default and bounds.
+//! Topic settings, with their units, defaults and bounds.
 //!
-//! A topic keeps only what somebody chose ([`Overrides`]); what is in force ([`Settings`]) is
-//! computed from it and travels whole to the partitions, so that a default that changes in a
-//! later release changes no partition by itself.
+//! A topic stores only the explicitly set values ([`Overrides`]). The effective [`Settings`] are
+//! computed from them and sent to the partitions in full, so a default that changes in a later
+//! release does not by itself change existing partitions.
 
 mod bounds;
 mod choices;
@@ -17,10 +17,10 @@ pub use self::choices::{
 pub use self::quantity::Unit;
 use crate::rejection::Rejection;
 
-/// "No limit", for the settings that have this choice.
+/// The value that disables a limit, in settings that allow it.
 pub const UNLIMITED: i64 = -1;
 
-/// Every setting of a topic and of its partitions, as it is in force.
+/// The effective settings of a topic and its partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Settings {
     /// Batches whose newest record is older than this are removed; milliseconds, -1 = never.
@@ -29,33 +29,35 @@ pub struct Settings {
     /// The oldest batches are removed while at least this many bytes remain; -1 = never.
     #[n(1)]
     pub retention_bytes: i64,
-    /// Largest record batch that an append may carry, in bytes as stored (compressed). What one
-    /// queue hands to another may have [`MOVED_BYTES_MAX`].
+    /// Maximum size of an appended record batch, in bytes as stored (compressed). Transfers between
+    /// queues are limited by [`MOVED_BYTES_MAX`] instead.
     #[n(2)]
     pub message_bytes_max: u32,
-    /// When a write is acknowledged. Acted on by the broker; the state machine only keeps it.
+    /// The condition for acknowledging a write. Enforced by the broker; the state machine only
+    /// stores it.
     #[n(3)]
     pub durability: Durability,
-    /// Which compression stored batches may have.
+    /// The compression codec that stored batches must use.
     #[n(4)]
     pub compression: CompressionPolicy,
-    /// Whose clock the timestamps of records come from.
+    /// The source of record timestamps.
     #[n(5)]
     pub timestamp_type: TimestampType,
-    /// How old records leave the log.
+    /// The policy for removing old records.
     #[n(6)]
     pub cleanup_policy: CleanupPolicy,
-    /// How long an idle producer's sequence state is kept, in milliseconds.
+    /// Retention of an idle producer's sequence state, in milliseconds.
     #[n(7)]
     pub producer_expiry_ms: i64,
-    /// How many producers' sequence states a partition keeps; the oldest leave first.
+    /// Maximum number of producer sequence states per partition; the oldest are evicted first.
     #[n(8)]
     pub producers_max: u32,
-    /// How far a record's timestamp may be ahead of the append time, in milliseconds, -1 = any.
-    /// One timestamp far in the future would keep everything behind it from expiring.
+    /// Maximum time by which a record's timestamp may be ahead of the append time, in milliseconds;
+    /// -1 = unlimited. One timestamp far in the future would keep all later records from expiring.
     #[n(9)]
     pub timestamp_ahead_ms_max: i64,
-    /// How far a record's timestamp may be behind the append time, in milliseconds, -1 = any.
+    /// Maximum time by which a record's timestamp may be behind the append time, in milliseconds;
+    /// -1 = unlimited.
     #[n(10)]
     pub timestamp_behind_ms_max: i64,
 }
@@ -82,14 +84,14 @@ impl Settings {
     /// Checks every setting against its bounds.
     ///
     /// # Errors
-    /// [`Rejection::InvalidSetting`] names the first one outside; settings that exist but are
-    /// not offered yet are [`Rejection::UnsupportedSetting`].
+    /// [`Rejection::InvalidSetting`] for the first setting out of range, or
+    /// [`Rejection::UnsupportedSetting`] for a value that this release does not support.
     pub fn validate(&self) -> Result<(), Rejection> {
         bounds::validate(self)
     }
 }
 
-/// What somebody chose for a topic; `None` stands for the default.
+/// The explicitly set settings of a topic; `None` means the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Overrides {
     /// See [`Settings::retention_ms`].
@@ -127,7 +129,7 @@ pub struct Overrides {
     pub timestamp_behind_ms_max: Option<i64>,
 }
 
-/// Runs a macro over every field, so that a new setting is added in one place and missed in none.
+/// Invokes a macro with every field, so that a new setting needs to be listed only here.
 macro_rules! each_setting {
     ($apply:ident) => {
         $apply!(
@@ -147,7 +149,7 @@ macro_rules! each_setting {
 }
 
 impl Overrides {
-    /// What is in force: the choices where there are any, the defaults elsewhere.
+    /// Returns the effective settings: the overrides, with defaults for the rest.
     pub fn effective(&self) -> Settings {
         let defaults = Settings::default();
         macro_rules! build {
@@ -158,7 +160,7 @@ impl Overrides {
         each_setting!(build)
     }
 
-    /// Takes over every choice that `set` makes.
+    /// Copies every value that is set in `set`.
     pub fn set(&mut self, set: &Overrides) {
         macro_rules! merge {
             ($(($field:ident, $name:ident)),+) => {
@@ -168,7 +170,7 @@ impl Overrides {
         each_setting!(merge);
     }
 
-    /// Forgets the choice made for `name`: the default is in force again.
+    /// Resets the setting `name` to its default.
     pub fn reset(&mut self, name: SettingName) {
         macro_rules! clear {
             ($(($field:ident, $name:ident)),+) => {
@@ -178,7 +180,7 @@ impl Overrides {
         each_setting!(clear);
     }
 
-    /// Whether somebody chose `name`.
+    /// Whether the setting `name` is explicitly set.
     pub fn is_set(&self, name: SettingName) -> bool {
         macro_rules! ask {
             ($(($field:ident, $name:ident)),+) => {

@@ -1,5 +1,5 @@
-//! Where and when a command stands in its shard's log. The only source of time that a state
-//! machine has.
+//! The position and time of a command in its shard's log. This is a state machine's only source of
+//! time.
 
 use kontiki_storage::id::LogIndex;
 
@@ -10,7 +10,7 @@ pub struct Stamp {
     pub index: LogIndex,
     /// Raft term of the entry; clients know it as the leader epoch.
     pub term: u64,
-    /// The time of the shard when its leader proposed, in milliseconds since 1970. It never goes
-    /// back within one shard.
+    /// The shard's time when the leader proposed the command, in milliseconds since the Unix epoch.
+    /// It never decreases within a shard.
     pub time_ms: i64,
 }

@@ -1,4 +1,4 @@
-//! Users, roles and rules.
+//! Applies the commands for users, roles and rules.
 
 use kontiki_storage::batch::WriteBatch;
 
@@ -21,7 +21,7 @@ pub(super) fn create_user(
     check_name("user", &create.name)?;
     let roles = roles(access, &create.roles)?;
     if let Some(known) = access.user(&create.name) {
-        // Salt and keys are random: it is this very command, repeated.
+        // Salt and keys are random, so equal credentials mean a retry of the same command.
         if create.password.is_some() && known.password == create.password && known.roles == roles {
             return Ok(Reply::Done);
         }
@@ -89,7 +89,7 @@ fn add_key(
         Some(_) => return Err(exists("access key", id)),
         None => {}
     }
-    check_count("access keys of this user", user.keys.len(), KEYS_MAX)?;
+    check_count("access keys for this user", user.keys.len(), KEYS_MAX)?;
     let (id, secret) = (id.to_owned(), secret.to_owned());
     user.keys.push(AccessKey { id, secret, created_ms: stamp.time_ms });
     Ok(())
@@ -130,7 +130,7 @@ pub(super) fn delete_role(
 ) -> Result<Reply, Rejection> {
     let access = offered(catalog)?;
     if ROLES.contains(&name) {
-        let by = "the cluster itself, which always has it".to_owned();
+        let by = "the cluster itself (it is a built-in role)".to_owned();
         return Err(AccessRefusal::InUse { role: name.to_owned(), by }.into());
     }
     if !access.has_role(name) {
@@ -140,8 +140,8 @@ pub(super) fn delete_role(
     let of_it =
         |rule: &&std::sync::Arc<RuleRow>| matches!(&rule.rule.who, Who::Role(role) if role == name);
     let by = match (user, access.rules().find(of_it)) {
-        (Some(user), _) => Some(format!("user {}: take it from them first", user.name)),
-        (None, Some(rule)) => Some(format!("rule {}: delete that first", rule.number)),
+        (Some(user), _) => Some(format!("user {}: remove the role from the user first", user.name)),
+        (None, Some(rule)) => Some(format!("rule {}: delete the rule first", rule.number)),
         (None, None) => None,
     };
     if let Some(by) = by {
@@ -161,8 +161,7 @@ pub(super) fn add_rule(
     match &rule.who {
         Who::User(name) => check_name("user", name)?,
         Who::Role(name) if name == ADMINISTRATOR => {
-            let expected =
-                "another role: whoever has this one may do everything, whatever rules say";
+            let expected = "another role: administrators may do everything, regardless of rules";
             return Err(Rejection::invalid("role", name, expected));
         }
         Who::Role(name) if !access.has_role(name) => return Err(unknown("role", name)),
@@ -180,7 +179,7 @@ pub(super) fn add_rule(
         return Ok(Reply::RuleAdded { number: known.number, existed: true });
     }
     check_count("rules", access.rules.len(), RULES_MAX)?;
-    // The version that this command makes: no other one makes the same.
+    // Each command produces a different catalog version, so the number is unique.
     let number = catalog.version().0 + 1;
     catalog.put_rule(RuleRow { number, rule: rule.clone(), created_ms: stamp.time_ms }, batch);
     Ok(Reply::RuleAdded { number, existed: false })
@@ -197,7 +196,7 @@ pub(super) fn delete_rule(
     Ok(Reply::Done)
 }
 
-/// Nodes of older releases would not know what to do with it.
+/// Returns the access data, or a rejection if the feature level does not support users yet.
 fn offered(catalog: &Catalog) -> Result<&Access, Rejection> {
     let current = catalog.founded()?.feature_level;
     if current < FeatureLevel::ACCESS {
@@ -206,7 +205,7 @@ fn offered(catalog: &Catalog) -> Result<&Access, Rejection> {
     Ok(catalog.access())
 }
 
-/// The roles, each once, sorted.
+/// Checks that all the roles exist, and returns them sorted and deduplicated.
 fn roles(access: &Access, wanted: &[String]) -> Result<Vec<String>, Rejection> {
     if let Some(missing) = wanted.iter().find(|role| !access.has_role(role)) {
         return Err(unknown("role", missing));
@@ -217,13 +216,14 @@ fn roles(access: &Access, wanted: &[String]) -> Result<Vec<String>, Rejection> {
     Ok(roles)
 }
 
-/// A colon would be taken for the end of the name where a password follows.
+/// Validates a user or role name. Colons are not allowed because they separate the name from the
+/// password in credentials.
 fn check_name(field: &str, name: &str) -> Result<(), Rejection> {
     let fits = (1..=PRINCIPAL_BYTES_MAX).contains(&name.len());
     if fits && !name.contains(|letter: char| letter.is_control() || letter == ':') && name != "*" {
         return Ok(());
     }
-    let expected = "1 to 255 bytes without a colon and control characters, and not *";
+    let expected = "1 to 255 bytes without colons or control characters, and not \"*\"";
     Err(Rejection::invalid(field, name, expected))
 }
 

@@ -1,4 +1,4 @@
-//! Changes what somebody chose for a topic.
+//! Changes the settings of a topic or queue.
 
 use std::sync::Arc;
 

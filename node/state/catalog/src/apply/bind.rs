@@ -1,4 +1,4 @@
-//! Binds queues and exchanges to exchanges, and takes that back.
+//! Creates and removes bindings from exchanges to queues and other exchanges.
 
 use kontiki_storage::batch::WriteBatch;
 
@@ -50,7 +50,7 @@ pub(super) fn bind(
         }
         return Err(ExchangeRefusal::OtherFilter { source_name: route.source }.into());
     }
-    // Earlier releases can't compile a loop.
+    // Older releases cannot compile a routing table that contains a loop.
     if let Destination::Exchange(name) = &route.destination
         && level < FeatureLevel::SQS_AMQP
     {
@@ -74,13 +74,14 @@ pub(super) fn bind(
     Ok(Reply::Rerouted { changed: true, unbound: 0 })
 }
 
-/// Names the bindings for the error at their limit. Suspended ones are easy to overlook.
+/// Returns the word "bindings" for the limit error. Mentions suspended bindings, which are easy to
+/// overlook.
 fn counted(catalog: &Catalog) -> String {
     match catalog.routes.suspended_count() {
         0 => "bindings".to_owned(),
         count => format!(
-            "bindings ({count} of them SNS subscriptions of deleted queues: find them with \
-             ListSubscriptions, end them with Unsubscribe)"
+            "bindings ({count} of them are SNS subscriptions of deleted queues: find them with \
+             ListSubscriptions and remove them with Unsubscribe)"
         ),
     }
 }
@@ -107,7 +108,7 @@ pub(super) fn unbind(
     Ok(Reply::Rerouted { changed: known.is_some(), unbound: 0 })
 }
 
-/// Removes all bindings that lead to a queue or an exchange, and answers how many there were.
+/// Removes all bindings to a queue or exchange, and returns their number.
 pub(super) fn unbind_all_to(
     catalog: &mut Catalog,
     destination: &Destination,
@@ -136,15 +137,19 @@ fn check_filter(
     {
         let needed = FeatureLevel::EXCHANGE_FILTERS;
         let expected = format!(
-            "none where the destination is an exchange, until the cluster's feature level, now \
-             {level}, is {needed} (raise it when all nodes run a release that speaks it)"
+            "no filter on a binding to an exchange at feature level {level}: upgrade all nodes and \
+             raise the feature level to {needed}"
         );
-        return Err(Rejection::invalid("filter", format!("one for exchange {name}"), &expected));
+        return Err(Rejection::invalid(
+            "filter",
+            format!("set for destination exchange {name}"),
+            &expected,
+        ));
     }
     let bytes = filter.text.len();
     if bytes == 0 || bytes > FILTER_BYTES_MAX {
         let expected = format!("1 to {FILTER_BYTES_MAX} bytes");
-        return Err(Rejection::invalid("the length of the filter", bytes, &expected));
+        return Err(Rejection::invalid("filter length", bytes, &expected));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Creates a topic, or gives it more partitions: ids, and a shard for each.
+//! Creates topics and adds partitions, assigning an id and a shard to each partition.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ use crate::{
     validate_new,
 };
 
-/// Bounds the catalog's memory while shards can't purge their deleted queues.
+/// Maximum number of deleted queues that are exempt from the limits. Bounds the catalog's memory
+/// while shards cannot purge them.
 const EXEMPT_MAX: u32 = 200_000;
 
 pub(super) fn create(
@@ -34,7 +35,7 @@ pub(super) fn create(
         let (name, topic) = (create.name.clone(), known.topic);
         return Err(Rejection::TopicExists { name, topic });
     }
-    // It is Kafka's rule; for clients of queues, `a.b` and `a_b` are two names.
+    // Only topics follow Kafka's collision rule. For queues, `a.b` and `a_b` are distinct names.
     let collides = |other: &&Topic| {
         level < FeatureLevel::SQS_AMQP
             || other.queue.is_none()
@@ -124,7 +125,8 @@ pub(super) fn add_partitions(
     Ok(Reply::PartitionsAdded { first, partitions, settings })
 }
 
-/// Whether queues may have `more` bytes of labels: every node has all of them in memory.
+/// Checks that `more` bytes of queue labels fit the cluster-wide limit. Every node keeps all labels
+/// in memory.
 pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejection> {
     const BYTES_MAX: usize = 128 << 20;
     let bytes = catalog.label_bytes + more;
@@ -132,11 +134,11 @@ pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejecti
         return Ok(());
     }
     let expected = format!("at most {BYTES_MAX} bytes: remove labels or queues");
-    Err(Rejection::invalid("the size of the labels of all queues", bytes, &expected))
+    Err(Rejection::invalid("total size of all queue labels", bytes, &expected))
 }
 
-/// How many deleted queues are exempt from the limits: they may drain for a day, and leaders keep
-/// at most half of [`EXEMPT_MAX`] waiting.
+/// Returns the number of deleted queues that are exempt from the limits. Such queues may drain for
+/// up to a day, and shard leaders keep at most half of [`EXEMPT_MAX`] draining.
 fn exempt(catalog: &Catalog) -> u32 {
     let is_on = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::DRAINING);
     if is_on { catalog.deleted_queues.min(EXEMPT_MAX) } else { 0 }
@@ -148,7 +150,7 @@ fn check_topics(catalog: &Catalog) -> Result<(), Rejection> {
     if topics < topics_max { Ok(()) } else { Err(Rejection::TopicsLimit { topics, topics_max }) }
 }
 
-/// Whether a topic may have `total` partitions, `more` of them new.
+/// Checks the partition limits for a topic with `total` partitions, `more` of them new.
 fn check_partitions(catalog: &Catalog, total: u32, more: u32) -> Result<(), Rejection> {
     let limits = catalog.founded()?.limits;
     let partitions_max = limits.partitions_per_topic_max;
@@ -163,8 +165,8 @@ fn check_partitions(catalog: &Catalog, total: u32, more: u32) -> Result<(), Reje
     Ok(())
 }
 
-/// Takes ids for new partitions and chooses their shards: each time the shard that has the fewest
-/// of the topic, among those the one that has the fewest at all.
+/// Allocates ids and shards for new partitions. Each goes to the shard with the fewest partitions
+/// of this topic; ties go to the shard with the fewest partitions overall.
 fn give_out(
     catalog: &mut Catalog,
     present: &[PartitionPlacement],
@@ -189,7 +191,8 @@ fn give_out(
     given
 }
 
-/// A queue of this name may have existed after the backup: its sequence numbers must not repeat.
+/// Returns the era starts for a new queue in a restored cluster. A queue with the same name may
+/// have existed after the backup, and its sequence numbers must not be reused.
 fn current_era(catalog: &Catalog) -> Option<Arc<EraStarts>> {
     let mut starts = EraStarts::default();
     starts.begin(catalog.cluster()?.lineage.as_ref()?.era, Offset(0));

@@ -1,4 +1,4 @@
-//! Deletes a topic: its name is free at once, the row stays until every partition is purged.
+//! Deletes a topic. The name is freed immediately; the row stays until every partition is purged.
 
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::{PartitionId, TopicId};
@@ -22,7 +22,7 @@ pub(super) fn delete(
         catalog.remove_parameter(&ParameterKey::of_stream(&row.name), batch);
         super::suspend::suspend_all(catalog, &row, batch);
         catalog.put_topic(row, batch);
-        // Those that lead to a queue.
+        // Remove the remaining bindings to the topic or queue.
         super::bind::unbind_all_to(catalog, &Destination::Queue(topic), batch);
     }
     Ok(Reply::TopicDeleted { partitions })

@@ -29,7 +29,7 @@ pub(super) fn create(
     check_alternate(name, alternate.as_deref(), level)?;
     check_labels(labels)?;
     if let ExchangeKind::ConsistentHash { header: Some(header) } = kind {
-        check_text("header to hash", header)?;
+        check_text("hash header", header)?;
     }
     if let Some(known) = catalog.routes.exchange(name) {
         check_same(known, create)?;
@@ -60,7 +60,7 @@ pub(super) fn alter(
     Ok(Reply::Rerouted { changed, unbound: 0 })
 }
 
-/// An exchange that has a row, or is built into a virtual host that exists.
+/// Returns a stored exchange, or a built-in exchange of an existing virtual host.
 pub(super) fn known(catalog: &Catalog, name: &str) -> Result<Arc<Exchange>, Rejection> {
     catalog.exchange(name).ok_or_else(|| ExchangeRefusal::Unknown { name: name.to_owned() }.into())
 }
@@ -73,16 +73,16 @@ fn check_alternate(
     let Some(alternate) = alternate else { return Ok(()) };
     check_name_text("alternate exchange", alternate, level)?;
     let expected = if alternate.is_empty() || alternate == name {
-        "the name of another exchange than itself and the default one"
+        "an exchange other than the exchange itself or the default exchange"
     } else if level >= FeatureLevel::SQS_AMQP && host::split(name).0 != host::split(alternate).0 {
-        "an exchange of the same virtual host"
+        "an exchange in the same virtual host"
     } else {
         return Ok(());
     };
     Err(Rejection::invalid("alternate exchange", alternate, expected))
 }
 
-/// Refuses another declaration of the same exchange.
+/// Rejects a redeclaration whose properties differ from those of the existing exchange.
 fn check_same(known: &Exchange, wanted: &CreateExchange) -> Result<(), Rejection> {
     let named = |alternate: &Option<String>| {
         alternate.as_ref().map_or_else(|| "none".to_owned(), |name| format!("{name:?}"))
@@ -128,7 +128,7 @@ pub(super) fn delete(
     Ok(Reply::Rerouted { changed: true, unbound: remove(catalog, name, batch) })
 }
 
-/// Removes an exchange with its bindings, and returns how many there were.
+/// Removes an exchange and its bindings, and returns the number of bindings removed.
 pub(super) fn remove(catalog: &mut Catalog, name: &str, batch: &mut WriteBatch) -> u64 {
     let from: Vec<BindingId> = catalog.routes.bindings_from(name).map(|one| one.id).collect();
     let mut unbound = u64::try_from(from.len()).unwrap_or(u64::MAX);
@@ -140,7 +140,8 @@ pub(super) fn remove(catalog: &mut Catalog, name: &str, batch: &mut WriteBatch) 
 
 /// Removes the auto-delete exchanges that have lost their last binding in this command.
 pub(super) fn auto_delete(catalog: &mut Catalog, batch: &mut WriteBatch) {
-    // The list grows: a removed exchange may have been the last destination of another one.
+    // The list grows during the loop: removing an exchange may remove the last binding of another
+    // auto-delete exchange.
     let mut at = 0;
     while let Some(change) = catalog.rerouted.get(at).cloned() {
         at += 1;

@@ -1,4 +1,4 @@
-//! What holds for the whole cluster and can be changed: the feature level and the limits.
+//! Changes the cluster's feature level and limits.
 
 use kontiki_storage::batch::WriteBatch;
 

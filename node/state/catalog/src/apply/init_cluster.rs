@@ -1,4 +1,4 @@
-//! Founds the cluster: its identity, its nodes and the first placement of every shard.
+//! Bootstraps the cluster: its id, its initial nodes and the first placement of every shard.
 
 use std::collections::BTreeSet;
 
@@ -33,16 +33,19 @@ pub(super) fn apply(
         catalog.put_node(Node { spec, state: NodeState::Active, incarnation: 1, joined_ms }, batch);
     }
     let mut catalog_shard = Placement::found(ShardId::CATALOG, &init.catalog_nodes);
-    // The group that commits this command is the catalog's: it exists.
+    // This command was committed by the catalog's Raft group, so that group is initialized.
     catalog_shard.founded = true;
     catalog.put_placement(catalog_shard, batch);
 
     let mut spread = Spread::of(catalog);
-    let replicas = usize::try_from(init.replication_factor).expect("at most 9").min(spread.nodes());
+    let replicas = usize::try_from(init.replication_factor)
+        .expect("the replication factor is at most 9")
+        .min(spread.nodes());
     for shard in (1..=init.shard_count).map(ShardId) {
         let mut nodes = Vec::with_capacity(replicas);
         while nodes.len() < replicas {
-            let node = spread.best(&nodes).expect("there are at least as many nodes");
+            let node =
+                spread.best(&nodes).expect("the replica count does not exceed the node count");
             spread.take(node);
             nodes.push(node);
         }
@@ -65,7 +68,7 @@ fn validate(init: &InitCluster) -> Result<(), Rejection> {
     let id = &init.cluster_id;
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
     if id.is_empty() || id.len() > CLUSTER_ID_LENGTH_MAX || !id.bytes().all(allowed) {
-        return Err(Rejection::invalid("cluster_id", id, "1 to 64 of [a-zA-Z0-9_-]"));
+        return Err(Rejection::invalid("cluster_id", id, "1 to 64 characters from [a-zA-Z0-9_-]"));
     }
     within("shard_count", init.shard_count, SHARDS_MAX)?;
     within("replication_factor", init.replication_factor, REPLICATION_FACTOR_MAX)?;
@@ -85,7 +88,7 @@ fn validate(init: &InitCluster) -> Result<(), Rejection> {
     for spec in &init.nodes {
         spec.validate()?;
         if !ids.insert(spec.node) {
-            return Err(Rejection::invalid("nodes", spec.node, "each node once"));
+            return Err(Rejection::invalid("nodes", spec.node, "no duplicate node ids"));
         }
         for address in spec.addresses() {
             if !addresses.insert(address) {
@@ -100,9 +103,10 @@ fn validate(init: &InitCluster) -> Result<(), Rejection> {
 
 fn validate_catalog_nodes(nodes: &[NodeId], founding: &BTreeSet<NodeId>) -> Result<(), Rejection> {
     let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
-    let limit = usize::try_from(REPLICATION_FACTOR_MAX).expect("a single digit");
+    let limit =
+        usize::try_from(REPLICATION_FACTOR_MAX).expect("the maximum replication factor fits usize");
     if distinct.is_empty() || distinct.len() != nodes.len() || nodes.len() > limit {
-        let expected = format!("1 to {REPLICATION_FACTOR_MAX} nodes, each once");
+        let expected = format!("1 to {REPLICATION_FACTOR_MAX} distinct nodes");
         return Err(Rejection::invalid("catalog_nodes", nodes.len(), &expected));
     }
     match nodes.iter().find(|node| !founding.contains(node)) {

@@ -1,5 +1,5 @@
-//! A node joins: new, back with its disk, or back without it; and what a running node changes
-//! about itself.
+//! Applies joins (a new node, or a known node with or without its data) and updates of a running
+//! node's registration.
 
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::NodeId;
@@ -56,8 +56,7 @@ fn join_again(
         return Err(Rejection::NodeNotReady {
             node: spec.node,
             state: known.state,
-            advice: "it was removed from the cluster; to use it again, empty its data directory"
-                .to_owned(),
+            advice: "to rejoin the cluster, empty its data directory first".to_owned(),
         });
     }
     let incarnation = known.incarnation;
@@ -67,8 +66,8 @@ fn join_again(
     Ok(Reply::NodeJoined { incarnation, lost: Vec::new() })
 }
 
-/// The node has an empty disk: whatever replicas it had are gone, and must not be mistaken for
-/// those that it may get now.
+/// Rejoins a node with an empty data directory. Its previous replicas are marked lost, so that they
+/// are not confused with the replicas that it is assigned later.
 fn join_without_data(
     catalog: &mut Catalog,
     known: Node,
@@ -113,11 +112,12 @@ pub(super) fn update(
         return Err(Rejection::NodeNotReady {
             node: spec.node,
             state: known.state,
-            advice: "it was removed from the cluster; stop it".to_owned(),
+            advice: "it is no longer a cluster member and must be stopped".to_owned(),
         });
     }
     if known.spec.disk != spec.disk {
-        let expected = "the data directory that it joined with; join again instead";
+        let expected =
+            "the id of the data directory that the node joined with: the node must rejoin";
         return Err(Rejection::invalid("disk", spec.disk, expected));
     }
     if known.spec != *spec {

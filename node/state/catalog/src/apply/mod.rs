@@ -1,5 +1,5 @@
-//! One file per command or pair of commands. Each looks first and refuses, then writes: a refused
-//! command leaves no trace.
+//! Applies catalog commands, one file per command or group of commands. Each command validates
+//! before it writes, so a rejected command changes nothing.
 
 mod access;
 mod alter_topic;
@@ -28,11 +28,11 @@ use crate::restore::{Restore, Restored};
 use crate::stamp::Stamp;
 
 impl Catalog {
-    /// Applies one committed command: changes the state, adds the changed rows to `batch` and
-    /// what a broker may want to act on to `effects`.
+    /// Applies one committed command: updates the state, adds the changed rows to `batch`, and adds
+    /// notifications for the broker to `effects`.
     ///
     /// # Errors
-    /// A [`Rejection`], which is as committed as a reply.
+    /// A [`Rejection`], which is committed like a reply.
     pub fn apply(
         &mut self,
         stamp: Stamp,
@@ -47,10 +47,10 @@ impl Catalog {
         outcome
     }
 
-    /// Takes something of a backup, as [`apply`](Self::apply) does a command.
+    /// Applies one step of a restore, as [`apply`](Self::apply) applies a command.
     ///
     /// # Errors
-    /// A [`Rejection`], which is as committed as a reply.
+    /// A [`Rejection`], which is committed like a reply.
     pub fn restore(
         &mut self,
         asked: &Restore,
@@ -64,7 +64,7 @@ impl Catalog {
 
     fn conclude(&mut self, done: bool, batch: &mut WriteBatch, effects: &mut Vec<Effect>) {
         if std::mem::take(&mut self.changed) {
-            assert!(done, "a refused command changed the catalog");
+            assert!(done, "a rejected command changed the catalog");
             self.advance_version(batch);
             effects.push(Effect::CatalogChanged { version: self.version() });
             effects.extend(self.rerouted.drain(..).map(Effect::RoutingChanged));

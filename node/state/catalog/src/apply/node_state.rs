@@ -1,4 +1,4 @@
-//! Drains a node, takes the drain back, and removes a node that is empty.
+//! Drains a node, cancels a drain, and removes a node that has no replicas.
 
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -33,7 +33,7 @@ fn set(
         return Err(Rejection::NodeNotReady {
             node,
             state: known.state,
-            advice: "it was removed; let it join with an empty data directory".to_owned(),
+            advice: "rejoin it to the cluster with an empty data directory".to_owned(),
         });
     }
     if known.state != state {
@@ -52,7 +52,7 @@ pub(super) fn remove(
     if known.state == NodeState::Removed {
         return Ok(Reply::Done);
     }
-    // A lost replica counts as well: it is still a voter until the group has replaced it.
+    // Lost replicas count too: they remain voters until the Raft group replaces them.
     let held: Vec<ShardId> = catalog
         .placements()
         .flat_map(|placement| {

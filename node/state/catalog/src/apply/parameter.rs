@@ -1,4 +1,4 @@
-//! Sets and clears parameters. A virtual host is deleted with everything in it.
+//! Sets and clears parameters. Deleting a virtual host also deletes its contents.
 
 use std::sync::Arc;
 
@@ -20,14 +20,14 @@ pub(super) fn set(
 ) -> Result<Reply, Rejection> {
     catalog.founded()?;
     let Parameter { key, value } = parameter;
-    check_text("name of a virtual host", &key.host)?;
-    check_text("name of a parameter", &key.name)?;
+    check_text("virtual host name", &key.host)?;
+    check_text("parameter name", &key.name)?;
     if key.host.is_empty() {
-        return Err(Rejection::invalid("name of a virtual host", "empty", "1 to 255 bytes"));
+        return Err(Rejection::invalid("virtual host name", "empty", "1 to 255 bytes"));
     }
     if value.len() > PARAMETER_BYTES_MAX {
         let expected = format!("at most {PARAMETER_BYTES_MAX} bytes");
-        return Err(Rejection::invalid("the length of the definition", value.len(), &expected));
+        return Err(Rejection::invalid("definition length", value.len(), &expected));
     }
     if key.component != Component::Host && !catalog.parameters.has_host(&key.host) {
         let what = "virtual host".to_owned();
@@ -53,8 +53,9 @@ pub(super) fn clear(
     catalog.founded()?;
     if key.component == Component::Host {
         if key.host == host::DEFAULT {
-            let expected = "another one: / has the queues and topics of all other protocols";
-            return Err(Rejection::invalid("the virtual host to delete", &key.host, expected));
+            let expected =
+                "another virtual host: / holds the queues and topics of all other protocols";
+            return Err(Rejection::invalid("virtual host to delete", &key.host, expected));
         }
         if catalog.parameters.get(key).is_some() {
             delete_contents(catalog, stamp, &key.host, batch);
@@ -81,7 +82,8 @@ fn delete_contents(catalog: &mut Catalog, stamp: Stamp, name: &str, batch: &mut 
     clear_where(catalog, |key| key.host == name, batch);
 }
 
-/// Draining queues of a deleted virtual host must not reach into a new one of the same name.
+/// Clears the dead-letter targets of a deleted virtual host's queues, so that draining them does
+/// not deliver to a new virtual host with the same name.
 fn clear_dead_letter_targets(catalog: &mut Catalog, prefix: &str, batch: &mut WriteBatch) {
     let cleared = |topic: &Topic| {
         let mut queue = topic.queue.as_deref()?.clone();

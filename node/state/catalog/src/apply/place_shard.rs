@@ -1,4 +1,5 @@
-//! Decides where the replicas of a shard are to be, and notes what its Raft group has become.
+//! Sets the target placement of a shard's replicas, and records the voters that its Raft group
+//! reports.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +22,10 @@ pub(super) fn place(
         return Err(Rejection::ShardNotFounded(shard));
     }
     let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
-    let limit = usize::try_from(REPLICATION_FACTOR_MAX).expect("a single digit");
+    let limit =
+        usize::try_from(REPLICATION_FACTOR_MAX).expect("the maximum replication factor fits usize");
     if distinct.is_empty() || distinct.len() != nodes.len() || nodes.len() > limit {
-        let expected = format!("1 to {REPLICATION_FACTOR_MAX} nodes, each once");
+        let expected = format!("1 to {REPLICATION_FACTOR_MAX} distinct nodes");
         return Err(Rejection::invalid("nodes", nodes.len(), &expected));
     }
     for node in &distinct {
@@ -51,14 +53,14 @@ fn takes_replica(catalog: &Catalog, at: &Placement, node: NodeId) -> Result<(), 
     let state = catalog.known_node(node)?.state;
     let permitted = match state {
         NodeState::Active => true,
-        // What it has may stay until its turn comes.
+        // A draining node may keep an existing replica until that replica is moved.
         NodeState::Draining => at.replica_on(node).is_some(),
         NodeState::Removed => false,
     };
     if permitted {
         return Ok(());
     }
-    let advice = "choose a node that is active".to_owned();
+    let advice = "choose an active node".to_owned();
     Err(Rejection::NodeNotReady { node, state, advice })
 }
 
@@ -74,7 +76,11 @@ pub(super) fn commit(
     sorted.sort_unstable();
     sorted.dedup();
     if sorted.is_empty() || sorted.len() != voters.len() {
-        return Err(Rejection::invalid("voters", voters.len(), "at least one, each once"));
+        return Err(Rejection::invalid(
+            "voters",
+            voters.len(),
+            "at least one voter and no duplicates",
+        ));
     }
     if let Some(replica) = sorted.iter().find(|replica| !placement.issued(**replica)) {
         return Err(Rejection::UnknownReplica { shard, replica: *replica });

@@ -1,4 +1,4 @@
-//! Gives out producer ids, in ranges, once.
+//! Allocates ranges of unique producer ids.
 
 use kontiki_storage::batch::WriteBatch;
 

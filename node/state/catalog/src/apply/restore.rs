@@ -1,4 +1,4 @@
-//! Takes the catalog of a backup into a cluster in which nothing has been created yet.
+//! Restores the catalog of a backup into a new, unused cluster.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::restoring::{Contents, Restoring, VERSION};
 use crate::state::Counters;
 use crate::{BindingId, Catalog, Cluster, Command, FeatureLevel, Topic};
 
-/// Refuses what would get in the way of a restore.
+/// Rejects commands that would conflict with a restore in progress.
 pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejection> {
     let creates = matches!(
         command,
@@ -70,8 +70,8 @@ pub(super) fn apply(
     Ok(progress.done)
 }
 
-/// Ids begin anew in each cluster: what has been given out here would be taken for something of the
-/// backup, even if it is deleted.
+/// Checks that the cluster is unused. Every cluster allocates ids from 1, so ids allocated here,
+/// even for deleted resources, would collide with those in the backup.
 fn check_untouched(catalog: &Catalog) -> Result<(), Rejection> {
     let Counters { next_topic, next_partition, next_producer, last_binding, .. } = catalog.counters;
     let fresh = Counters::default();
@@ -84,12 +84,12 @@ fn check_untouched(catalog: &Catalog) -> Result<(), Rejection> {
     if is_untouched {
         return Ok(());
     }
-    let text = "this cluster has been in use: a backup can be restored only into a new one, in \
-                which nothing has been created or written; found a new cluster";
+    let text = "cannot restore into a cluster that has been used: bootstrap a new cluster, and \
+                restore before creating or writing anything";
     Err(Rejection::NotRestorable(text.to_owned()))
 }
 
-/// Everything is there: from now on it is what clients see.
+/// Installs the received rows and makes them visible to clients.
 fn finish(
     catalog: &mut Catalog,
     new_era: Option<&NewEra>,
@@ -99,11 +99,11 @@ fn finish(
     let parts = catalog.restoring.as_ref().map(|restoring| &restoring.parts);
     let rows = parts.into_iter().flatten().flatten();
     let mut found = Contents::read(catalog.space, rows.clone())?;
-    // Replicas of older releases would leave these rows out.
+    // Replicas that run older releases would skip these rows.
     let has_access = own.feature_level >= FeatureLevel::SQS_AMQP;
     let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
     let (Some(theirs), Some(counters)) = (found.cluster, found.counters) else {
-        return Err(crate::restore::unreadable("missing: that of the cluster"));
+        return Err(crate::restore::unreadable("missing (cluster row)"));
     };
     check_fits(&own, &theirs)?;
     let version = catalog.counters.version.max(counters.version);
@@ -128,8 +128,8 @@ fn finish(
     Ok(())
 }
 
-/// Skips every id that the old cluster may have issued after the backup. Subscriptions and rules
-/// are numbered by the version.
+/// Skips every id that the old cluster may have issued after the backup. The catalog version is
+/// advanced too, because subscription ids and rule numbers derive from it.
 fn skip_ids(counters: &mut Counters, era: Era) {
     let Counters { version, next_topic, next_partition, next_producer, last_binding } = counters;
     let binding = &mut last_binding.get_or_insert(BindingId(0)).0;
@@ -147,19 +147,20 @@ fn begin_era(topic: &mut Topic, era: Era, ends: &QueueEnds) {
     }
 }
 
-/// Partitions stay on the shards that they were on, and rows may be of any feature level that has
-/// been reached.
+/// Checks that the backup is compatible: partitions keep their shards, so the shard counts must
+/// match, and the cluster must support the backup's feature level.
 fn check_fits(own: &Cluster, theirs: &Cluster) -> Result<(), Rejection> {
     if own.shard_count != theirs.shard_count {
         return Err(Rejection::NotRestorable(format!(
-            "the backup has {} shards, this cluster {}: found a new one with cluster.shards = {}",
+            "the backup has {} shards but this cluster has {}: bootstrap a new cluster with \
+             cluster.shards = {}",
             theirs.shard_count, own.shard_count, theirs.shard_count
         )));
     }
     if own.feature_level < theirs.feature_level {
         return Err(Rejection::NotRestorable(format!(
-            "the backup is of feature level {}, this cluster is at {}: run the release that the \
-             backup was made with, or a later one, and raise the feature level",
+            "the backup has feature level {} but this cluster is at level {}: run the release that \
+             created the backup, or a later one, and raise the feature level",
             theirs.feature_level, own.feature_level
         )));
     }

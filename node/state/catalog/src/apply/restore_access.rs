@@ -1,4 +1,4 @@
-//! Adds the users, roles and rules of a backup to those that the new cluster has already.
+//! Merges the users, roles and rules of a backup into those of the new cluster.
 
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::key::{self, Space};
@@ -19,7 +19,7 @@ pub(super) struct AccessRows {
 }
 
 impl AccessRows {
-    /// Reads them from among the rows of a backup's catalog.
+    /// Extracts the users, roles and rules from the catalog rows of a backup.
     pub(super) fn read<'a>(
         space: Space,
         rows: impl Iterator<Item = &'a RestoredRow>,
@@ -40,8 +40,9 @@ impl AccessRows {
         Ok(found)
     }
 
-    /// Renumbers the cluster's rules whose number names another rule in the backup. That one is
-    /// renumbered by [`add_to`](Self::add_to), so an ambiguous number deletes neither.
+    /// Renumbers each existing rule whose number identifies a different rule in the backup.
+    /// [`add_to`](Self::add_to) renumbers the backup's rule too, so deleting by the ambiguous
+    /// number deletes neither.
     fn retire_ambiguous_numbers(&self, catalog: &mut Catalog, batch: &mut WriteBatch) {
         for row in &self.rules {
             let own = catalog.access().rules.get(&row.number).filter(|own| own.rule != row.rule);
@@ -53,7 +54,8 @@ impl AccessRows {
         }
     }
 
-    /// Nothing that the cluster has is replaced: the user who restores keeps their password.
+    /// Adds the rows to the catalog without replacing existing ones, so the user who runs the
+    /// restore keeps their password.
     pub(super) fn add_to(self, catalog: &mut Catalog, batch: &mut WriteBatch) {
         let own = catalog.access().rules.clone();
         if catalog.cluster().is_some_and(|cluster| cluster.lineage.is_some()) {
@@ -72,7 +74,8 @@ impl AccessRows {
         let is_new = |row: &RuleRow| own.values().all(|known| known.rule != row.rule);
         for mut row in self.rules.into_iter().filter(is_new) {
             if own.contains_key(&row.number) {
-                // A rule's number is a version of the catalog, which is above those of both.
+                // Rule numbers are catalog versions. The current version is at least as high as
+                // every rule number of the cluster and of the backup.
                 catalog.counters.version.0 += 1;
                 row.number = catalog.counters.version.0;
             }

@@ -17,7 +17,7 @@ pub(super) fn create(
 ) -> Result<Reply, Rejection> {
     catalog.founded()?;
     if validate_name(&create.name).is_err() {
-        let expected = "1 to 249 of a-z A-Z 0-9 . _ -, but neither . nor ..";
+        let expected = "1 to 249 characters from [a-zA-Z0-9._-], and not \".\" or \"..\"";
         return Err(Rejection::invalid("subscription", &create.name, expected));
     }
     if let Some(known) = catalog.subscription_named(&create.name) {
@@ -32,14 +32,14 @@ pub(super) fn create(
     }
     let bytes = create.filter.as_ref().map_or(0, |filter| filter.text.len());
     if bytes > FILTER_BYTES_MAX {
-        let expected = format!("at most {FILTER_BYTES_MAX}");
-        return Err(Rejection::invalid("the length of the filter in bytes", bytes, &expected));
+        let expected = format!("at most {FILTER_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("filter length", bytes, &expected));
     }
     let count = u32::try_from(catalog.subscriptions.len()).unwrap_or(u32::MAX);
     if count >= SUBSCRIPTIONS_MAX {
         return Err(Rejection::SubscriptionsLimit(count));
     }
-    // The version that this command makes: no other one makes the same.
+    // Each command produces a different catalog version, so the id is unique.
     let subscription = SubscriptionId(catalog.version().0 + 1);
     let row = Subscription {
         id: subscription,

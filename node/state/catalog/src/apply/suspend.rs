@@ -1,4 +1,5 @@
-//! Suspends the SNS subscriptions of a deleted queue, and resumes them for a new one of that name.
+//! Suspends the SNS subscriptions of a deleted queue, and resumes them when a queue with the same
+//! name is created.
 
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::TopicId;
@@ -8,10 +9,11 @@ use crate::{
     Binding, BindingId, Catalog, Destination, FeatureLevel, Reply, Route, Topic, host, sns,
 };
 
-/// Queues of virtual hosts have no ARN, and generated names never come back.
+/// Name prefixes of queues whose subscriptions are not suspended: queues in virtual hosts have no
+/// ARN, and generated names are never reused.
 const NOT_KEPT: [&str; 3] = [host::MARK, "amq.gen-", "kontiki.gen-"];
 
-/// To be called before the other bindings of a deleted queue are removed.
+/// Suspends the SNS subscriptions of a deleted queue. Call before removing its other bindings.
 pub(super) fn suspend_all(catalog: &mut Catalog, queue: &Topic, batch: &mut WriteBatch) {
     let is_on = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::SNS_TOPICS);
     if !is_on || queue.queue.is_none() || NOT_KEPT.iter().any(|it| queue.name.starts_with(it)) {
@@ -25,7 +27,7 @@ pub(super) fn suspend_all(catalog: &mut Catalog, queue: &Topic, batch: &mut Writ
     redirect_all(catalog, &from, &to, is_subscription, batch);
 }
 
-/// Resumes the subscriptions of a new queue that no policy has a say in.
+/// Resumes the suspended subscriptions of a new queue, except those that need a policy check.
 pub(super) fn resume_all(catalog: &mut Catalog, queue: &Topic, batch: &mut WriteBatch) {
     if queue.queue.as_ref().is_none_or(|it| it.labels.contains_key(sns::POLICY_LABEL)) {
         return;
@@ -52,8 +54,8 @@ pub(super) fn resume(
     Ok(Reply::Rerouted { changed, unbound: 0 })
 }
 
-/// The same subscription in its other state: suspended for an active one, and the reverse. Clients
-/// name both alike, so at most one of them exists.
+/// Returns the same subscription in the opposite state: the suspended binding for an active route,
+/// and vice versa. Clients cannot distinguish the two, so at most one exists.
 pub(super) fn counterpart(catalog: &Catalog, route: &Route) -> Option<BindingId> {
     let destination = match &route.destination {
         Destination::Queue(topic) => Destination::Suspended(catalog.topic(*topic)?.name.clone()),
@@ -77,7 +79,9 @@ fn redirect_all(
 }
 
 fn redirect(catalog: &mut Catalog, id: BindingId, to: &Destination, batch: &mut WriteBatch) {
-    let mut binding = Binding::clone(catalog.routes.binding(id).expect("the caller has found it"));
+    let mut binding = Binding::clone(
+        catalog.routes.binding(id).expect("the caller checked that the binding exists"),
+    );
     binding.route.destination = to.clone();
     catalog.remove_binding(id, batch);
     if catalog.routes.binding_of(&binding.route).is_none() {

@@ -1,27 +1,27 @@
-//! Empties a node.
+//! Plans the moves that drain a node.
 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::{Move, Spread};
 use crate::Catalog;
 
-/// What it takes to empty a node.
+/// The moves needed to drain a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DrainPlan {
     /// Moves that can be proposed now.
     pub moves: Vec<Move>,
-    /// Shards whose replica has nowhere to go.
+    /// Shards whose replica cannot be moved because no other node is eligible.
     pub blocked: Vec<ShardId>,
 }
 
-/// Moves every replica of `node` to another node. A shard for which there is no other node gets one
-/// replica less, as long as it keeps as many as the replication factor: the catalog has a replica
-/// on each node that founded the cluster, which may be more.
+/// Plans to move every replica off `node`. If no other node is eligible, the replica is dropped,
+/// provided that the shard still meets the replication factor. This applies to the catalog, which
+/// starts with a replica on every initial node.
 ///
-/// Shards that are not founded yet or have lost a replica are left alone: plan again later.
+/// Skips shards that are not initialized yet or have a lost replica: plan again later.
 pub fn plan_drain(catalog: &Catalog, node: NodeId) -> DrainPlan {
     let factor = catalog.cluster().map_or(1, |cluster| cluster.replication_factor);
-    let enough = usize::try_from(factor).expect("at most 9");
+    let enough = usize::try_from(factor).expect("the replication factor is at most 9");
     let mut spread = Spread::of(catalog);
     let mut plan = DrainPlan::default();
     for placement in catalog.placements().filter(|placement| placement.founded) {

@@ -1,4 +1,4 @@
-//! Which node should lead each shard.
+//! Chooses the preferred leader of each shard.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::{Catalog, NodeState};
 
-/// For each shard the active voter that is preferred for the fewest other shards. A shard without
-/// an active voter has none.
+/// Returns the preferred leader of each shard: the active voter that is preferred for the fewest
+/// other shards. Omits shards without an active voter.
 pub fn leader_preferences(catalog: &Catalog) -> BTreeMap<ShardId, NodeId> {
     let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut preferred = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! Which replicas should be elsewhere: pure functions of the catalog. Each [`Move`] is proposed as
-//! a command, which is refused if the placement has changed meanwhile.
+//! Plans replica moves, as pure functions of the catalog. Each [`Move`] is proposed as a command,
+//! which is rejected if the placement has changed in the meantime.
 
 mod drain;
 mod leaders;
@@ -16,14 +16,14 @@ pub use self::repair::plan_repair;
 pub(super) use self::spread::Spread;
 use super::{Command, Placement, PlacementVersion};
 
-/// Where the replicas of a shard should be.
+/// A planned placement for one shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     /// The shard.
     pub shard: ShardId,
-    /// The version of its placement that this was planned on.
+    /// The placement version that the plan is based on.
     pub version: PlacementVersion,
-    /// One replica on each of these, sorted.
+    /// The nodes that get one replica each, sorted.
     pub nodes: Vec<NodeId>,
 }
 
@@ -34,7 +34,7 @@ impl Move {
         Self { shard: placement.shard, version: placement.version, nodes }
     }
 
-    /// The command that decides it.
+    /// Returns the command that proposes this move.
     pub fn command(self) -> Command {
         let Self { shard, version, nodes } = self;
         Command::PlaceShard { shard, version, nodes }

@@ -7,13 +7,13 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use super::{Move, Spread};
 use crate::Catalog;
 
-/// The shards that may be changed, with the nodes that each is to be on.
+/// The planned nodes of each shard that may be moved.
 type Layout = BTreeMap<ShardId, Vec<NodeId>>;
 
-/// Gives each shard as many replicas as it should have, brings its replicas into different racks,
-/// and evens the number of replicas per node, each as far as the nodes permit.
+/// Plans moves that bring each shard up to the replication factor, put its replicas in different
+/// racks, and balance the replica count per node, as far as the nodes allow.
 ///
-/// Shards that are moving, not founded yet, or have lost replicas are left alone: plan again later.
+/// Skips shards that are moving, not initialized yet, or have lost replicas: plan again later.
 pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
     let Some(cluster) = catalog.cluster() else { return Vec::new() };
     let mut spread = Spread::of(catalog);
@@ -22,14 +22,16 @@ pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
         .filter(|at| at.founded && at.target.is_none() && at.lost.is_empty())
         .map(|at| (at.shard, at.voters.iter().copied().map(ReplicaId::node).collect()))
         .collect();
-    let wanted = usize::try_from(cluster.replication_factor).expect("at most 9");
+    let wanted =
+        usize::try_from(cluster.replication_factor).expect("the replication factor is at most 9");
     grow(&mut layout, &mut spread, wanted);
     part_racks(&mut layout, &mut spread);
     while even_once(&mut layout, &mut spread) {}
 
     let mut moves = Vec::new();
     for (shard, nodes) in layout {
-        let placement = catalog.placement(shard).expect("the layout was made from it");
+        let placement =
+            catalog.placement(shard).expect("the layout was built from the catalog's placements");
         let planned = Move::of(placement, nodes);
         let mut present: Vec<NodeId> =
             placement.voters.iter().copied().map(ReplicaId::node).collect();
@@ -52,7 +54,8 @@ fn grow(layout: &mut Layout, spread: &mut Spread, wanted: usize) {
     }
 }
 
-/// Moves replicas out of racks that have more than one of their shard, where that helps.
+/// Moves replicas out of racks that hold several replicas of one shard, if a less crowded rack is
+/// available.
 fn part_racks(layout: &mut Layout, spread: &mut Spread) {
     for nodes in layout.values_mut() {
         for at in 0..nodes.len() {
@@ -73,8 +76,8 @@ fn part_racks(layout: &mut Layout, spread: &mut Spread) {
     }
 }
 
-/// Moves one replica from a node that has at least two more than another to that one. Each such
-/// step makes the sum of squares smaller, so there is an end.
+/// Moves one replica between two nodes whose replica counts differ by at least two. Each such move
+/// reduces the sum of squared counts, so repeating it terminates.
 fn even_once(layout: &mut Layout, spread: &mut Spread) -> bool {
     let order = spread.by_replicas();
     for from in order.iter().rev().copied() {

@@ -1,14 +1,14 @@
-//! Replaces replicas whose data is gone.
+//! Plans the replacement of lost replicas.
 
 use kontiki_storage::id::{NodeId, ReplicaId};
 
 use super::{Move, Spread};
 use crate::Catalog;
 
-/// A new replica for each lost one: on the same node if it takes replicas, or else on another. If
-/// there is none, the shard gets one replica less, as the lost one serves nobody.
+/// Plans a new replica for each lost one: on the same node if it is active, otherwise on another.
+/// If no node is eligible, the lost replica is dropped, since it is useless.
 ///
-/// A shard that has lost all its replicas cannot be repaired by moving, and is left out.
+/// Skips shards that have lost all their replicas, because no move can repair them.
 pub fn plan_repair(catalog: &Catalog) -> Vec<Move> {
     let mut spread = Spread::of(catalog);
     let mut moves = Vec::new();

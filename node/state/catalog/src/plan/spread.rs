@@ -1,4 +1,5 @@
-//! How replicas are spread over the nodes that take any: where the next one should go.
+//! Tracks the distribution of replicas over the active nodes, and picks the node for the next
+//! replica.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +13,14 @@ struct Seat {
     replicas: usize,
 }
 
-/// The active nodes with the number of replicas that each is to have.
+/// The active nodes, each with its planned number of replicas.
 #[derive(Debug, Clone)]
 pub(crate) struct Spread {
     seats: BTreeMap<NodeId, Seat>,
 }
 
 impl Spread {
-    /// The spread that the placements are heading for.
+    /// Returns the distribution after all moves in progress have completed.
     pub(crate) fn of(catalog: &Catalog) -> Self {
         let active = catalog.nodes().filter(|node| node.state == NodeState::Active);
         let seats = active.map(|node| {
@@ -33,22 +34,22 @@ impl Spread {
         spread
     }
 
-    /// How many nodes there are.
+    /// Returns the number of active nodes.
     pub(crate) fn nodes(&self) -> usize {
         self.seats.len()
     }
 
-    /// Whether a node takes replicas.
+    /// Whether the node is active.
     pub(super) fn has(&self, node: NodeId) -> bool {
         self.seats.contains_key(&node)
     }
 
-    /// Replicas of a node.
+    /// Returns the number of replicas on `node`.
     pub(super) fn replicas(&self, node: NodeId) -> usize {
         self.seats.get(&node).map_or(0, |seat| seat.replicas)
     }
 
-    /// The nodes, those with the fewest replicas first.
+    /// Returns the nodes in ascending order of replica count.
     pub(super) fn by_replicas(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.seats.keys().copied().collect();
         nodes.sort_by_key(|node| (self.replicas(*node), *node));
@@ -62,22 +63,22 @@ impl Spread {
         }
     }
 
-    /// Counts one replica less on `node`.
+    /// Counts one replica fewer on `node`.
     pub(super) fn give(&mut self, node: NodeId) {
         if let Some(seat) = self.seats.get_mut(&node) {
             seat.replicas -= 1;
         }
     }
 
-    /// How many of `others` stand in the same rack as `node`; none when its rack isn't known.
+    /// Returns how many of `others` are in the same rack as `node`; 0 if its rack is unknown.
     pub(super) fn rack_mates(&self, node: NodeId, others: &[NodeId]) -> usize {
         let rack = |node: &NodeId| self.seats.get(node).and_then(|seat| seat.rack.as_deref());
         let Some(own) = rack(&node) else { return 0 };
         others.iter().filter(|other| **other != node && rack(other) == Some(own)).count()
     }
 
-    /// The best node for one more replica of a shard that has replicas on `present`: in a rack of
-    /// its own if possible, then the one with the fewest replicas.
+    /// Picks the node for a new replica of a shard that has replicas on `present`. Prefers an
+    /// unused rack, then the node with the fewest replicas.
     pub(crate) fn best(&self, present: &[NodeId]) -> Option<NodeId> {
         let free = self.seats.keys().copied().filter(|node| !present.contains(node));
         free.min_by_key(|node| (self.rack_mates(*node, present), self.replicas(*node), *node))

@@ -1,5 +1,5 @@
-//! Whatever is asked in whatever order: a catalog that is loaded from its rows after each command
-//! answers like one that never is.
+//! Property tests over random command sequences: a catalog that is reloaded from its rows after
+//! each command behaves like one that is never reloaded, and placement plans converge.
 
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Exchanges, bindings, and queues that they lead to.
+/// Generates commands for exchanges, bindings and their destination queues.
 fn routing() -> impl Strategy<Value = Command> {
     let name = || "[xyz]";
     let queue = || (1..8_u64).prop_map(TopicId);
@@ -116,7 +116,7 @@ fn routing() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Durable subscriptions.
+/// Generates commands for durable subscriptions.
 fn subscribing() -> impl Strategy<Value = Command> {
     prop_oneof![
         2 => "[ab]c?".prop_map(|name| Command::CreateSubscription(CreateSubscription {
@@ -164,12 +164,12 @@ proptest! {
         prop_assert_eq!(one.hash(), other.hash());
     }
 
-    /// What is planned is possible, and once it is done there is nothing left to plan.
+    /// Every planned move is accepted, and eventually no moves remain.
     #[test]
     fn plans_come_to_an_end(commands in prop::collection::vec(command(), 1..60)) {
         let (mut shard, _) = run(&[init()], |_| {});
         for command in &commands {
-            // Only the operator's side: the groups below do as they are told.
+            // Apply only operator commands: `settle` plays the part of the Raft groups.
             let commit = matches!(command, Command::CommitPlacement { .. });
             if !commit && !matches!(command, Command::MarkReplicaLost { .. }) {
                 let _ = shard.apply(command);
@@ -190,7 +190,7 @@ proptest! {
     }
 }
 
-/// Repairs, then what drains, then the rest.
+/// Returns one move per shard. Repairs take precedence over drains, and drains over rebalancing.
 fn planned(shard: &Shard) -> Vec<Command> {
     let catalog = &shard.catalog;
     let mut moves = BTreeMap::new();
@@ -208,7 +208,7 @@ fn planned(shard: &Shard) -> Vec<Command> {
     moves.into_values().map(plan::Move::command).collect()
 }
 
-/// Every group becomes what it is to become.
+/// Reports every Raft group as having reached its target voters.
 fn settle(shard: &mut Shard) {
     let placements: Vec<_> = shard.catalog.placements().cloned().collect();
     for at in placements {

@@ -1,4 +1,4 @@
-//! The catalog by script: see [`script`].
+//! Golden script tests of the catalog: see [`script`].
 
 mod any_order;
 mod verbs;
@@ -14,7 +14,7 @@ use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 use crate::{Catalog, Command, Effect, Reply, codec};
 
-/// The catalog with its rows.
+/// A catalog with its in-memory storage.
 struct Shard {
     catalog: Catalog,
     rows: Rows,
@@ -31,7 +31,8 @@ impl Shard {
         Self { catalog, rows, batch: WriteBatch::new(), effects: Vec::new(), stamp }
     }
 
-    /// Command and outcome are encoded and decoded, as in the log.
+    /// Applies a command. The command and its outcome are round-tripped through the codec, as in
+    /// the log.
     fn apply(&mut self, command: &Command) -> Result<Reply, Rejection> {
         self.stamp.index.0 += 1;
         let command = codec::decode(1, &codec::encode(1, command)).unwrap();

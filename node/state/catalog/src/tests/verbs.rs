@@ -1,4 +1,4 @@
-//! The verbs of catalog scripts.
+//! The commands available in catalog scripts.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::{
     Limits, NodeSpec, PartitionPlacement, PlacementVersion, Reply, RequestId, plan,
 };
 
-/// A node with plausible addresses.
+/// Returns a node registration with plausible addresses.
 pub(crate) fn spec(node: u32, disk: u8, rack: Option<&str>) -> NodeSpec {
     NodeSpec {
         node: NodeId(node),
@@ -57,7 +57,7 @@ fn init(words: &Words<'_>) -> InitCluster {
     }
 }
 
-/// `2.1` is the first replica of node 2.
+/// Parses a replica id: `2.1` is node 2, incarnation 1.
 fn replica(text: &str) -> ReplicaId {
     let (node, incarnation) = text.split_once('.').unwrap();
     ReplicaId::new(NodeId(node.parse().unwrap()), incarnation.parse().unwrap())
@@ -178,8 +178,8 @@ fn look(catalog: &Catalog, words: &Words<'_>) -> Vec<String> {
             let (voters, lost) = (names(&at.voters), names(&at.lost));
             let (version, founded) = (at.version, at.founded);
             vec![format!(
-                "version {version}, founded {founded}, voters {voters}, target {target}, \
-                 lost {lost}"
+                "version {version}, initialized {founded}, voters {voters}, target {target}, lost \
+                 {lost}"
             )]
         }
         "nodes" => catalog
@@ -203,7 +203,7 @@ fn look(catalog: &Catalog, words: &Words<'_>) -> Vec<String> {
             let each = preferred.iter().map(|(shard, node)| format!("{shard}:{node}"));
             vec![each.collect::<Vec<_>>().join(" ")]
         }
-        other => panic!("no such verb: {other}"),
+        other => panic!("unknown verb: {other}"),
     }
 }
 

@@ -1,41 +1,41 @@
-//! When delivery from a queue pauses because most of it fails. What has failed lately is known to
-//! the leader only; here are the bounds.
+//! Settings of a queue's circuit breaker, which pauses delivery when too many attempts fail. Only
+//! the leader tracks recent failures.
 
 use minicbor::{Decode, Encode};
 
 use super::{SPAN_MS_MAX, within};
 use crate::rejection::Rejection;
 
-/// Longest window: an hour.
+/// Maximum window: one hour.
 const WINDOW_MS_MAX: i64 = 3_600_000;
-/// Messages let through at a time to see whether it goes again.
+/// Upper bound of `half_open_probes`.
 const PROBES_MAX: u32 = 10_000;
-/// Most attempts that a window may need.
+/// Upper bound of `min_attempts`.
 const ATTEMPTS_MAX: u32 = 1_000_000;
 
 /// A circuit breaker: delivery pauses when too large a share of the attempts has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Breaker {
-    /// Attempts that ended longer ago don't count; milliseconds, 1 to an hour.
+    /// The window over which attempts are counted, in milliseconds; 1 ms to 1 hour.
     #[n(0)]
     pub window_ms: i64,
-    /// It opens when at least this share of them failed; in thousandths, up to 1,000; 0 = never.
+    /// The failure rate at which the breaker opens, in thousandths, up to 1,000; 0 = never.
     #[n(1)]
     pub failure_milli: u16,
-    /// With fewer attempts in the window it doesn't open; 1 to 1,000,000.
+    /// Minimum number of attempts in the window before the breaker can open; 1 to 1,000,000.
     #[n(2)]
     pub min_attempts: u32,
-    /// How long nothing is delivered then; milliseconds, 1 to 7 days.
+    /// Time for which an open breaker pauses delivery, in milliseconds; 1 ms to 7 days.
     #[n(3)]
     pub open_ms: i64,
-    /// After that, so many messages are let through; when as many have succeeded it closes, and at
-    /// the first failure it opens again; 1 to 10,000.
+    /// Number of probe messages delivered after `open_ms`; 1 to 10,000. The breaker closes when
+    /// this many succeed, and reopens at the first failure.
     #[n(4)]
     pub half_open_probes: u32,
 }
 
 impl Default for Breaker {
-    /// It never opens.
+    /// Returns a disabled breaker.
     fn default() -> Self {
         Self {
             window_ms: 60_000,

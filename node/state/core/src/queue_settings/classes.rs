@@ -1,5 +1,5 @@
-//! Classes of errors: what a consumer calls the way in which a delivery failed, and what a queue
-//! does then.
+//! Error classes: a consumer labels a failed delivery with a class, and the queue applies the retry
+//! policy for that class.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,26 @@ use minicbor::{Decode, Encode};
 use super::Backoff;
 use crate::rejection::Rejection;
 
-/// Classes for which a queue may have a rule of its own.
+/// Maximum number of error classes with their own retry policy per queue.
 pub const CLASSES_MAX: usize = 16;
-/// Longest name of a class, in bytes.
+/// Maximum length of a class name, in bytes.
 pub const CLASS_BYTES_MAX: usize = 64;
 
-/// What becomes of a message whose delivery failed with an error of some class.
+/// The retry policy for one error class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Retry {
-    /// It is delivered again, after a pause of its own.
+    /// Redeliver the message after this backoff.
     #[n(0)]
     Backoff(#[n(0)] Backoff),
-    /// As if the consumer had rejected it.
+    /// Treat the message as rejected by the consumer.
     #[n(1)]
     Reject,
-    /// It had its last attempt.
+    /// Treat the message's attempts as exhausted.
     #[n(2)]
     Never,
 }
 
-/// Whether it can be the name of a class: 1 to [`CLASS_BYTES_MAX`] of a-z A-Z 0-9 . _ -
+/// Whether `name` is a valid class name: 1 to [`CLASS_BYTES_MAX`] characters from `[a-zA-Z0-9._-]`.
 #[must_use]
 pub fn is_class(name: &str) -> bool {
     let fits = (1..=CLASS_BYTES_MAX).contains(&name.len());
@@ -37,13 +37,13 @@ pub fn is_class(name: &str) -> bool {
 pub(super) fn validate(classes: &BTreeMap<String, Retry>) -> Result<(), Rejection> {
     if classes.len() > CLASSES_MAX {
         let expected = format!("at most {CLASSES_MAX}");
-        return Err(Rejection::invalid("the number of backoff classes", classes.len(), &expected));
+        return Err(Rejection::invalid("number of backoff classes", classes.len(), &expected));
     }
     for (name, retry) in classes {
         if !is_class(name) {
-            let expected = format!("1 to {CLASS_BYTES_MAX} characters of a-z A-Z 0-9 . _ -");
+            let expected = format!("1 to {CLASS_BYTES_MAX} characters from [a-zA-Z0-9._-]");
             let shown = format!("{name:?}");
-            return Err(Rejection::invalid("the name of a backoff class", shown, &expected));
+            return Err(Rejection::invalid("backoff class name", shown, &expected));
         }
         match retry {
             Retry::Backoff(backoff) => backoff.validate(&format!("backoff.class.{name}"))?,
@@ -63,14 +63,11 @@ mod tests {
         assert_eq!(validate(&of("http.5xx_a-b")), Ok(()));
         for wrong in ["", "a b", "a\"b", &"x".repeat(65)] {
             let said = validate(&of(wrong)).unwrap_err().to_string();
-            assert!(said.contains("the name of a backoff class"), "{said}");
+            assert!(said.contains("backoff class name"), "{said}");
         }
         let many = (0..17).map(|number| (number.to_string(), Retry::Never)).collect();
         let said = validate(&many).unwrap_err().to_string();
-        assert!(
-            said.contains("the number of backoff classes is 17, expected at most 16"),
-            "{said}"
-        );
+        assert!(said.contains("number of backoff classes is 17, expected at most 16"), "{said}");
         let slow = Backoff { base_ms: -1, ..Backoff::default() };
         let said = validate(&BTreeMap::from([("slow".to_owned(), Retry::Backoff(slow))]));
         let said = said.unwrap_err().to_string();

@@ -6,18 +6,18 @@ use super::QueueSettings;
 use crate::name::check_long_name;
 use crate::rejection::Rejection;
 
-/// Labels of one queue.
+/// Maximum number of labels per queue.
 const LABELS_MAX: usize = 256;
-/// Their keys and values together.
+/// Maximum total size of a queue's label keys and values, in bytes.
 const BYTES_MAX: usize = 64 << 10;
 
 impl QueueSettings {
-    /// Bytes of the keys and values of all labels.
+    /// Returns the total size of all label keys and values, in bytes.
     pub fn label_bytes(&self) -> usize {
         self.labels.iter().map(|(key, value)| key.len() + value.len()).sum()
     }
 
-    /// The settings as a shard gets them: it writes them again with every batch.
+    /// Returns the settings without labels, for the shard, which rewrites them with every batch.
     #[must_use]
     pub fn without_labels(self) -> Self {
         Self { labels: BTreeMap::new(), ..self }
@@ -26,16 +26,12 @@ impl QueueSettings {
     pub(super) fn validate_labels(&self) -> Result<(), Rejection> {
         if self.labels.len() > LABELS_MAX {
             let expected = format!("at most {LABELS_MAX}");
-            return Err(Rejection::invalid("the number of labels", self.labels.len(), &expected));
+            return Err(Rejection::invalid("number of labels", self.labels.len(), &expected));
         }
         if self.label_bytes() > BYTES_MAX {
             let expected = format!("at most {BYTES_MAX} bytes");
-            return Err(Rejection::invalid(
-                "the size of the labels",
-                self.label_bytes(),
-                &expected,
-            ));
+            return Err(Rejection::invalid("total label size", self.label_bytes(), &expected));
         }
-        self.labels.keys().try_for_each(|key| check_long_name("the key of a label", key))
+        self.labels.keys().try_for_each(|key| check_long_name("label key", key))
     }
 }

@@ -1,4 +1,4 @@
-//! Settings that a cluster takes only when all of its nodes know them.
+//! Checks for queue settings that need a minimum feature level.
 
 use super::{LengthCounted, LimitScope, Overflow, PurgeScope, QueueSettings, Scope};
 use crate::level::FeatureLevel;
@@ -9,7 +9,7 @@ impl QueueSettings {
     /// Checks that a cluster at `level` can have a queue with these settings.
     ///
     /// # Errors
-    /// [`Rejection::InvalidArgument`] names the first one that needs a higher level.
+    /// [`Rejection::InvalidArgument`] for the first setting that needs a higher level.
     pub fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
         let (queue, exchange) = (self.dead_letter.as_deref(), self.dead_letter_exchange.as_deref());
         let for_gateways = [
@@ -37,7 +37,10 @@ impl QueueSettings {
         let mut all = later.into_iter().chain(for_gateways.map(|it| (it, FeatureLevel::SQS_AMQP)));
         let too_new = all.find(|((_, used), needed)| *used && level < *needed);
         let Some(((name, _), needed)) = too_new else { return Ok(()) };
-        let expected = format!("{needed} for this value of {name}: upgrade all nodes first");
-        Err(Rejection::invalid("the feature level of the cluster", level, &expected))
+        let expected = format!(
+            "at least {needed} for this value of {name}: upgrade all nodes and raise the feature \
+             level"
+        );
+        Err(Rejection::invalid("the cluster's feature level", level, &expected))
     }
 }

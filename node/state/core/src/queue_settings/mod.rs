@@ -1,4 +1,4 @@
-//! What can be chosen for a queue: each setting with its unit, default and bounds.
+//! Queue settings, with their units, defaults and bounds.
 
 use std::collections::BTreeMap;
 
@@ -18,245 +18,246 @@ use crate::name::{check_long_name, check_text, validate_queue_name};
 use crate::rejection::Rejection;
 use crate::settings::UNLIMITED;
 
-/// Longest lease, delay of a whole queue, and pause between attempts: 7 days.
+/// Maximum lease, queue-wide delay and retry backoff: 7 days.
 pub const SPAN_MS_MAX: i64 = 7 * 24 * 3_600_000;
-/// Longest time to live: 10 years.
+/// Maximum time to live: 10 years.
 pub const HORIZON_MS_MAX: i64 = 315_360_000_000;
-/// What is in flight is held in memory, some 200 bytes each.
+/// Upper bound of `in_flight_max`. Each such message uses about 200 bytes of memory.
 const IN_FLIGHT_MAX: u32 = 1_000_000;
-/// Longest deduplication window: a day.
+/// Maximum deduplication window: one day.
 const WINDOW_MS_MAX: i64 = 24 * 3_600_000;
-/// Of a thousand.
+/// Maximum jitter, in thousandths.
 const JITTER_MAX: u16 = 1_000;
-/// A factor of 100.
+/// Maximum backoff factor (100), in thousandths.
 const FACTOR_MAX: u32 = 100_000;
 
-/// Every setting of a queue, as it is in force.
+/// The effective settings of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct QueueSettings {
-    /// How long a message is a consumer's own, where the consumer doesn't say (visibility timeout
-    /// of SQS); milliseconds, 1 to 7 days.
+    /// The default lease duration (the visibility timeout in SQS), in milliseconds; 1 ms to 7 days.
     #[n(0)]
     pub lease_ms: i64,
-    /// How long a message waits before its first delivery, where its sender doesn't say;
-    /// milliseconds, up to 7 days, and less than `time_to_live_ms` and `retention_ms`.
+    /// The default delay before a message's first delivery, in milliseconds; up to 7 days, and less
+    /// than `time_to_live_ms` and `retention_ms`.
     #[n(1)]
     pub delay_ms: i64,
-    /// A message older than this is not delivered: it is moved to the dead-letter queue, if there
-    /// is one, and dropped otherwise; milliseconds up to 10 years, -1 = never. Its delay is part
-    /// of its age, and must be shorter. 0: only a consumer that waits for messages gets it.
+    /// The age at which a message expires, in milliseconds; up to 10 years, -1 = never. An expired
+    /// message is dead-lettered, or dropped if there is no dead-letter queue. The delay counts
+    /// toward the age and must be shorter. With 0, a message is delivered only to a consumer that
+    /// is already waiting.
     #[n(2)]
     pub time_to_live_ms: i64,
-    /// How many unsettled messages there may be, those left out that are on their way to another
-    /// queue; -1 = any number.
+    /// Maximum number of unsettled messages, excluding those being transferred to another queue; -1
+    /// = unlimited.
     #[n(3)]
     pub length_max: i64,
-    /// How many bytes those messages may have, as `limit_scope` counts them; -1 = any number.
+    /// Maximum total size of the unsettled messages in bytes, counted according to `limit_scope`;
+    /// -1 = unlimited.
     #[n(4)]
     pub bytes_max: i64,
-    /// What happens at `length_max` or `bytes_max`.
+    /// The policy applied when `length_max` or `bytes_max` is reached.
     #[n(5)]
     pub overflow: Overflow,
-    /// The highest priority that a message can have; 0 = all are equal.
+    /// The highest message priority; 0 disables priorities.
     #[n(6)]
     pub priority_max: u8,
-    /// Messages of one group are delivered in order and one after the other.
+    /// Whether the messages of each group are delivered in order, one after the other.
     #[n(7)]
     pub fifo: bool,
-    /// How repeated sends are noticed.
+    /// The source of the ids that detect duplicate sends.
     #[n(8)]
     pub deduplication: Deduplication,
-    /// How long a deduplication id is remembered, in milliseconds, 1 to a day.
+    /// Retention of deduplication ids, in milliseconds; 1 ms to 1 day.
     #[n(9)]
     pub deduplication_window_ms: i64,
-    /// How many attempts a message has before it is moved to the dead-letter queue (or dropped, if
-    /// there is none); 0 = any number.
+    /// Number of attempts before a message is dead-lettered, or dropped if there is no dead-letter
+    /// queue; 0 = unlimited.
     #[n(10)]
     pub attempts_max: u32,
-    /// Which attempts count.
+    /// The kind of attempts that count toward `attempts_max`.
     #[n(11)]
     pub attempts_counted: Counter,
-    /// How long a message waits after a failed attempt.
+    /// The delay before redelivery after a failed attempt.
     #[n(12)]
     pub backoff: Backoff,
-    /// The name of the queue that takes what can't be delivered.
+    /// The name of the dead-letter queue.
     #[n(13)]
     pub dead_letter: Option<String>,
-    /// How many messages may be in flight (leased, or to be delivered again) at a time; 1 to
-    /// 1,000,000. Bounds memory: some 200 bytes each.
+    /// Maximum number of messages that are leased or awaiting redelivery; 1 to 1,000,000. Each uses
+    /// about 200 bytes of memory.
     #[n(14)]
     pub in_flight_max: u32,
-    /// The name of the exchange that takes what can't be delivered, in place of a queue.
+    /// The name of the dead-letter exchange, an alternative to `dead_letter`.
     #[n(28)]
     pub dead_letter_exchange: Option<String>,
-    /// The routing key with which it goes there; `None`: the one that it was published with, or
-    /// the name of this queue where it was sent to it.
+    /// The routing key for the dead-letter exchange. `None` uses the message's original routing
+    /// key, or this queue's name if the message was sent directly to the queue.
     #[n(29)]
     pub dead_letter_routing_key: Option<String>,
-    /// A message that was stored longer ago is dropped, never dead-lettered, wherever it waits;
-    /// one that a consumer has is dropped when it comes back. Milliseconds up to 10 years, -1 =
-    /// never.
+    /// The age at which a message is dropped without being dead-lettered, in milliseconds; up to 10
+    /// years, -1 = never. A leased message is dropped when it returns to the queue.
     #[cbor(n(15), with = "crate::codec::unlimited", has_nil)]
     pub retention_ms: i64,
-    /// How deliveries are divided between priorities.
+    /// The division of deliveries between priorities.
     #[cbor(n(16), with = "crate::codec::unset", has_nil)]
     pub priority_order: PriorityOrder,
-    /// In a queue that isn't FIFO: of messages that say a group, those come first whose group has
-    /// the fewest in flight.
+    /// Whether to prefer messages whose group has the fewest messages in flight. Not allowed in
+    /// FIFO queues.
     #[cbor(n(17), with = "crate::codec::unset", has_nil)]
     pub fair_groups: bool,
-    /// What becomes of a failed delivery whose consumer says a class of errors, by the class; at
-    /// most 16. Other failures follow `backoff`.
+    /// Retry policies by the error class that the consumer reports; at most 16. Other failures use
+    /// `backoff`.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
     pub backoff_classes: BTreeMap<String, Retry>,
-    /// Only one consumer at a time gets messages; the others wait until it has gone.
+    /// Whether only one consumer at a time receives messages, while the others stand by.
     #[cbor(n(20), skip_if = "is_default")]
     pub single_active_consumer: bool,
-    /// A consumer without a stream that has no lease, and has not asked for so long, has gone;
-    /// milliseconds, 100 to 7 days; `None` = 30,000.
+    /// The idle time after which a polling consumer that holds no lease counts as disconnected, in
+    /// milliseconds; 100 ms to 7 days, `None` = 30,000.
     #[n(21)]
     pub consumer_timeout_ms: Option<i64>,
-    /// The queue belongs to the first consumer that comes, and is deleted when that has gone.
+    /// Whether the queue belongs to its first consumer and is deleted when that consumer
+    /// disconnects.
     #[cbor(n(22), skip_if = "is_default")]
     pub exclusive: bool,
-    /// The queue is deleted when its last consumer has gone.
+    /// Whether the queue is deleted when its last consumer disconnects.
     #[cbor(n(23), skip_if = "is_default")]
     pub auto_delete: bool,
-    /// The queue is deleted when it has had no consumer, and was not declared, for so long;
-    /// milliseconds, 1 to 10 years; `None` = never.
+    /// The time without consumers or redeclarations after which the queue is deleted, in
+    /// milliseconds; 1 ms to 10 years, `None` = never.
     #[n(24)]
     pub expires_ms: Option<i64>,
-    /// When delivery pauses because most of it fails; `None` = never.
+    /// The circuit breaker, which pauses delivery when too many attempts fail; `None` = disabled.
     #[n(25)]
     pub breaker: Option<Breaker>,
-    /// Texts that clients keep with the queue. They change nothing of what it does.
+    /// Free-form labels set by clients. They do not affect the queue's behavior.
     #[cbor(n(30), with = "crate::codec::unset", has_nil)]
     pub labels: BTreeMap<String, String>,
-    /// Where a deduplication id has to be new.
+    /// The scope in which deduplication ids must be unique.
     #[cbor(n(31), with = "crate::codec::unset", has_nil)]
     pub deduplication_scope: Scope,
-    /// Messages that each node takes for the queue in a second; 0 = any number.
+    /// Maximum messages per second that each node accepts for the queue; 0 = unlimited.
     #[cbor(n(32), with = "crate::codec::unset", has_nil)]
     pub send_rate_max: u32,
-    /// What `send_rate_max` is the limit of.
+    /// The scope that `send_rate_max` applies to.
     #[cbor(n(33), with = "crate::codec::unset", has_nil)]
     pub send_rate_scope: Scope,
-    /// The least time between two purges; milliseconds, up to 7 days.
+    /// Minimum time between two purges, in milliseconds; up to 7 days.
     #[cbor(n(34), with = "crate::codec::unset", has_nil)]
     pub purge_interval_ms: i64,
-    /// What a purge removes.
+    /// The messages that a purge removes.
     #[cbor(n(35), with = "crate::codec::unset", has_nil)]
     pub purge_scope: PurgeScope,
-    /// Which messages count for `length_max`.
+    /// The messages that count toward `length_max`.
     #[cbor(n(36), with = "crate::codec::unset", has_nil)]
     pub length_counted: LengthCounted,
-    /// A message that a consumer gave up may come back to this queue as a dead letter.
+    /// Whether a message that a consumer rejected may be dead-lettered back to this queue.
     #[cbor(n(37), with = "crate::codec::unset", has_nil)]
     pub rejected_may_return: bool,
     /// Priorities below this one count as 0; at most `priority_max`.
     #[cbor(n(38), with = "crate::codec::unset", has_nil)]
     pub priority_min: u8,
-    /// The header whose value is the deduplication id of a message that says none.
+    /// The header that supplies the deduplication id of a message without an explicit one.
     #[n(39)]
     pub deduplication_header: Option<String>,
-    /// The messages and bytes that count for `length_max` and `bytes_max`.
+    /// The messages and bytes that count toward `length_max` and `bytes_max`.
     #[cbor(n(40), with = "crate::codec::unset", has_nil)]
     pub limit_scope: LimitScope,
 }
 
-/// How deliveries are divided between priorities.
+/// The division of deliveries between priorities.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub enum PriorityOrder {
-    /// A lower priority waits as long as there is something of a higher one.
+    /// A message is delivered only when no higher-priority message is available.
     #[default]
     #[n(0)]
     Strict,
-    /// Priority p has p + 1 shares of the deliveries, among the priorities of which something
-    /// waits.
+    /// Among the priorities with available messages, priority p gets p + 1 shares of the
+    /// deliveries.
     #[n(1)]
     Weighted,
 }
 
-/// A consumer that is silent has gone after so long, where the queue doesn't say.
+/// Default of `consumer_timeout_ms`.
 const CONSUMER_TIMEOUT_MS: i64 = 30_000;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// What happens to a message that finds its queue full. Where consumers have all that there may be,
-/// it is refused whatever is chosen here: what is leased isn't dropped.
+/// The policy for a message that is sent to a full queue. Leased messages are never dropped, so if
+/// they alone fill the queue, the new message is rejected under every policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Overflow {
-    /// It is refused.
+    /// Reject the new message.
     #[n(0)]
     Reject,
-    /// Another one is dropped for it: of those that wait, the oldest of the lowest priority; where
-    /// none waits, the one that is scheduled for the earliest time.
+    /// Drop the oldest available message of the lowest priority or, if none is available, the
+    /// message scheduled for the earliest time.
     #[n(1)]
     DropHead,
-    /// The same one is moved to the dead-letter queue for it.
+    /// Like `DropHead`, but dead-letter the message instead of dropping it.
     #[n(2)]
     DeadLetterHead,
-    /// It is refused, and goes to the dead-letter queue if there is one.
+    /// Reject the new message, and dead-letter it if there is a dead-letter queue.
     #[n(3)]
     RejectDeadLetter,
 }
 
 impl Overflow {
-    /// Whether older messages go for a new one.
+    /// Whether the policy evicts older messages for a new one.
     pub fn makes_room(self) -> bool {
         matches!(self, Self::DropHead | Self::DeadLetterHead)
     }
 }
 
-/// How repeated sends are noticed.
+/// The source of the ids that detect duplicate sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Deduplication {
-    /// Only where a message says an id.
+    /// Only messages with an explicit deduplication id are deduplicated.
     #[n(0)]
     Explicit,
-    /// Where a message says no id, its body is its id.
+    /// Messages without an explicit deduplication id are deduplicated by their body.
     #[n(1)]
     Content,
 }
 
-/// Which of the two counters of a message bounds its attempts.
+/// The per-message counter that `attempts_max` limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Counter {
     /// Every delivery counts.
     #[n(0)]
     Acquired,
-    /// Only failures do: a rejection, a release as failed, a lease that ended by itself.
+    /// Only failures count: a reject, a release as failed, or an expired lease.
     #[n(1)]
     Failed,
 }
 
-/// How long a message waits after its n-th failure:
-/// `min(max, base * factor^(n - 1 + first_exponent)) * (1 ± jitter)`.
+/// The redelivery delay after the n-th failure: `min(max, base * factor^(n - 1 + first_exponent)) *
+/// (1 ± jitter)`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Backoff {
-    /// Milliseconds, up to 7 days; 0 = it doesn't wait.
+    /// The base delay in milliseconds, up to 7 days; 0 = no delay.
     #[n(0)]
     pub base_ms: i64,
-    /// In thousandths, 1,000 to 100,000; 0 is 1,000.
+    /// The growth factor in thousandths, 1,000 to 100,000; 0 means 1,000.
     #[n(1)]
     pub factor_milli: u32,
-    /// Up to 64.
+    /// The exponent for the first failure, up to 64.
     #[n(2)]
     pub first_exponent: u8,
-    /// Milliseconds, up to 7 days; 0 = 7 days.
+    /// The maximum delay in milliseconds, up to 7 days; 0 = 7 days.
     #[n(3)]
     pub max_ms: i64,
-    /// In thousandths, up to 1,000.
+    /// The jitter in thousandths of the delay, up to 1,000.
     #[n(4)]
     pub jitter_milli: u16,
 }
 
 impl Backoff {
-    /// What a new queue has where nobody has chosen a backoff, from the feature level
-    /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) on: 100 ms, 200 ms, and so
-    /// on up to a minute. So others have their turn while a message fails, whatever it fails for.
+    /// The default backoff of new queues, from feature level
+    /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) on: 100 ms, doubling up to
+    /// one minute. It keeps a repeatedly failing message from starving the others.
     pub const OF_NEW_QUEUES: Self = Self {
         base_ms: 100,
         factor_milli: 2_000,
@@ -277,8 +278,8 @@ impl Backoff {
         within(&format!("{name}.jitter_milli"), i64::from(jitter_milli), 0, i64::from(JITTER_MAX))
     }
 
-    /// How long to wait after failure `failed` (from 1). `seed` decides the jitter, so that every
-    /// replica comes to the same.
+    /// Returns the delay after failure number `failed` (from 1). The jitter derives from `seed`, so
+    /// that every replica computes the same delay.
     #[must_use]
     pub fn delay_ms(&self, failed: u32, seed: u64) -> i64 {
         if self.base_ms <= 0 {
@@ -295,7 +296,7 @@ impl Backoff {
             delay = delay * factor / 1_000;
         }
         let delay = delay.min(i128::from(max));
-        // A number that looks random, from 0 to 2,000.
+        // A pseudo-random number from 0 to 2,000.
         let mixed = (seed ^ (seed >> 31)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33;
         let spread = i128::from(mixed % 2_001) - 1_000;
         let jitter = delay * spread * i128::from(self.jitter_milli) / 1_000_000;
@@ -349,12 +350,12 @@ impl Default for QueueSettings {
 }
 
 impl QueueSettings {
-    /// After how many milliseconds a silent consumer has gone.
+    /// Returns the effective consumer timeout, in milliseconds.
     pub fn consumer_timeout_ms(&self) -> i64 {
         self.consumer_timeout_ms.unwrap_or(CONSUMER_TIMEOUT_MS)
     }
 
-    /// The priority that counts here for a message that was sent with this one.
+    /// Returns the effective priority of a message that was sent with priority `sent`.
     pub fn priority(&self, sent: u8) -> u8 {
         if sent < self.priority_min { 0 } else { sent.min(self.priority_max) }
     }
@@ -364,43 +365,43 @@ impl QueueSettings {
         self.length_max != UNLIMITED || self.bytes_max != UNLIMITED
     }
 
-    /// Whether the limits exempt messages that waiting consumers can take. In a FIFO queue that
-    /// depends on the groups of the messages, so all of them count.
+    /// Whether the limits exempt messages that waiting consumers can receive immediately. FIFO
+    /// queues exempt none, because deliverability there depends on the message group.
     pub fn exempts_demand(&self) -> bool {
         self.limit_scope == LimitScope::Ready && self.is_limited() && !self.fifo
     }
 
-    /// Whether a message can be refused for `length_max` or `bytes_max`.
+    /// Whether `length_max` or `bytes_max` can cause a message to be rejected.
     pub fn may_refuse(&self) -> bool {
         let always_has_room = self.overflow.makes_room() && self.limit_scope == LimitScope::Ready;
         self.is_limited() && !always_has_room
     }
 
-    /// Whether a limit can refuse some messages of a batch and not others.
+    /// Whether a limit can reject some messages of a batch and accept others.
     pub fn admits_singly(&self) -> bool {
         self.may_refuse() || self.send_rate_max > 0
     }
 
-    /// The breaker, if it can open.
+    /// Returns the circuit breaker if it is enabled.
     pub fn breaker(&self) -> Option<Breaker> {
         self.breaker.filter(|breaker| breaker.failure_milli > 0)
     }
 
-    /// Whether the queue may be deleted by itself.
+    /// Whether the queue may be deleted automatically.
     pub fn is_transient(&self) -> bool {
         self.exclusive || self.auto_delete || self.expires_ms.is_some()
     }
 
-    /// Checks every setting, and that they don't contradict each other.
+    /// Validates each setting and their combination.
     ///
     /// # Errors
-    /// [`Rejection::InvalidArgument`] names the first one that is wrong.
+    /// [`Rejection::InvalidArgument`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), Rejection> {
         within("lease_ms", self.lease_ms, 1, SPAN_MS_MAX)?;
         within("delay_ms", self.delay_ms, 0, SPAN_MS_MAX)?;
         or_unlimited("time_to_live_ms", self.time_to_live_ms, 0, HORIZON_MS_MAX)?;
         or_unlimited("length_max", self.length_max, 0, i64::MAX)?;
-        // A body may be empty, a stored record can't.
+        // 0 is valid when only bodies count: a body can be empty, but a stored record cannot.
         let bytes_min = i64::from(self.limit_scope == LimitScope::Stored);
         or_unlimited("bytes_max", self.bytes_max, bytes_min, i64::MAX)?;
         within("deduplication_window_ms", self.deduplication_window_ms, 1, WINDOW_MS_MAX)?;
@@ -417,7 +418,7 @@ impl QueueSettings {
             }
         }
         if self.fifo && self.fair_groups {
-            let expected = "false: a FIFO queue delivers its groups in order, one by one";
+            let expected = "false: a FIFO queue delivers each group in order";
             return Err(Rejection::invalid("fair_groups", "true in a FIFO queue", expected));
         }
         within("consumer_timeout_ms", self.consumer_timeout_ms(), 100, SPAN_MS_MAX)?;
@@ -427,7 +428,7 @@ impl QueueSettings {
         self.breaker.unwrap_or_default().validate()?;
         if self.fifo && self.priority_max > 0 {
             let value = format!("{} in a FIFO queue", self.priority_max);
-            let expected = "0: a priority would change the order that a FIFO queue keeps";
+            let expected = "0: priorities would break FIFO order";
             return Err(Rejection::invalid("priority_max", value, expected));
         }
         if self.priority_min > self.priority_max {
@@ -447,31 +448,31 @@ impl QueueSettings {
         }
         if let Some(exchange) = &self.dead_letter_exchange {
             if self.dead_letter.is_some() {
-                let expected = "nothing where dead_letter names a queue: name one of the two";
+                let expected = "no value when dead_letter is set: set only one of the two";
                 return Err(Rejection::invalid("dead_letter_exchange", exchange, expected));
             }
             if exchange.is_empty() {
-                let expected = "the name of an exchange; for a queue use dead_letter";
+                let expected = "an exchange name (to name a queue, use dead_letter)";
                 return Err(Rejection::invalid("dead_letter_exchange", "empty", expected));
             }
             check_long_name("dead_letter_exchange", exchange)?;
         }
         if let Some(key) = &self.dead_letter_routing_key {
             if self.dead_letter_exchange.is_none() {
-                let expected = "nothing without dead_letter_exchange";
+                let expected = "no value unless dead_letter_exchange is set";
                 return Err(Rejection::invalid("dead_letter_routing_key", key, expected));
             }
             check_text("dead_letter_routing_key", key)?;
         }
         if self.overflow == Overflow::DeadLetterHead && !self.has_dead_letter() {
-            let expected = "another policy, or a name in dead_letter or dead_letter_exchange";
+            let expected = "another policy unless dead_letter or dead_letter_exchange is set";
             return Err(Rejection::invalid("overflow", "dead-letter-head", expected));
         }
         Ok(())
     }
 
-    /// What a queue has that is made now, in a cluster of this feature level, unless something else
-    /// is chosen. Those that exist keep what they have.
+    /// Returns the default settings for a new queue at the given feature level. Existing queues
+    /// keep their settings.
     #[must_use]
     pub fn of_new(level: FeatureLevel) -> Self {
         let paced = level >= FeatureLevel::QUEUE_SETTINGS;
@@ -479,8 +480,8 @@ impl QueueSettings {
         Self { backoff, ..Self::default() }
     }
 
-    /// Whether a queue with these settings is what `asked` asks for: it is where they are equal, or
-    /// where nobody asks for a backoff and it was made when there was none by default.
+    /// Whether these settings satisfy a request for `asked`: they are equal, or differ only because
+    /// the queue was created before new queues had a default backoff.
     #[must_use]
     pub fn is_as(&self, asked: &Self) -> bool {
         self == asked
@@ -489,27 +490,30 @@ impl QueueSettings {
                 && *self == Self { backoff: Backoff::default(), ..asked.clone() }
     }
 
-    /// Whether what can't be delivered goes anywhere.
+    /// Whether a dead-letter queue or exchange is set.
     pub fn has_dead_letter(&self) -> bool {
         self.dead_letter.is_some() || self.dead_letter_exchange.is_some()
     }
 
-    /// Whether `changed` can take the place of these settings on a queue that is in use.
+    /// Checks that an existing queue's settings can be changed to `changed`.
     ///
     /// # Errors
-    /// [`Rejection::InvalidArgument`] names the setting that can't be changed.
+    /// [`Rejection::InvalidArgument`] for a setting that is invalid or cannot be changed.
     pub fn validate_change(&self, changed: &Self) -> Result<(), Rejection> {
         changed.validate()?;
         if self.fifo != changed.fifo {
-            let expected = format!("{}: make another queue for another order", self.fifo);
+            let expected =
+                format!("{}: this setting cannot be changed; create a new queue", self.fifo);
             return Err(Rejection::invalid("fifo", changed.fifo, &expected));
         }
         if self.exclusive != changed.exclusive {
-            let expected = format!("{}: make another queue for others", self.exclusive);
+            let expected =
+                format!("{}: this setting cannot be changed; create a new queue", self.exclusive);
             return Err(Rejection::invalid("exclusive", changed.exclusive, &expected));
         }
         if changed.priority_max < self.priority_max {
-            let expected = format!("at least {}: messages may have it already", self.priority_max);
+            let expected =
+                format!("at least {}: stored messages may have that priority", self.priority_max);
             return Err(Rejection::invalid("priority_max", changed.priority_max, &expected));
         }
         Ok(())

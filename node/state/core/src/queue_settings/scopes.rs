@@ -1,42 +1,42 @@
-//! Settings that say what another one applies to.
+//! Settings that define the scope of other settings.
 
 use minicbor::{Decode, Encode};
 
-/// Whether something holds for a whole queue, or for each of its groups.
+/// Whether a setting applies to a whole queue or to each message group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Scope {
-    /// For all messages together.
+    /// All messages of the queue together.
     #[default]
     #[n(0)]
     Queue,
-    /// For each group by itself.
+    /// Each message group separately.
     #[n(1)]
     Group,
 }
 
-/// What a purge removes.
+/// The messages that a purge removes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum PurgeScope {
-    /// Messages that no consumer has.
+    /// Messages that are not leased.
     #[default]
     #[n(0)]
     Waiting,
-    /// Leased messages and deduplication ids too, as in SQS.
+    /// All messages, including leased ones, and the deduplication ids, as in SQS.
     #[n(1)]
     All,
 }
 
-/// Which messages make a queue full.
+/// The messages that count toward `length_max`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum LengthCounted {
-    /// Leased ones too.
+    /// All messages, including leased ones.
     #[default]
     #[n(0)]
     All,
-    /// Only those that no consumer has, as in RabbitMQ.
+    /// Only messages that are not leased, as in RabbitMQ.
     #[n(1)]
     Waiting,
 }
@@ -49,7 +49,8 @@ pub enum LimitScope {
     #[default]
     #[n(0)]
     Stored,
-    /// As in RabbitMQ: the bodies of messages that no consumer has or is waiting for.
+    /// As in RabbitMQ: only the bodies of messages that are neither leased nor immediately
+    /// deliverable to a waiting consumer.
     #[n(1)]
     Ready,
 }

@@ -61,7 +61,7 @@ fn contradictions_are_refused() {
     let exchange = QueueSettings { dead_letter_exchange, ..QueueSettings::default() };
     assert_eq!(exchange.validate(), Ok(()));
     let both = QueueSettings { dead_letter: Some("dead".to_owned()), ..exchange.clone() };
-    assert!(both.validate().unwrap_err().to_string().contains("name one of the two"));
+    assert!(both.validate().unwrap_err().to_string().contains("set only one of the two"));
     let dead_letter_routing_key = Some("k".to_owned());
     let key = QueueSettings { dead_letter_routing_key, ..QueueSettings::default() };
     assert!(key.validate().unwrap_err().to_string().contains("dead_letter_routing_key is k"));
@@ -89,7 +89,7 @@ fn what_consumers_may_is_bounded() {
 #[test]
 fn settings_of_earlier_releases_are_read_and_defaults_cost_no_bytes() {
     let bytes = crate::codec::encode(1, &QueueSettings::default());
-    // A list of 15, as before there were more.
+    // A CBOR array of 15 fields, as in earlier releases.
     assert_eq!(bytes[1], 0x8f, "{bytes:?}");
     let decoded: QueueSettings = crate::codec::decode(1, &bytes).unwrap();
     assert_eq!(decoded, QueueSettings::default());

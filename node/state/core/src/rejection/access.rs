@@ -1,75 +1,77 @@
-//! The refusals of users, roles and rules. Their codes are numbers of variants as well.
+//! Rejections for users, roles and rules. The variant numbers are the error codes.
 
 use minicbor::{Decode, Encode};
 
 use super::Rejection;
 use crate::level::FeatureLevel;
 
-/// Why a user, role or rule is not as somebody wanted it.
+/// The reason why a command for a user, role or rule was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 pub enum AccessRefusal {
-    /// There is none of that name.
-    #[error("{what} {name:?} does not exist: create it, or correct the name")]
+    /// The resource does not exist.
+    #[error("{what} {name:?} does not exist: check the name, or create it")]
     #[n(280)]
     Unknown {
-        /// User, role, rule or access key.
+        /// The resource type, such as user, role, rule or access key.
         #[n(0)]
         what: String,
-        /// What was asked for.
+        /// The requested name.
         #[n(1)]
         name: String,
     },
-    /// The name is taken.
-    #[error("{what} {name:?} exists: change it, delete it first, or choose another name")]
+    /// The name is already in use.
+    #[error(
+        "{what} {name:?} already exists: choose another name, or alter or delete the existing one"
+    )]
     #[n(281)]
     Exists {
-        /// User, role or access key.
+        /// The resource type: user, role or access key.
         #[n(0)]
         what: String,
-        /// Its name.
+        /// The requested name.
         #[n(1)]
         name: String,
     },
-    /// There are as many as there may be.
-    #[error("there are {max} {what}, as many as there may be: delete some")]
+    /// The limit for this resource type is reached.
+    #[error("the limit of {max} {what} is reached: delete some first")]
     #[n(282)]
     Limit {
-        /// Of what.
+        /// The resource type, in the plural.
         #[n(0)]
         what: String,
-        /// How many there may be.
+        /// The limit.
         #[n(1)]
         max: u32,
     },
-    /// A role that somebody has.
-    #[error("role {role:?} can't be deleted, it is used by {by}")]
+    /// The role is built in, or a user or rule refers to it.
+    #[error("cannot delete role {role:?} because it is used by {by}")]
     #[n(283)]
     InUse {
         /// The role.
         #[n(0)]
         role: String,
-        /// Who has it, and what to do.
+        /// The user or rule that refers to the role, and the remedy.
         #[n(1)]
         by: String,
     },
-    /// Not all nodes know of users yet.
+    /// The feature level does not support users, roles and rules yet.
     #[error(
-        "users, roles and rules need feature level {needed}, and the cluster is at {current}: run \
-         this release on every node, then `kontiki cluster raise-feature-level`"
+        "users, roles and rules require feature level {needed}, but the cluster is at level \
+         {current}: upgrade all nodes, then run `kontiki cluster raise-feature-level`"
     )]
     #[n(284)]
     Level {
-        /// The level in force.
+        /// The current level.
         #[n(0)]
         current: FeatureLevel,
-        /// The level from which on there are users.
+        /// The required level.
         #[n(1)]
         needed: FeatureLevel,
     },
 }
 
 impl AccessRefusal {
-    /// The code: stable, append-only, the number of the variant.
+    /// Returns the stable error code, which equals the variant number.
     pub(super) fn code(&self) -> u16 {
         match self {
             Self::Unknown { .. } => 280,

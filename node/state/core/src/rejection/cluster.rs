@@ -4,17 +4,17 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-/// Whether a node takes replicas.
+/// The membership state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum NodeState {
-    /// It does.
+    /// The node accepts new replicas.
     #[n(0)]
     Active,
-    /// It is being emptied: new replicas go elsewhere, and those that it has are moved away.
+    /// The node gets no new replicas, and its replicas are being moved away.
     #[n(1)]
     Draining,
-    /// It is gone. Its row stays, so that its number is not mistaken for a new one.
+    /// The node was removed. Its row is kept, so that its id is not mistaken for a new node's.
     #[n(2)]
     Removed,
 }
@@ -29,8 +29,8 @@ impl fmt::Display for NodeState {
     }
 }
 
-/// Counts the changes of one placement; whoever wants to change it names the version that the
-/// decision was made on.
+/// The version of a shard's placement. A command that changes the placement names the version that
+/// it is based on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct PlacementVersion(#[n(0)] pub u64);

@@ -1,10 +1,10 @@
-//! The codes of the refusals. They are the numbers of the variants, written out a second time so
-//! that neither can change alone: a test compares them.
+//! The error codes of rejections. They deliberately duplicate the variant numbers, and a test
+//! compares the two, so that neither changes by accident.
 
 use super::Rejection;
 
 impl Rejection {
-    /// The code: stable, append-only.
+    /// Returns the stable error code.
     pub fn code(&self) -> u16 {
         match self {
             Self::UnsupportedCommand { .. } => 1,

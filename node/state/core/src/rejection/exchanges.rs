@@ -1,108 +1,109 @@
-//! The refusals of exchanges and bindings. Their codes are numbers of variants as well.
+//! Rejections for exchanges and bindings. The variant numbers are the error codes.
 
 use minicbor::{Decode, Encode};
 
 use super::Rejection;
 
-/// Why an exchange or a binding is not as somebody wanted it.
+/// The reason why a command for an exchange or binding was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 pub enum ExchangeRefusal {
-    /// There is no such exchange.
-    #[error("exchange {name:?} does not exist: create it, or correct the name")]
+    /// The exchange does not exist.
+    #[error("exchange {name:?} does not exist: check the name, or create it")]
     #[n(260)]
     Unknown {
-        /// The name that was asked for.
+        /// The requested name.
         #[n(0)]
         name: String,
     },
-    /// There is another exchange of that name.
+    /// An exchange with this name exists with different properties.
     #[error(
-        "exchange {name:?} has {field} {current}, not {wanted}: declare it as it is, delete it \
-         first, or choose another name"
+        "exchange {name:?} already exists with {field} {current}, not {wanted}: declare it with \
+         the same properties, delete it first, or choose another name"
     )]
     #[n(261)]
     Exists {
-        /// Its name.
+        /// The exchange name.
         #[n(0)]
         name: String,
-        /// What differs.
+        /// The property that differs.
         #[n(1)]
         field: String,
-        /// What the exchange has.
+        /// The existing value.
         #[n(2)]
         current: String,
-        /// What was declared.
+        /// The requested value.
         #[n(3)]
         wanted: String,
     },
-    /// The name is not for clients.
+    /// The name is reserved.
     #[error(
-        "exchange {name:?} can't be declared, deleted or bound: \"\" is the default one, which \
-         leads to every queue by its name, and names that begin with \"kontiki.\" or \"amq.\" are \
-         reserved; choose another name"
+        "exchange {name:?} cannot be declared, deleted or bound: the default exchange (\"\") and \
+         names that start with \"kontiki.\" or \"amq.\" are reserved; choose another name"
     )]
     #[n(262)]
     Reserved {
-        /// The name.
+        /// The requested name.
         #[n(0)]
         name: String,
     },
-    /// It has bindings, and was to be deleted only without.
-    #[error("exchange {name:?} is in use: unbind what is bound to it, or delete it regardless")]
+    /// A delete with `if_unused` found that the exchange has bindings.
+    #[error(
+        "exchange {name:?} is in use: remove its bindings first, or delete it without the \
+         if-unused option"
+    )]
     #[n(263)]
     InUse {
-        /// Its name.
+        /// The exchange name.
         #[n(0)]
         name: String,
     },
-    /// Messages would go in a circle.
+    /// The binding would create a routing loop.
     #[error(
-        "binding exchange {:?} to {:?} would make a loop, {}: unbind one of these first",
+        "binding exchange {:?} to {:?} would create a loop ({}): remove one of these bindings \
+         first",
         .path.first().map_or("", String::as_str),
         .path.get(1).map_or("", String::as_str),
         .path.join(" -> ")
     )]
     #[n(264)]
     Loop {
-        /// The exchanges of the circle, from the source of the refused binding through its
+        /// The exchanges in the loop, from the source of the rejected binding through its
         /// destination back to the source.
         #[n(0)]
         path: Vec<String>,
     },
-    /// There are as many as there may be.
-    #[error(
-        "the cluster has {count} {what}, and {limit} is {max}: delete some, or raise the limit"
-    )]
+    /// The limit on exchanges or bindings is reached.
+    #[error("the cluster has {count} {what} and {limit} is {max}: delete some, or raise the limit")]
     #[n(265)]
     Limit {
-        /// Exchanges or bindings.
+        /// The resource type: exchanges or bindings.
         #[n(0)]
         what: String,
         /// The name of the limit.
         #[n(1)]
         limit: String,
-        /// How many there are.
+        /// The current count.
         #[n(2)]
         count: u64,
-        /// How many there may be.
+        /// The value of the limit.
         #[n(3)]
         max: u32,
     },
-    /// The same binding is there with another content filter.
+    /// The binding exists with a different content filter.
     #[error(
-        "exchange {source_name:?} has this binding with another filter: unbind it first, or bind \
-         with another key"
+        "exchange {source_name:?} already has this binding with a different filter: unbind it \
+         first, or use another binding key"
     )]
     #[n(266)]
     OtherFilter {
-        /// The exchange.
+        /// The source exchange.
         #[n(0)]
         source_name: String,
     },
 }
 
 impl ExchangeRefusal {
-    /// The code: stable, append-only, the number of the variant.
+    /// Returns the stable error code, which equals the variant number.
     pub(super) fn code(&self) -> u16 {
         match self {
             Self::Unknown { .. } => 260,

@@ -1,9 +1,9 @@
-//! Why a command was refused. A refusal is committed: every replica comes to the same one.
+//! The reasons why a command is rejected. A rejection is committed: every replica computes the same
+//! one.
 //!
-//! Not for faults of this node (those are [`kontiki_storage::Error`]) nor for questions of
-//! leadership (those belong to the Raft layer). The number of a variant is its code: `u16`,
-//! append-only, the same in the log, in replies and in the documentation. Each message names the
-//! thing, the limit and what to do.
+//! Local failures are [`kontiki_storage::Error`]s instead, and leadership errors belong to the Raft
+//! layer. A variant's number is its error code: a `u16`, append-only, and the same in the log, in
+//! replies and in the documentation. Each message names the resource, the limit and the remedy.
 
 mod access;
 mod cluster;
@@ -26,25 +26,26 @@ use crate::codec::{self, Undecodable};
 
 const VERSION: u8 = 1;
 
-/// Longest text that a rejection repeats, in characters.
+/// Maximum length of a value quoted in a rejection, in characters.
 const SHOWN_MAX: usize = 256;
 
 impl Rejection {
-    /// An argument out of bounds.
+    /// Returns an [`InvalidArgument`](Self::InvalidArgument), shown as "`field` is `value`,
+    /// expected `expected`". A long value is truncated.
     pub fn invalid(field: &str, value: impl ToString, expected: &str) -> Self {
         let value: String = value.to_string().chars().take(SHOWN_MAX).collect();
         Self::InvalidArgument { field: field.to_owned(), value, expected: expected.to_owned() }
     }
 
-    /// The bytes of this rejection alone, for error details on a wire.
+    /// Encodes the rejection, for error details sent over the network.
     pub fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
     }
 
-    /// Reads what [`Rejection::encode`] wrote.
+    /// Decodes the output of [`Rejection::encode`].
     ///
     /// # Errors
-    /// [`Undecodable`]: the bytes are damaged or a newer release wrote them.
+    /// [`Undecodable`] if the bytes are corrupt or were written by a newer release.
     pub fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
         codec::decode(VERSION, bytes)
     }

@@ -1,82 +1,82 @@
-//! What the refusals of queues tell.
+//! The details of queue rejections.
 
 use kontiki_storage::id::PartitionId;
 use minicbor::{Decode, Encode};
 
-/// The queue has as many messages as it may have.
+/// The queue has reached `length_max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 #[error(
-    "queue {queue} has {messages} messages and no room for {more} more (length_max is {limit}): \
-     try again when some of them are settled, or raise the limit"
+    "queue {queue} is full: it has {messages} messages and cannot accept {more} more (length_max \
+     is {limit}); retry after messages are consumed, or raise the limit"
 )]
 pub struct QueueFull {
     /// The queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// How many it has.
+    /// Number of messages in the queue.
     #[n(1)]
     pub messages: u64,
-    /// How many were sent.
+    /// Number of messages sent.
     #[n(2)]
     pub more: u64,
-    /// How many it may have.
+    /// The value of `length_max`.
     #[n(3)]
     pub limit: i64,
 }
 
-/// The queue has as many bytes as it may have.
+/// The queue has reached `bytes_max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 #[error(
-    "queue {queue} has {bytes} bytes and no room for {more} more (bytes_max is {limit}): try again \
-     when some of its messages are settled, or raise the limit"
+    "queue {queue} is full: it has {bytes} bytes and cannot accept {more} more (bytes_max is \
+     {limit}); retry after messages are consumed, or raise the limit"
 )]
 pub struct QueueBytes {
     /// The queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// How many it has.
+    /// Number of bytes in the queue.
     #[n(1)]
     pub bytes: u64,
-    /// How many were sent.
+    /// Number of bytes sent.
     #[n(2)]
     pub more: u32,
-    /// How many it may have.
+    /// The value of `bytes_max`.
     #[n(3)]
     pub limit: i64,
 }
 
-/// The queue moves messages to other queues already.
+/// The queue already has a redrive in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 #[error(
-    "redrive {redrive} of queue {queue} is not finished, or messages of it are still on their way: \
-     wait for it, or cancel it"
+    "redrive {redrive} of queue {queue} is still running or has pending transfers: wait for it to \
+     finish, or cancel it"
 )]
 pub struct RedriveUnfinished {
     /// The queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The task.
+    /// The redrive number.
     #[n(1)]
     pub redrive: u64,
 }
 
-/// Some of what another queue hands over is here already.
+/// A transfer from another queue includes messages that were already received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 #[error(
-    "queue {queue} has messages of queue {from} up to {next}, and was given those from {first} on: \
-     hand over from {next} on"
+    "queue {queue} already received the messages of queue {from} below sequence {next}, but the \
+     transfer starts at {first}: restart it at {next}"
 )]
 pub struct TransferOverlap {
-    /// The queue.
+    /// The target queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The queue that hands over.
+    /// The source queue.
     #[cbor(n(1), with = "crate::codec::id")]
     pub from: PartitionId,
-    /// The first sequence that was given.
+    /// The first sequence number in the transfer.
     #[n(2)]
     pub first: u64,
-    /// The first sequence that is not here.
+    /// The first sequence number that the target has not received.
     #[n(3)]
     pub next: u64,
 }

@@ -1,4 +1,4 @@
-//! The finer reasons inside some refusals. Their numbers are append-only too.
+//! Detailed reasons carried by some rejections. Their variant numbers are append-only too.
 
 use std::fmt;
 
@@ -7,59 +7,59 @@ use minicbor::{Decode, Encode};
 use crate::name::NAME_LENGTH_MAX;
 use crate::settings::Compression;
 
-/// How a batch contradicts itself.
+/// The reason why a batch is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum BatchFault {
-    /// It has no records.
+    /// The batch has no records.
     #[n(0)]
     Empty,
-    /// Its offsets have gaps.
+    /// The record count does not match the last offset delta.
     #[n(1)]
     CountMismatch {
-        /// Its number of records.
+        /// The record count.
         #[n(0)]
         record_count: u32,
-        /// Its last offset delta; must be one less.
+        /// The last offset delta, which must be `record_count - 1`.
         #[n(1)]
         last_offset_delta: u32,
     },
-    /// The command names a payload that its entry doesn't have.
+    /// The command refers to a payload that its log entry does not have.
     #[n(2)]
     PayloadMissing {
-        /// The index that it names.
+        /// The payload index in the command.
         #[n(0)]
         payload: u16,
-        /// How many the entry has.
+        /// Number of payloads in the entry.
         #[n(1)]
         payloads: u32,
     },
-    /// The payload has another length than the header says.
+    /// The payload length differs from the length in the header.
     #[n(3)]
     LengthMismatch {
-        /// What the header says.
+        /// The length in the header.
         #[n(0)]
         header: u32,
-        /// What the payload has.
+        /// The actual payload length.
         #[n(1)]
         payload: u32,
     },
-    /// The producer id, epoch or base sequence is negative or otherwise impossible.
+    /// The producer id, epoch or base sequence is negative or otherwise invalid.
     #[n(4)]
     ProducerField,
-    /// A marker, which only the broker itself may write.
+    /// The batch is a control batch, which only the broker may write.
     #[n(5)]
     Control,
     /// A timestamp is negative, other than -1.
     #[n(6)]
     Timestamps {
-        /// The first record's.
+        /// The timestamp of the first record.
         #[n(0)]
         base: i64,
-        /// The newest.
+        /// The highest timestamp.
         #[n(1)]
         max: i64,
     },
-    /// The partition's offsets would pass their last value.
+    /// The partition's offsets would overflow.
     #[n(7)]
     OffsetsExhausted,
 }
@@ -70,52 +70,52 @@ impl fmt::Display for BatchFault {
             Self::Empty => f.write_str("it has no records; send at least one"),
             Self::CountMismatch { record_count, last_offset_delta } => write!(
                 f,
-                "it has {record_count} records but last offset delta {last_offset_delta}; a batch \
-                 has one offset per record, without gaps"
+                "it has {record_count} records but its last offset delta is {last_offset_delta}; \
+                 offsets must be consecutive"
             ),
             Self::PayloadMissing { payload, payloads } => write!(
                 f,
-                "it refers to payload {payload} of an entry that has {payloads}; this is a fault \
-                 of the proposing node, please report it"
+                "it refers to payload {payload} of a log entry with {payloads} payloads; this is a \
+                 bug in the proposing node, please report it"
             ),
             Self::LengthMismatch { header, payload } => write!(
                 f,
-                "its header says {header} bytes but its payload has {payload}; this is a fault of \
-                 the proposing node, please report it"
+                "its header declares {header} bytes but its payload has {payload}; this is a bug \
+                 in the proposing node, please report it"
             ),
-            Self::ProducerField => {
-                f.write_str("an idempotent batch needs a producer epoch and a base sequence from 0")
-            }
-            Self::Control => f.write_str("clients cannot write markers"),
+            Self::ProducerField => f.write_str(
+                "an idempotent batch requires a non-negative producer epoch and base sequence",
+            ),
+            Self::Control => f.write_str("clients cannot write control batches"),
             Self::Timestamps { base, max } => write!(
                 f,
-                "its first timestamp is {base} and its newest {max}; both count milliseconds from \
-                 1970, and -1 stands for none"
+                "its base timestamp is {base} and its max timestamp is {max}; both must be \
+                 milliseconds since the Unix epoch, or -1 for none"
             ),
             Self::OffsetsExhausted => {
-                f.write_str("its partition has used up all offsets; create another partition")
+                f.write_str("the partition's offsets are exhausted; create another partition")
             }
         }
     }
 }
 
-/// Which setting of its topic a batch violates.
+/// The topic setting that a batch violates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Policy {
-    /// The topic stores another compression.
+    /// The topic requires a different compression codec.
     #[n(0)]
     Compression {
-        /// What the topic stores.
+        /// The codec that the topic requires.
         #[n(0)]
         wanted: Compression,
-        /// What came.
+        /// The codec of the batch.
         #[n(1)]
         got: Compression,
     },
-    /// Timestamps are too far ahead.
+    /// A timestamp is too far in the future.
     #[n(1)]
     TimestampAhead {
-        /// The newest timestamp.
+        /// The highest timestamp in the batch.
         #[n(0)]
         timestamp: i64,
         /// The time of the append.
@@ -125,7 +125,7 @@ pub enum Policy {
         #[n(2)]
         limit_ms: i64,
     },
-    /// Timestamps are too far behind.
+    /// A timestamp is too far in the past.
     #[n(2)]
     TimestampBehind {
         /// The first record's timestamp.
@@ -144,36 +144,42 @@ impl fmt::Display for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Compression { wanted, got } => {
-                write!(f, "compression is {wanted} but the batch has {got}; send {wanted}")
+                write!(
+                    f,
+                    "compression is {wanted} but the batch uses {got}; set the producer's \
+                     compression to {wanted}"
+                )
             }
             Self::TimestampAhead { timestamp, now, limit_ms } => write!(
                 f,
-                "timestamp {timestamp} is more than timestamp_ahead_ms_max {limit_ms} after the \
-                 append at {now}; set the producer's clock, or timestamps in milliseconds"
+                "timestamp {timestamp} is more than {limit_ms} ms (timestamp_ahead_ms_max) after \
+                 the append time {now}; check the producer's clock, and that timestamps are in \
+                 milliseconds"
             ),
             Self::TimestampBehind { timestamp, now, limit_ms } => write!(
                 f,
-                "timestamp {timestamp} is more than timestamp_behind_ms_max {limit_ms} before the \
-                 append at {now}; set the producer's clock, or timestamps in milliseconds"
+                "timestamp {timestamp} is more than {limit_ms} ms (timestamp_behind_ms_max) before \
+                 the append time {now}; check the producer's clock, and that timestamps are in \
+                 milliseconds"
             ),
         }
     }
 }
 
-/// What is wrong with the form of a topic name.
+/// The reason why a topic name is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum TopicNameFault {
-    /// There is none.
+    /// The name is empty.
     #[n(0)]
     Empty,
-    /// It is too long.
+    /// The name is too long.
     #[n(1)]
     TooLong,
-    /// It is `.` or `..`.
+    /// The name is `.` or `..`.
     #[n(2)]
     Dots,
-    /// A character is not permitted.
+    /// The name contains a character that is not allowed.
     #[n(3)]
     Character,
 }
@@ -183,7 +189,7 @@ impl fmt::Display for TopicNameFault {
         match self {
             Self::Empty => f.write_str("it is empty; use 1 to 249 characters"),
             Self::TooLong => write!(f, "it is longer than {NAME_LENGTH_MAX} characters"),
-            Self::Dots => f.write_str("'.' and '..' mean folders; choose another name"),
+            Self::Dots => f.write_str("'.' and '..' are reserved; choose another name"),
             Self::Character => f.write_str("use only letters, digits, '.', '_' and '-'"),
         }
     }

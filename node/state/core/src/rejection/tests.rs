@@ -38,7 +38,7 @@ fn some() -> Vec<(u16, Rejection)> {
     ]
 }
 
-/// The variant's number in the bytes is the code: neither can change without the other.
+/// The encoded variant number equals the error code, so neither can change without the other.
 #[test]
 fn codes_are_the_numbers_of_the_variants() {
     for (code, rejection) in some() {

@@ -1,6 +1,6 @@
-//! The refusals themselves: number and fields of each. Their texts are in `messages`.
+//! The number and fields of each rejection. The error messages are in `messages`.
 //!
-//! A new subject gets one variant here and its own type, like [`AccessRefusal`].
+//! Rejections for a new subject get one variant here and their own type, like [`AccessRefusal`].
 
 use kontiki_storage::id::{NodeId, Offset, PartitionId, ProducerId, ReplicaId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
@@ -13,77 +13,78 @@ use crate::header::{ProducerEpoch, Sequence};
 use crate::level::{FeatureLevel, FeatureRange};
 use crate::settings::SettingName;
 
-/// A committed refusal. Codes 1 to 99: any machine; 100 to 199: partitions; at least 200: catalog.
+/// The committed outcome of a rejected command. Codes 1 to 99 apply to any state machine, 100 to
+/// 199 to partitions, and 200 and above to the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 pub enum Rejection {
-    /// The command's bytes were not understood.
+    /// The command could not be decoded.
     #[error(fmt = command::unsupported_command)]
     #[n(1)]
     UnsupportedCommand {
-        /// The version byte found; 0 when there was none.
+        /// The version byte found; 0 if the command was empty.
         #[n(0)]
         version: u8,
-        /// The newest version that this release understands.
+        /// The newest version that this release supports.
         #[n(1)]
         supported: u8,
-        /// How many bytes the command has.
+        /// The command's length, in bytes.
         #[n(2)]
         bytes: u32,
     },
-    /// The command belongs to the other kind of shard.
+    /// A catalog command was sent to a data shard, or vice versa.
     #[error(fmt = command::wrong_shard)]
     #[n(2)]
     WrongShard {
-        /// The shard that was asked.
+        /// The shard that received the command.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
     },
-    /// A field of the command is out of bounds.
+    /// A field of the command is invalid.
     #[error(fmt = command::invalid_argument)]
     #[n(3)]
     InvalidArgument {
         /// The field.
         #[n(0)]
         field: String,
-        /// What it was, shortened where it is long.
+        /// The invalid value, truncated if it is long.
         #[n(1)]
         value: String,
-        /// What it may be.
+        /// A description of the valid values.
         #[n(2)]
         expected: String,
     },
-    /// A setting is out of bounds.
+    /// A setting is out of range.
     #[error(fmt = command::invalid_setting)]
     #[n(4)]
     InvalidSetting {
         /// The setting.
         #[n(0)]
         name: SettingName,
-        /// What it was.
+        /// The invalid value.
         #[n(1)]
         value: i64,
-        /// The smallest value.
+        /// The minimum value.
         #[n(2)]
         min: i64,
-        /// The largest value.
+        /// The maximum value.
         #[n(3)]
         max: i64,
     },
-    /// A setting has a value that is known but not offered.
+    /// A setting has a value that this release recognizes but does not support.
     #[error(fmt = command::unsupported_setting)]
     #[n(5)]
     UnsupportedSetting {
         /// The setting.
         #[n(0)]
         name: SettingName,
-        /// What it was.
+        /// The unsupported value.
         #[n(1)]
         value: String,
-        /// What it may be.
+        /// The supported values.
         #[n(2)]
         offered: String,
     },
-    /// There is no such partition on this shard.
+    /// The partition does not exist on this shard.
     #[error(fmt = partition::unknown_partition)]
     #[n(100)]
     UnknownPartition {
@@ -98,14 +99,14 @@ pub enum Rejection {
         /// The partition.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The topic that it belongs to.
+        /// The topic that the partition belongs to.
         #[cbor(n(1), with = "crate::codec::id")]
         topic: TopicId,
         /// The topic that the command named.
         #[cbor(n(2), with = "crate::codec::id")]
         asked: TopicId,
     },
-    /// The partition was deleted; its id is not used again.
+    /// The partition was deleted; its id is never reused.
     #[error(fmt = partition::partition_deleted)]
     #[n(102)]
     PartitionDeleted {
@@ -113,32 +114,32 @@ pub enum Rejection {
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
     },
-    /// The batch is larger than the topic permits.
+    /// The batch exceeds the topic's `message_bytes_max`.
     #[error(fmt = partition::record_too_large)]
     #[n(103)]
     RecordTooLarge {
         /// The partition.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// Length of the batch.
+        /// The batch size, in bytes.
         #[n(1)]
         bytes: u32,
-        /// The setting in force.
+        /// The value of `message_bytes_max`.
         #[n(2)]
         bytes_max: u32,
     },
-    /// The batch contradicts itself.
+    /// The batch is malformed.
     #[error(fmt = partition::invalid_record)]
     #[n(104)]
     InvalidRecord {
         /// The partition.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// What is wrong.
+        /// The reason.
         #[n(1)]
         fault: BatchFault,
     },
-    /// A newer epoch of the producer has written already.
+    /// The producer is fenced: a newer epoch has already written to the partition.
     #[error(fmt = partition::producer_fenced)]
     #[n(105)]
     ProducerFenced {
@@ -148,14 +149,14 @@ pub enum Rejection {
         /// The producer.
         #[cbor(n(1), with = "crate::codec::id")]
         producer: ProducerId,
-        /// The epoch that asked.
+        /// The epoch in the request.
         #[n(2)]
         epoch: ProducerEpoch,
-        /// The epoch that is in force.
+        /// The producer's current epoch.
         #[n(3)]
         current: ProducerEpoch,
     },
-    /// The sequence is neither the next one nor one of the last batches'.
+    /// The sequence number is neither the next expected one nor a retry of a recent batch.
     #[error(fmt = partition::out_of_order_sequence)]
     #[n(106)]
     OutOfOrderSequence {
@@ -165,17 +166,17 @@ pub enum Rejection {
         /// The producer.
         #[cbor(n(1), with = "crate::codec::id")]
         producer: ProducerId,
-        /// Its epoch.
+        /// The producer epoch.
         #[n(2)]
         epoch: ProducerEpoch,
-        /// The sequence that comes next.
+        /// The expected sequence number.
         #[n(3)]
         expected: Sequence,
-        /// The sequence that came.
+        /// The received sequence number.
         #[n(4)]
         got: Sequence,
     },
-    /// Nothing is known of the producer, yet it doesn't begin at 0.
+    /// The producer is unknown, and its sequence does not start at 0.
     #[error(fmt = partition::unknown_producer_id)]
     #[n(107)]
     UnknownProducerId {
@@ -185,7 +186,7 @@ pub enum Rejection {
         /// The producer.
         #[cbor(n(1), with = "crate::codec::id")]
         producer: ProducerId,
-        /// The sequence that came.
+        /// The received sequence number.
         #[n(2)]
         got: Sequence,
     },
@@ -196,21 +197,21 @@ pub enum Rejection {
         /// The partition.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The term that the command asked for.
+        /// The term that the command expected.
         #[n(1)]
         expected: u64,
-        /// The term of its entry.
+        /// The term of the command's log entry.
         #[n(2)]
         current: u64,
     },
-    /// The batch is well-formed but the topic does not want it.
+    /// The batch is well-formed but violates a topic setting.
     #[error(fmt = partition::policy_violation)]
     #[n(109)]
     PolicyViolation {
         /// The partition.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// Which setting, and how.
+        /// The violated setting, with details.
         #[n(1)]
         policy: Policy,
     },
@@ -221,7 +222,7 @@ pub enum Rejection {
         /// The partition.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The offset that was asked for.
+        /// The requested offset.
         #[cbor(n(1), with = "crate::codec::id")]
         offset: Offset,
         /// The log start offset.
@@ -236,53 +237,53 @@ pub enum Rejection {
     #[n(111)]
     TransactionsUnsupported(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
 
-    /// The partition is a log.
+    /// The partition is a log, not a queue.
     #[error(fmt = partition::not_a_queue)]
     #[n(150)]
     NotAQueue(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
-    /// The partition is a queue.
+    /// The partition is a queue, not a log.
     #[error(fmt = partition::is_a_queue)]
     #[n(151)]
     IsAQueue(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
-    /// The queue has as many messages as it may have.
+    /// The queue has reached `length_max`.
     #[error("{0}")]
     #[n(152)]
     QueueFull(#[n(0)] QueueFull),
-    /// The queue has as many bytes as it may have.
+    /// The queue has reached `bytes_max`.
     #[error("{0}")]
     #[n(153)]
     QueueBytes(#[n(0)] QueueBytes),
-    /// Some of what another queue hands over is here already.
+    /// A transfer from another queue includes messages that were already received.
     #[error("{0}")]
     #[n(154)]
     TransferOverlaps(#[n(0)] TransferOverlap),
-    /// The queue moves messages to other queues already.
+    /// The queue already has a redrive in progress.
     #[error("{0}")]
     #[n(155)]
     RedriveUnfinished(#[n(0)] RedriveUnfinished),
-    /// There is no cluster yet.
+    /// The cluster is not bootstrapped yet.
     #[error(fmt = catalog::not_founded)]
     #[n(200)]
     NotFounded,
-    /// There is a cluster already, and it is another one.
+    /// The cluster is already bootstrapped with a different id.
     #[error(fmt = catalog::already_founded)]
     #[n(201)]
     AlreadyFounded(#[n(0)] String),
-    /// There is no such node.
+    /// The node is not a cluster member.
     #[error(fmt = catalog::unknown_node)]
     #[n(202)]
     UnknownNode(#[cbor(n(0), with = "crate::codec::id")] NodeId),
-    /// The node is in the wrong state for this.
+    /// The node's state does not allow the command.
     #[error(fmt = catalog::node_not_ready)]
     #[n(203)]
     NodeNotReady {
         /// The node.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
-        /// Its state.
+        /// The node's state.
         #[n(1)]
         state: NodeState,
-        /// What to do.
+        /// The remedy, for the error message.
         #[n(2)]
         advice: String,
     },
@@ -293,72 +294,72 @@ pub enum Rejection {
         /// The node.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
-        /// How many.
+        /// Number of replicas on the node.
         #[n(1)]
         replicas: u32,
-        /// The first shard that has one there.
+        /// The first shard with a replica on the node.
         #[cbor(n(2), with = "crate::codec::id")]
         shard: ShardId,
     },
-    /// Another node has the address.
+    /// Another node already uses the address.
     #[error(fmt = catalog::address_in_use)]
     #[n(205)]
     AddressInUse {
         /// The address.
         #[n(0)]
         address: String,
-        /// The node that has it.
+        /// The node that uses the address.
         #[cbor(n(1), with = "crate::codec::id")]
         node: NodeId,
     },
-    /// There are as many nodes as there may be.
+    /// The cluster has reached `nodes_max`.
     #[error(fmt = catalog::nodes_limit)]
     #[n(206)]
     NodesLimit {
-        /// How many there are.
+        /// The current number of nodes.
         #[n(0)]
         nodes: u32,
         /// The limit.
         #[n(1)]
         nodes_max: u32,
     },
-    /// The node's release doesn't fit the cluster's feature level.
+    /// The node's release does not support the feature level.
     #[error(fmt = catalog::feature_level_unsupported)]
     #[n(207)]
     FeatureLevelUnsupported {
         /// The node.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
-        /// The level.
+        /// The required level.
         #[n(1)]
         level: FeatureLevel,
-        /// What it speaks.
+        /// The levels that the node supports.
         #[n(2)]
         speaks: FeatureRange,
     },
-    /// The feature level never falls.
+    /// The feature level cannot be lowered.
     #[error(fmt = catalog::feature_level_falls)]
     #[n(208)]
     FeatureLevelFalls {
-        /// The level in force.
+        /// The current level.
         #[n(0)]
         current: FeatureLevel,
-        /// The level that was asked for.
+        /// The requested level.
         #[n(1)]
         asked: FeatureLevel,
     },
-    /// The name is taken.
+    /// A topic with this name already exists.
     #[error(fmt = catalog::topic_exists)]
     #[n(220)]
     TopicExists {
         /// The name.
         #[n(0)]
         name: String,
-        /// The topic that bears it.
+        /// The existing topic.
         #[cbor(n(1), with = "crate::codec::id")]
         topic: TopicId,
     },
-    /// There is no such topic, or it is deleted.
+    /// The topic does not exist or is deleted.
     #[error(fmt = catalog::unknown_topic)]
     #[n(221)]
     UnknownTopic {
@@ -366,33 +367,33 @@ pub enum Rejection {
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
     },
-    /// The name has the wrong form.
+    /// The topic name is invalid.
     #[error(fmt = catalog::invalid_topic_name)]
     #[n(222)]
     InvalidTopicName {
-        /// The name, shortened where it is too long.
+        /// The name, truncated if it is too long.
         #[n(0)]
         name: String,
-        /// What is wrong.
+        /// The reason.
         #[n(1)]
         fault: TopicNameFault,
     },
-    /// The name differs from another only in `.` and `_`.
+    /// The name differs from that of an existing topic only in `.` and `_`.
     #[error(fmt = catalog::topic_name_collision)]
     #[n(223)]
     TopicNameCollision {
-        /// The name that was asked for.
+        /// The requested name.
         #[n(0)]
         name: String,
-        /// The topic that it collides with.
+        /// The name of the existing topic.
         #[n(1)]
         other: String,
     },
-    /// There are as many topics as there may be.
+    /// The cluster has reached `topics_max`.
     #[error(fmt = catalog::topics_limit)]
     #[n(224)]
     TopicsLimit {
-        /// How many there are.
+        /// The current number of topics.
         #[n(0)]
         topics: u32,
         /// The limit.
@@ -403,7 +404,7 @@ pub enum Rejection {
     #[error(fmt = catalog::topic_partitions_limit)]
     #[n(225)]
     TopicPartitionsLimit {
-        /// How many it was to have.
+        /// The requested partition count.
         #[n(0)]
         asked: u32,
         /// The limit.
@@ -414,82 +415,82 @@ pub enum Rejection {
     #[error(fmt = catalog::partitions_limit)]
     #[n(226)]
     PartitionsLimit {
-        /// How many more it was to have.
+        /// Number of partitions to add.
         #[n(0)]
         asked: u32,
-        /// How many it has.
+        /// The current number of partitions in the cluster.
         #[n(1)]
         partitions: u32,
         /// The limit.
         #[n(2)]
         partitions_max: u32,
     },
-    /// Partitions are never taken away from a topic.
+    /// A topic's partition count cannot be reduced.
     #[error(fmt = catalog::partitions_fall)]
     #[n(227)]
     PartitionsFall {
         /// The topic.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
-        /// How many it has.
+        /// The current partition count.
         #[n(1)]
         partitions: u32,
-        /// How many it was to have.
+        /// The requested partition count.
         #[n(2)]
         asked: u32,
     },
-    /// Somebody else changed the settings first.
+    /// The topic's settings were changed concurrently.
     #[error(fmt = catalog::settings_changed)]
     #[n(228)]
     SettingsChanged {
         /// The topic.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
-        /// The version that the command was decided on.
+        /// The version that the command is based on.
         #[n(1)]
         expected: u64,
-        /// The version in force.
+        /// The current version.
         #[n(2)]
         current: u64,
     },
-    /// The topic is not deleted, so nothing of it can have been purged.
+    /// Purged partitions were reported for a topic that is not deleted.
     #[error(fmt = catalog::topic_not_deleting)]
     #[n(229)]
     TopicNotDeleting(#[cbor(n(0), with = "crate::codec::id")] TopicId),
-    /// The topic is a log.
+    /// The topic is not a queue.
     #[error(fmt = catalog::topic_not_a_queue)]
     #[n(230)]
     TopicNotAQueue(#[cbor(n(0), with = "crate::codec::id")] TopicId),
-    /// There is no such shard.
+    /// The shard does not exist.
     #[error(fmt = catalog::unknown_shard)]
     #[n(240)]
     UnknownShard {
         /// The shard.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// How many data shards there are.
+        /// Number of data shards.
         #[n(1)]
         shard_count: u32,
     },
-    /// Somebody else changed the placement first.
+    /// The placement was changed concurrently.
     #[error(fmt = catalog::placement_changed)]
     #[n(241)]
     PlacementChanged {
         /// The shard.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The version that the command was decided on.
+        /// The version that the command is based on.
         #[n(1)]
         expected: PlacementVersion,
-        /// The version in force.
+        /// The current version.
         #[n(2)]
         current: PlacementVersion,
     },
-    /// The shard's Raft group doesn't exist yet.
+    /// The shard's Raft group is not initialized yet.
     #[error(fmt = catalog::shard_not_founded)]
     #[n(242)]
     ShardNotFounded(#[cbor(n(0), with = "crate::codec::id")] ShardId),
-    /// The report or mark names a replica that the catalog doesn't know there.
+    /// The command names a replica that is not in the shard's placement.
     #[error(fmt = catalog::unknown_replica)]
     #[n(243)]
     UnknownReplica {
@@ -500,34 +501,34 @@ pub enum Rejection {
         #[cbor(n(1), with = "crate::codec::id")]
         replica: ReplicaId,
     },
-    /// No producer ids are left.
+    /// Not enough producer ids remain.
     #[error(fmt = catalog::producer_ids_exhausted)]
     #[n(244)]
     ProducerIdsExhausted {
-        /// How many were asked for.
+        /// Number of ids requested.
         #[n(0)]
         asked: u32,
-        /// How many are left.
+        /// Number of ids remaining.
         #[n(1)]
         left: u64,
     },
-    /// An exchange or a binding.
+    /// A command for an exchange or binding was rejected.
     #[error("{0}")]
     #[n(260)]
     Exchange(#[n(0)] ExchangeRefusal),
-    /// The name is taken.
+    /// A durable subscription with this name already exists.
     #[error(fmt = catalog::subscription_exists)]
     #[n(267)]
     SubscriptionExists(#[n(0)] String),
-    /// There is no such subscription.
+    /// The durable subscription does not exist.
     #[error(fmt = catalog::unknown_subscription)]
     #[n(268)]
     UnknownSubscription(#[n(0)] String),
-    /// There are as many subscriptions as there may be.
+    /// The limit on durable subscriptions is reached.
     #[error(fmt = catalog::subscriptions_limit)]
     #[n(269)]
     SubscriptionsLimit(#[n(0)] u32),
-    /// A user, role or rule.
+    /// A command for a user, role or rule was rejected.
     #[error("{0}")]
     #[n(280)]
     Access(#[n(0)] AccessRefusal),
@@ -535,7 +536,7 @@ pub enum Rejection {
     #[error(fmt = catalog::restoring)]
     #[n(290)]
     Restoring(#[cbor(n(0), with = "crate::codec::id")] ShardId),
-    /// A backup can't be restored here.
+    /// The backup cannot be restored into this cluster.
     #[error("{0}")]
     #[n(291)]
     NotRestorable(#[n(0)] String),

@@ -3,17 +3,18 @@
 use super::{CleanupPolicy, SettingName, Settings, UNLIMITED};
 use crate::rejection::Rejection;
 
-/// Room for a batch header and a record that is worth one.
+/// Lower bound of `message_bytes_max`: a batch header plus a reasonably sized record.
 const MESSAGE_BYTES_MAX_MIN: i64 = 1_024;
-/// A record batch travels in one Raft message; larger values belong elsewhere.
+/// Upper bound of `message_bytes_max`: a record batch must fit in one Raft message.
 const MESSAGE_BYTES_MAX_MAX: i64 = 64 << 20;
-/// The largest record batch that a queue takes from another one, whatever its own
-/// `message_bytes_max`: its messages were taken by a queue before, and what the nodes tell about
-/// them on their way needs room as well.
+/// Maximum size of a record batch transferred between queues, regardless of the target's
+/// `message_bytes_max`. The source queue already accepted the messages, and the headers added in
+/// transit need extra space.
 pub const MOVED_BYTES_MAX: u32 = (64 << 20) + (32 << 10);
-/// Below this a producer that merely pauses would lose its sequence.
+/// Lower bound of `producer_expiry_ms`: below it, a briefly idle producer would lose its sequence
+/// state.
 const PRODUCER_EXPIRY_MS_MIN: i64 = 60_000;
-/// When each producer last appended is held in memory.
+/// Upper bound of `producers_max`: each producer's last append time is kept in memory.
 const PRODUCERS_MAX_MAX: i64 = 50_000;
 
 pub(super) fn validate(settings: &Settings) -> Result<(), Rejection> {

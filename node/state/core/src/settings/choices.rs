@@ -1,10 +1,10 @@
-//! The settings that are one of a few words, and the names of all settings.
+//! Enumerated setting values, and the names of all topic settings.
 
 use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-/// When a write is acknowledged.
+/// The condition for acknowledging a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Durability {
@@ -15,16 +15,16 @@ pub enum Durability {
     /// A quorum has the write in memory.
     #[n(1)]
     QuorumMemory,
-    /// The leader has it in memory.
+    /// The leader has the write in memory.
     #[n(2)]
     Leader,
 }
 
-/// How the records of a stored batch are compressed.
+/// The compression codec of a stored batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[n(0)]
     None,
     /// gzip.
@@ -41,41 +41,41 @@ pub enum Compression {
     Zstd,
 }
 
-/// Which compression a topic stores.
+/// The compression codec that a topic requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum CompressionPolicy {
-    /// Whatever the producer chose.
+    /// Keep the producer's codec.
     #[n(0)]
     Producer,
-    /// One kind only. The broker is expected to bring batches into it before it proposes them;
-    /// the state machine refuses those that are not.
+    /// Require this codec. The broker recompresses batches before proposing them; the state machine
+    /// rejects batches with any other codec.
     #[n(1)]
     Only(#[n(0)] Compression),
 }
 
-/// Whose clock the timestamps of records come from.
+/// The source of record timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum TimestampType {
-    /// The producer's: a record keeps the timestamp that it came with.
+    /// The timestamp set by the producer.
     #[n(0)]
     Create,
-    /// The shard's: the time of the append.
+    /// The shard's time at the append.
     #[n(1)]
     Append,
 }
 
-/// How old records leave the log.
+/// The policy for removing old records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum CleanupPolicy {
-    /// By age and size.
+    /// Delete by age and size.
     #[n(0)]
     Delete,
-    /// By key: only the newest record of each remains. Known, but refused for now.
+    /// Keep only the newest record per key. Recognized, but not supported yet.
     #[n(1)]
     Compact,
-    /// By age, size and key. Known, but refused for now.
+    /// Delete by age and size, and compact by key. Recognized, but not supported yet.
     #[n(2)]
     CompactAndDelete,
 }
@@ -120,7 +120,7 @@ pub enum SettingName {
 }
 
 impl SettingName {
-    /// Every name, in the order of their numbers.
+    /// All setting names, in numeric order.
     pub const ALL: [Self; 11] = [
         Self::RetentionMs,
         Self::RetentionBytes,
@@ -135,7 +135,7 @@ impl SettingName {
         Self::TimestampBehindMsMax,
     ];
 
-    /// The name as it is written in configuration and messages.
+    /// Returns the name used in configuration and messages.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::RetentionMs => "retention_ms",

@@ -1,7 +1,7 @@
-//! Times and sizes as people write them: `30s`, `7d`, `64MiB`. State machines never see these
-//! texts: whoever takes a setting turns it into a number first.
+//! Parses durations and sizes with units: `30s`, `7d`, `64MiB`. State machines never see these
+//! strings; callers convert them to numbers first.
 
-/// What the number of a setting, a flag or a field counts.
+/// The unit of a numeric setting, flag or field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     /// Milliseconds.
@@ -15,7 +15,7 @@ const MINUTE: i128 = 60 * SECOND;
 const HOUR: i128 = 60 * MINUTE;
 const DAY: i128 = 24 * HOUR;
 
-/// As they are written: `M` would be months to some.
+/// Time suffixes. Case-sensitive, because `M` could mean months.
 const TIMES: [(&str, i128); 9] = [
     ("ms", 1),
     ("s", SECOND),
@@ -28,7 +28,8 @@ const TIMES: [(&str, i128); 9] = [
     ("w", 7 * DAY),
 ];
 
-/// In capitals or not. `M` alone is left out: it is 1,000,000 to some and 1,048,576 to others.
+/// Size suffixes, case-insensitive. A bare `M` is omitted because it could mean 1,000,000 or
+/// 1,048,576.
 const SIZES: [(&str, i128); 9] = [
     ("b", 1),
     ("kb", 1_000),
@@ -41,12 +42,12 @@ const SIZES: [(&str, i128); 9] = [
     ("tib", 1 << 40),
 ];
 
-/// More decimals than anybody needs.
+/// Maximum number of decimal places.
 const DECIMALS_MAX: usize = 9;
 
 impl Unit {
-    /// What a setting counts, by its name: `lease_ms` is a time, `message_bytes_max` a size, and
-    /// `length_max` neither.
+    /// Infers the unit from a setting's name: `lease_ms` is a time, `message_bytes_max` a size, and
+    /// `length_max` has no unit.
     #[must_use]
     pub fn of(name: &str) -> Option<Self> {
         let mut words = name.split(['_', '-', '.']);
@@ -57,9 +58,8 @@ impl Unit {
         })
     }
 
-    /// Reads a whole number, or a number with a unit behind it: milliseconds, or bytes. `None`
-    /// where it is neither, where a part of a millisecond or byte would be left, and beyond what
-    /// an i64 holds.
+    /// Parses an integer, or a number with a unit suffix, into milliseconds or bytes. Returns
+    /// `None` if the text is malformed, the result is fractional, or it overflows an `i64`.
     #[must_use]
     pub fn parse(self, text: &str) -> Option<i64> {
         text.parse().ok().or_else(|| self.parse_with_unit(text))
@@ -88,12 +88,14 @@ impl Unit {
         (scaled % parts == 0).then(|| i64::try_from(scaled / parts).ok())?
     }
 
-    /// How it may be written, for messages that say what is expected.
+    /// Returns a description of the accepted formats, for error messages.
     #[must_use]
     pub fn examples(self) -> &'static str {
         match self {
-            Self::Time => "milliseconds, or a time with its unit such as 500ms, 30s, 5min, 12h, 7d",
-            Self::Size => "bytes, or a size with its unit such as 64KiB, 10MB, 1.5GiB",
+            Self::Time => {
+                "milliseconds, or a duration with a unit such as 500ms, 30s, 5min, 12h, 7d"
+            }
+            Self::Size => "bytes, or a size with a unit such as 64KiB, 10MB, 1.5GiB",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Texts of the rejections of the catalog: codes from 200.
+//! Error messages of catalog rejections: codes from 200.
 
 use std::fmt;
 
@@ -7,68 +7,71 @@ use kontiki_storage::id::NodeId;
 use crate::level::{FeatureLevel, FeatureRange};
 
 messages! {
-    not_founded() = "the cluster is not founded yet: start all of its initial members";
+    not_founded() = "the cluster is not bootstrapped yet: start all of its initial members";
     already_founded(cluster_id) =
-        "this cluster was founded as {cluster_id} and cannot be founded again: remove the data \
-         directories if you mean to begin anew";
+        "the cluster is already bootstrapped with id {cluster_id}: to bootstrap a new cluster, \
+         delete the data directories first";
     unknown_node(node) =
-        "node {node} is not known: start it, so that it joins, and look at the list of nodes";
+        "node {node} is not a cluster member: check the node id, or start the node so that it \
+         joins";
     node_not_ready(node, state, advice) =
-        "node {node} is {state}, which does not permit this: {advice}";
+        "node {node} is in state {state}: {advice}";
     node_has_replicas(node, replicas, shard) =
-        "node {node} still has {replicas} replicas, one of them of shard {shard}: drain it and \
-         wait until they have moved";
+        "node {node} still has {replicas} replicas, including one of shard {shard}: drain the node \
+         and wait until they have moved";
     address_in_use(address, node) =
-        "address {address} belongs to node {node}: give each node its own";
+        "address {address} is already used by node {node}: each node needs its own address";
     nodes_limit(nodes, nodes_max) =
-        "the cluster has {nodes} nodes, and nodes_max is {nodes_max}: raise the limit first";
+        "the cluster has {nodes} nodes and nodes_max is {nodes_max}: raise the limit first";
     feature_level_falls(current, asked) =
-        "the feature level is {current} and cannot become {asked}: it only ever rises";
+        "cannot lower the feature level from {current} to {asked}: it can only be raised";
     topic_exists(name, _topic) =
-        "topic {name} exists: use it, delete it first, or choose another name";
+        "topic {name} already exists: choose another name, or delete it first";
     unknown_topic(topic) =
-        "topic {topic} does not exist: refresh the metadata; it may have been deleted";
+        "topic {topic} does not exist: it may have been deleted; refresh the metadata";
     invalid_topic_name(name, fault) = "topic name {name:?} is invalid: {fault}";
     topic_name_collision(name, other) =
-        "topic name {name} differs from {other} only in '.' and '_', which metrics cannot tell \
-         apart: choose another name";
+        "topic name {name} collides with {other}, because metric names do not distinguish '.' from \
+         '_': choose another name";
     topics_limit(topics, topics_max) =
-        "the cluster has {topics} topics, and topics_max is {topics_max}: delete some (a deleted \
-         one counts until it is purged) or raise the limit";
+        "the cluster has {topics} topics and topics_max is {topics_max}: delete some (deleted \
+         topics count until they are purged), or raise the limit";
     topic_partitions_limit(asked, partitions_max) =
-        "{asked} partitions for one topic are more than partitions_per_topic_max \
-         {partitions_max}: ask for fewer or raise the limit";
+        "{asked} partitions exceed the limit of {partitions_max} per topic \
+         (partitions_per_topic_max): request fewer, or raise the limit";
     partitions_limit(asked, partitions, partitions_max) =
-        "{asked} more partitions, in addition to {partitions}, are more than partitions_max \
-         {partitions_max}: ask for fewer, delete topics or raise the limit";
+        "adding {asked} partitions to the existing {partitions} exceeds the cluster limit of \
+         {partitions_max} (partitions_max): request fewer, delete topics, or raise the limit";
     partitions_fall(topic, partitions, asked) =
-        "topic {topic} has {partitions} partitions and cannot have {asked}: they can only be added";
+        "topic {topic} has {partitions} partitions and cannot shrink to {asked}: partitions can \
+         only be added";
     settings_changed(topic, expected, current) =
-        "the settings of topic {topic} are at version {current}, not {expected}: somebody else \
-         changed them; read them again and decide anew";
+        "the settings of topic {topic} were changed concurrently (version {current}, expected \
+         {expected}): read them again and retry";
     topic_not_deleting(topic) =
-        "topic {topic} is not deleted: delete it before its partitions are purged";
-    topic_not_a_queue(topic) = "topic {topic} is not a queue: settings of queues don't apply to it";
+        "topic {topic} is not deleted: only partitions of deleted topics can be purged";
+    topic_not_a_queue(topic) = "topic {topic} is not a queue: queue settings do not apply to it";
     unknown_shard(shard, shard_count) =
-        "shard {shard} does not exist: there are 1 to {shard_count}, and 0, the catalog";
+        "shard {shard} does not exist: valid shards are 0 (the catalog) to {shard_count}";
     placement_changed(shard, expected, current) =
-        "the placement of shard {shard} is at version {current}, not {expected}: it changed \
-         meanwhile; read it again and decide anew";
+        "the placement of shard {shard} was changed concurrently (version {current}, expected \
+         {expected}): read it again and retry";
     shard_not_founded(shard) =
-        "shard {shard} has not been founded: wait until its first voters are reported";
+        "shard {shard} is not initialized yet: retry after its Raft group has started";
     unknown_replica(shard, replica) =
-        "replica {replica} is not one of shard {shard} that the catalog gave out or still has: it \
-         must not vote; stop it and read the placement again";
+        "replica {replica} is not in the placement of shard {shard} and must not vote: stop it and \
+         read the placement again";
     producer_ids_exhausted(asked, left) =
-        "producer ids are used up: {left} are left, {asked} were asked for";
+        "producer ids are exhausted: {asked} requested, {left} remaining";
     subscription_exists(name) =
-        "subscription {name} exists: attach to it, delete it first, or choose another name";
+        "subscription {name} already exists: attach to it, delete it first, or choose another name";
     unknown_subscription(name) =
-        "subscription {name} does not exist: create it, or correct the name";
+        "subscription {name} does not exist: check the name, or create it";
     subscriptions_limit(count) =
-        "the cluster has {count} durable subscriptions, as many as there may be: delete some";
+        "the limit of {count} durable subscriptions is reached: delete some first";
     restoring(shard) =
-        "shard {shard} is being restored: wait, or restore the same backup again if that ended";
+        "shard {shard} is being restored from a backup: wait, or run the same restore again if it \
+         was interrupted";
 }
 
 pub fn feature_level_unsupported(
@@ -80,7 +83,7 @@ pub fn feature_level_unsupported(
     let FeatureRange { oldest, newest } = speaks;
     write!(
         f,
-        "node {node} speaks feature levels {oldest} to {newest} and cannot work at level {level}: \
-         run a release on it that does"
+        "node {node} supports feature levels {oldest} to {newest}, but not level {level}: run a \
+         release that supports this level on the node"
     )
 }

@@ -1,16 +1,17 @@
-//! Texts of the rejections that any state machine may return: codes 1 to 99.
+//! Error messages of the rejections that any state machine may return: codes 1 to 99.
 
 messages! {
     unsupported_command(version, supported, bytes) =
-        "a command of {bytes} bytes in version {version} is not understood (this release \
-         understands version {supported}): run the same release on every node, and raise the \
-         feature level only when all of them are upgraded";
+        "cannot decode a command of {bytes} bytes with version {version} (this release supports \
+         version {supported}): run the same release on every node, and raise the feature level \
+         only after all nodes are upgraded";
     wrong_shard(shard) =
-        "shard {shard} does not take this command: ask the one that the catalog names";
+        "shard {shard} does not handle this type of command: send it to the shard listed in the \
+         catalog";
     invalid_argument(field, value, expected) =
-        "{field} is {value}, expected {expected}: correct it and ask again";
+        "{field} is {value}, expected {expected}";
     invalid_setting(name, value, min, max) =
-        "setting {name} is {value}, expected {min} to {max}: choose a value in this range";
+        "setting {name} is {value}, expected {min} to {max}";
     unsupported_setting(name, value, offered) =
-        "setting {name}={value} is not offered by this release: use {offered}";
+        "setting {name}={value} is not supported by this release: use {offered}";
 }

@@ -1,7 +1,7 @@
-//! The texts of [`Rejection`](super::Rejection), by subject.
+//! The error messages of [`Rejection`](super::Rejection), by subject.
 
-/// Defines one formatting function for each `#[error(fmt = ...)]`. Its parameters are the fields of
-/// the variant, in their order.
+/// Defines one formatting function for each `#[error(fmt = ...)]`. The parameters are the variant's
+/// fields, in declaration order.
 macro_rules! messages {
     ($($name:ident($($field:ident),*) = $text:literal;)+) => {$(
         pub fn $name(
