@@ -130,9 +130,9 @@ fn what_is_said_about_no_failure_is_refused_with_everything_beside_it() {
         refused.to_string()
     };
     let released = Action::Release { delay_ms: None, failed: false };
-    assert!(refused(released, vec![reason("a", "")]).contains("places of settlements"));
-    assert!(refused(Action::Acknowledge, vec![reason("a", "")]).contains("places of settlements"));
-    assert!(refused(FAIL, vec![reason("a", ""); 2]).contains("places of settlements"));
+    assert!(refused(released, vec![reason("a", "")]).contains("indexes of failed settlements"));
+    assert!(refused(Action::Acknowledge, vec![reason("a", "")]).contains("indexes of failed settlements"));
+    assert!(refused(FAIL, vec![reason("a", ""); 2]).contains("indexes of failed settlements"));
     assert!(refused(FAIL, vec![reason("a b", "")]).contains("error_class"));
     let long = refused(FAIL, vec![reason("", &"x".repeat(1_025))]);
     assert!(long.contains("error is 1025 bytes, expected at most 1024 bytes"), "{long}");
