@@ -1,4 +1,4 @@
-//! One node's broker: how it starts, what it does by itself, and how it ends.
+//! The broker of one node: startup, background tasks and shutdown.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -31,35 +31,35 @@ use crate::peer::PeerService;
 use crate::rooms::Rooms;
 use crate::session::{Listener, Session};
 
-/// What a broker is made of.
+/// Dependencies and settings for starting a broker.
 pub struct Start {
-    /// The node; its disk is read from the engine.
+    /// The node's description. Its disk id is read from the engine.
     pub spec: NodeSpec,
-    /// Where rows are.
+    /// Storage engine for rows.
     pub engine: Arc<dyn Engine>,
-    /// Where payloads are.
+    /// Storage for payloads.
     pub payloads: Arc<dyn Payloads>,
-    /// How other nodes are reached.
+    /// Opens connections to other nodes.
     pub dialer: Arc<dyn Dialer>,
     /// The node's clock.
     pub clock: Clock,
-    /// Random bytes.
+    /// Source of random bytes.
     pub random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
-    /// What to do when storage has failed.
+    /// Called when storage fails.
     pub fatal: FatalHook,
-    /// Who hears what replicas do; [`NoProbe`](kontiki_raft::NoProbe) in production.
+    /// Observer of replica events; [`NoProbe`](kontiki_raft::NoProbe) in production.
     pub probe: Arc<dyn kontiki_raft::Probe>,
-    /// Peer addresses of the nodes that found the cluster together; empty on a node that joins.
+    /// Peer addresses of the nodes that bootstrap the cluster; empty on a node that joins.
     pub initial_members: BTreeMap<NodeId, String>,
     /// Peer addresses of members of a cluster to join.
     pub join: Vec<String>,
-    /// Settings of the broker.
+    /// Broker settings.
     pub options: Options,
-    /// Settings of membership.
+    /// Cluster membership settings.
     pub cluster: cluster::Options,
-    /// Settings of Raft.
+    /// Raft settings.
     pub raft: kontiki_raft::Options,
-    /// Who is let in.
+    /// Authentication and authorization settings.
     pub access: kontiki_access::Options,
 }
 
@@ -80,22 +80,22 @@ impl Start {
     }
 }
 
-/// Why a broker can't start.
+/// An error that prevents a broker from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting.
+    /// A setting is invalid.
     #[error(transparent)]
     Options(#[from] InvalidOption),
-    /// The data directory is another node's, or can't be read.
+    /// The data directory belongs to another node, or cannot be read.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Storage.
+    /// Storage failed.
     #[error(transparent)]
     Storage(#[from] kontiki_storage::Error),
-    /// Raft.
+    /// Raft failed to start.
     #[error(transparent)]
     Raft(#[from] kontiki_raft::StartError),
-    /// A file that says who is let in.
+    /// An authentication or authorization file is invalid or cannot be accessed.
     #[error("{0}")]
     Access(String),
 }
@@ -124,10 +124,10 @@ impl Broker {
     /// Prepares a node. Run the committer on a thread of its own before [`run`](Self::run).
     ///
     /// # Errors
-    /// Settings that can't work, a data directory that isn't this node's, storage.
+    /// A setting is invalid, the data directory belongs to another node, or storage fails.
     pub fn start(start: Start) -> BoxFuture<'static, Result<(Self, Committer), StartError>> {
-        // Boxed, as are `run` and `shutdown`: they are compiled here, and not in each crate that
-        // awaits them.
+        // Boxed, like `run` and `shutdown`, so that the future is compiled once in this crate and
+        // not in each crate that awaits it.
         Box::pin(Self::start_here(start))
     }
 
@@ -136,7 +136,7 @@ impl Broker {
         start.fit_round_trip();
         let (engine, random) = (start.engine, start.random);
         let identity = Identity::open(engine.as_ref(), start.spec.node, || random()).await?;
-        let seed = random()[..8].try_into().expect("eight of sixteen bytes");
+        let seed = random()[..8].try_into().expect("the slice has 8 bytes");
         let events = Events::new(u64::from_be_bytes(seed));
         let (node, committer) = Node::start(kontiki_shards::Start {
             node: start.spec.node,
@@ -177,23 +177,23 @@ impl Broker {
         ))
     }
 
-    /// A client that is connected, with what it is: every use case is called on a session.
+    /// Creates the session through which a connected client makes all its requests.
     #[must_use]
     pub fn session(&self, listener: Listener, client: Client) -> Session {
         Session::new(self, Arc::clone(&self.counts), listener, client)
     }
 
-    /// Who lets clients in.
+    /// Returns the authenticator for clients.
     #[must_use]
     pub fn door(&self) -> &Door {
         &self.door
     }
 
-    /// Founds, joins or comes back, and does what a member does. Ends after
+    /// Bootstraps, joins or rejoins the cluster, and runs the background tasks. Returns after
     /// [`shutdown`](Self::shutdown).
     ///
     /// # Errors
-    /// What makes it impossible to be a member; the process should end.
+    /// The node cannot be a member of the cluster; the process should exit.
     pub fn run(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(self.run_here())
     }
@@ -216,19 +216,19 @@ impl Broker {
         &self.rooms.node
     }
 
-    /// The budget for all that is held for clients.
+    /// Returns the memory budget for data buffered for clients.
     #[must_use]
     pub fn memory(&self) -> Arc<Memory> {
         Arc::clone(&self.node().memory)
     }
 
-    /// Raft between nodes, for the listener for peers.
+    /// Returns the Raft gRPC service for the peer listener.
     #[must_use]
     pub fn raft_service(&self) -> RaftServer<RaftService> {
         self.node().raft_service()
     }
 
-    /// Everything else between nodes, for the listener for peers.
+    /// Returns the gRPC service for all other requests between nodes, for the peer listener.
     #[must_use]
     pub fn peer_service(&self) -> InterceptedService<PeerServer<PeerService>, RecipientCheck> {
         let limit = self.node().options.route.message_bytes_max;
@@ -238,11 +238,11 @@ impl Broker {
         InterceptedService::new(server, self.node().raft.recipient_check())
     }
 
-    /// Whether clients can be served: this node's replicas have caught up since it started, and the
-    /// catalog and some of its shards work.
+    /// Checks that the node can serve clients: its replicas have caught up since startup, and the
+    /// catalog and some of its shards are available.
     ///
     /// # Errors
-    /// Why not, for people.
+    /// A human-readable reason why the node is not ready.
     pub fn is_ready(&self) -> Result<(), String> {
         if self.node().is_stopping() {
             return Err("the node is stopping".to_owned());
@@ -250,7 +250,7 @@ impl Broker {
         self.cluster.is_ready()
     }
 
-    /// Problems that an operator should solve although the node serves clients.
+    /// Describes problems that need an operator's attention although the node serves clients.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         let seen = self.overview();
@@ -259,14 +259,14 @@ impl Broker {
         (!texts.is_empty()).then(|| texts.join("; "))
     }
 
-    /// Health with reasons and advice, nodes and shards, as this node saw them about a second ago.
-    /// Costs nothing, and asks nobody: for pages that are open all day.
+    /// Returns the cached cluster description (health, nodes and shards), about a second old. Sends
+    /// no requests, so it is cheap to poll.
     #[must_use]
     pub fn overview(&self) -> Arc<ClusterDescription> {
         self.cluster.latest()
     }
 
-    /// Whether a node has left the cluster for good, as far as this one has heard.
+    /// Whether this node's copy of the catalog lists `node` as permanently removed.
     #[must_use]
     pub fn has_left(&self, node: NodeId) -> bool {
         self.node().catalog.look(|catalog: &Catalog| {
@@ -280,7 +280,7 @@ impl Broker {
         self.cluster.is_removed()
     }
 
-    /// Resolves when the node is about to end: for streams that would go on for ever.
+    /// Resolves when the node begins to shut down, so that long-lived streams can end.
     pub async fn stopped(&self) {
         self.node().stopped().await;
     }
@@ -303,14 +303,14 @@ impl Broker {
         registry.register_collector(Box::new(ShowCounts(Arc::clone(&self.counts))));
     }
 
-    /// The replicas of this node, as they are.
+    /// Returns the current status of this node's replicas.
     #[must_use]
     pub fn shard_statuses(&self) -> Vec<kontiki_raft::Status> {
         self.node().raft.shards().iter().map(kontiki_raft::Shard::status).collect()
     }
 
-    /// Ends in order: leaderships move away, streams give back what they have, nothing new is
-    /// taken, what is under way is finished.
+    /// Shuts down gracefully: transfers leaderships, lets streams release their leases, rejects new
+    /// requests and completes those in flight.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.cluster.hand_over().await;

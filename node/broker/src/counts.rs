@@ -1,7 +1,7 @@
-//! Requests of clients, counted by protocol, verb and outcome.
+//! Counters of client requests, by protocol, verb and outcome.
 //!
-//! A request is counted once, when it has been answered. One that is about many things (records of
-//! partitions, receipts) has the outcome of the first of them that failed.
+//! A request is counted once, when it completes. A request with several items (partitions,
+//! receipts) has the outcome of its first failed item.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use crate::session::Protocol;
 
 macro_rules! verbs {
     ($($verb:ident $name:literal [$($right:ident $kind:ident)?],)*) => {
-        /// What a client asks for.
+        /// The type of a client request.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Verb { $($verb,)* }
 
@@ -26,16 +26,16 @@ macro_rules! verbs {
             pub(crate) const ALL: &[Self] = &[$(Self::$verb,)*];
         }
 
-        /// Their names in metrics and logs, by their numbers.
+        /// Verb names for metrics and logs, indexed by verb.
         const VERBS: &[&str] = &[$($name,)*];
 
-        /// The right that each needs, by their numbers.
+        /// Required permissions, indexed by verb.
         const RIGHTS: &[&[(Right, Kind)]] = &[$(&[$((Right::$right, Kind::$kind))?],)*];
     };
 }
 
-// Each with the right that it needs to the thing that it names. Lists need none: they show what the
-// client may see.
+// Each verb lists the permission that it requires on the object that it names. List requests
+// require none: their results are filtered to what the client may see.
 verbs! {
     CreateTopic "create_topic" [Create Topic],
     AddPartitions "add_partitions" [Alter Topic],
@@ -125,21 +125,20 @@ impl Verb {
         VERBS[self as usize]
     }
 
-    /// The right that it needs to the thing that it names; none, where everybody may ask.
+    /// Returns the permission required on the named object; `None` if any client is allowed.
     pub(crate) fn needs(self) -> Option<(Right, Kind)> {
         RIGHTS[self as usize].first().copied()
     }
 }
 
-/// Done, and each kind of failure.
+/// Number of outcomes: success, and each error kind.
 const OUTCOMES: usize = 1 + ErrorKind::ALL.len();
 
-/// Those of one protocol, by verb and outcome. All are there from the beginning: to count takes one
-/// atomic addition.
+/// One protocol's counters, by verb and outcome. Preallocated, so counting is one atomic add.
 #[derive(Debug)]
 struct Table([[AtomicU64; OUTCOMES]; VERBS.len()]);
 
-/// See the module.
+/// The request counters of all protocols.
 #[derive(Debug)]
 pub(crate) struct Counts([Table; Protocol::ALL.len()]);
 
@@ -157,13 +156,13 @@ impl Counts {
     }
 }
 
-/// Shows those that are not zero.
+/// Exports the nonzero request counters as metrics.
 #[derive(Debug)]
 pub(crate) struct ShowCounts(pub(crate) Arc<Counts>);
 
 impl Collector for ShowCounts {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
-        let help = "Requests of clients that this node has answered, by protocol, verb and outcome";
+        let help = "Client requests completed by this node, by protocol, verb and outcome";
         let name = "broker_requests";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (protocol, table) in Protocol::ALL.iter().zip(&self.0.0) {
@@ -200,7 +199,7 @@ mod tests {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(ShowCounts(counts)));
         let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &registry).expect("it is text");
+        prometheus_client::encoding::text::encode(&mut text, &registry).expect("encodable");
         let shown: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
         let head = "broker_requests_total{protocol=\"grpc\",verb=";
         let sent = format!("{head}\"send\",outcome=\"ok\"}} 2");

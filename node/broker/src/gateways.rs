@@ -1,5 +1,5 @@
-//! Questions of a gateway to its counterparts on all nodes, about what only each of them knows:
-//! its connections. The gateway that asks checks the client's rights.
+//! Requests from a gateway to the same gateway on every node, for node-local state such as
+//! connections. The requesting gateway checks the client's permissions.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use kontiki_proto::node::GatewayMessage;
 
 use crate::broker::Broker;
 
-/// How long other nodes are waited for.
+/// Timeout for each peer's response.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Answers a question on this node.
+/// Handles a gateway request on this node.
 pub(crate) type Responder = Box<dyn Fn(&[u8]) -> Bytes + Send + Sync>;
 
 impl Broker {
-    /// Sets what answers on this node. The first call counts.
+    /// Sets this node's handler for gateway requests. Only the first call has an effect.
     pub fn answer_gateways(&self, responder: impl Fn(&[u8]) -> Bytes + Send + Sync + 'static) {
         self.responder.get_or_init(|| Box::new(responder));
     }
 
-    /// The answers of this node and of all others that answer in time.
+    /// Sends a request to the gateways of all nodes, and returns the responses that arrive in time.
     pub async fn ask_gateways(&self, question: Bytes) -> Vec<Bytes> {
         let (cluster, node, question) = (self.overview(), self.node(), &question);
         let others = cluster.nodes.iter().map(|it| it.node);

@@ -1,4 +1,4 @@
-//! Names of headers that only nodes may give: no client may pass for a node, whatever its protocol.
+//! Reserved header names. Only nodes may set them, so no client can impersonate a node.
 
 use kontiki_queues::Outgoing;
 use kontiki_records::Header;
@@ -7,8 +7,8 @@ use kontiki_shards::options::bounds::RESERVED_PREFIX;
 
 use crate::session::Protocol;
 
-/// Under this prefix, a gateway keeps what records have no place for: types and properties. It lets
-/// no client give such a name.
+/// Returns the header prefix under which a gateway stores types and properties that records have no
+/// field for. The gateway itself rejects client headers with this prefix.
 fn own_prefix(protocol: Protocol) -> Option<&'static [u8]> {
     match protocol {
         Protocol::Sqs => Some(b"kontiki.sqs"),
@@ -18,7 +18,7 @@ fn own_prefix(protocol: Protocol) -> Option<&'static [u8]> {
 }
 
 /// # Errors
-/// The first header whose name is reserved.
+/// A header name is reserved; the error names the first such header.
 pub(crate) fn check(protocol: Protocol, headers: &[Header]) -> Result<(), Error> {
     let reserved = |header: &&Header| {
         header.name.starts_with(RESERVED_PREFIX.as_bytes())
@@ -27,13 +27,13 @@ pub(crate) fn check(protocol: Protocol, headers: &[Header]) -> Result<(), Error>
     match headers.iter().find(reserved) {
         None => Ok(()),
         Some(header) => {
-            let expected = format!("a name that doesn't begin with {RESERVED_PREFIX}");
-            Err(Error::invalid("the name of a header", header.name_lossy(), &expected))
+            let expected = format!("a name that does not start with {RESERVED_PREFIX}");
+            Err(Error::invalid("header name", header.name_lossy(), &expected))
         }
     }
 }
 
-/// The same for all messages of a call.
+/// Checks the header names of all messages in a request.
 pub(crate) fn check_all<'a>(
     protocol: Protocol,
     messages: impl IntoIterator<Item = &'a Outgoing>,
@@ -59,9 +59,9 @@ mod tests {
         assert_eq!(check_all(Protocol::Sqs, &[with("kontiki.sqs.types")]), Ok(()));
         assert!(check_all(Protocol::Amqp, &[with("kontiki.sqs.types")]).is_err());
         let error = check_all(Protocol::Grpc, &[with("b"), with("kontiki.group")])
-            .expect_err("it is reserved");
-        let expected = "messages[1]: the name of a header is kontiki.group, expected a name that \
-                        doesn't begin with kontiki.";
+            .expect_err("the name is reserved");
+        let expected = "messages[1]: header name is kontiki.group, expected a name that does not \
+                        start with kontiki.";
         assert!(error.detail.starts_with(expected), "{}", error.detail);
     }
 }

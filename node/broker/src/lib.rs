@@ -1,19 +1,17 @@
-//! The front door of a node: whatever protocol a gateway speaks, it calls use cases on a
-//! [`Session`].
+//! The API of a node: every gateway translates its protocol into calls on a [`Session`].
 //!
-//! Who calls is known here, once for every protocol: what a session may, the limits and the
-//! reserved names that it has to respect, and what is counted of it. The use cases themselves are
-//! in crates of their own, and reached through here:
+//! This crate enforces permissions, limits and reserved names, and counts requests, once for all
+//! protocols. The services that handle the requests are separate crates, re-exported here:
 //!
-//! * [`topics`], [`metadata`]: what belongs to the catalog
+//! * [`topics`], [`metadata`]: topic administration and cluster metadata
 //! * [`produce`], [`fetch`], [`offsets`], [`records`], [`subscriptions`]: the log
-//! * [`queues`], [`exchanges`], [`requests`]: messages
+//! * [`queues`], [`exchanges`], [`requests`]: messaging
 //! * [`groups`]: consumer groups
-//! * [`cluster`]: membership of nodes, and where shards are
-//! * [`access`]: who clients are, and what they may do
-//! * [`backup`]: copies of all shards, and their way into a new cluster
-//! * [`activity`]: what goes on in all of it, for consoles
-//! * [`error`], [`options`], [`memory`]: what all of them share
+//! * [`cluster`]: node membership and shard placement
+//! * [`access`]: authentication and authorization
+//! * [`backup`]: backup of all shards, and restore into a new cluster
+//! * [`activity`]: cluster-wide statistics for the console
+//! * [`error`], [`options`], [`memory`]: types shared by all services
 
 #![recursion_limit = "256"]
 

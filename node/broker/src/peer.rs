@@ -1,5 +1,4 @@
-//! What other nodes ask of this one, on behalf of clients and of the cluster: each question goes to
-//! those that it is for.
+//! The gRPC service for requests from other nodes. Dispatches each to the responsible service.
 
 use std::sync::Arc;
 

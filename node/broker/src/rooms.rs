@@ -1,4 +1,4 @@
-//! The use cases of a node, and who answers which question of other nodes.
+//! The services of a node, and the dispatch of shard read requests to them.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::activity::Watch;
 
-/// See the module.
+/// The services of one node, shared by all sessions.
 pub(crate) struct Rooms {
     pub(crate) node: Arc<Node>,
     pub(crate) topics: Arc<Topics>,

@@ -18,7 +18,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::{Broker, Client, Listener, Options, Protocol, Session, Start, access, cluster};
 
-/// No other node is there.
+/// A dialer for a single-node cluster, which has no peers to connect to.
 struct Nowhere;
 
 impl Dialer for Nowhere {
@@ -27,7 +27,7 @@ impl Dialer for Nowhere {
     }
 }
 
-/// What such a node starts with. Its clock shows `begin_ms` now, and follows tokio's.
+/// Returns the configuration of a test node. Its clock starts at `begin_ms` and follows tokio's.
 #[must_use]
 pub fn start(disk: &Disk, begin_ms: i64) -> Start {
     let mut options = Options::default();
@@ -65,10 +65,10 @@ pub fn start(disk: &Disk, begin_ms: i64) -> Start {
     }
 }
 
-/// Runs a node, and waits until it is ready.
+/// Starts a node, and waits until it is ready.
 ///
 /// # Panics
-/// It doesn't start.
+/// The node fails to start.
 pub async fn run(start: Start) -> Broker {
     TestNode::start(start).await.broker
 }
@@ -149,7 +149,7 @@ pub fn root_access(directory: &Path) -> access::Options {
 #[derive(Debug)]
 pub struct AuditFile {
     path: PathBuf,
-    /// Lines that were returned already.
+    /// Number of lines already returned.
     read: usize,
 }
 
@@ -177,7 +177,7 @@ impl AuditFile {
         }
     }
 
-    /// The entries since the last call, as `who protocol verb kind name outcome: detail`.
+    /// Returns the entries since the last call, as `who protocol verb kind name outcome: detail`.
     ///
     /// # Panics
     /// A line is not a complete entry.
@@ -186,7 +186,7 @@ impl AuditFile {
         let session = broker.session(Listener::own(Protocol::Http), Client::anonymous());
         session.audit_change("marker", "", "");
         loop {
-            let text = std::fs::read_to_string(&self.path).expect("the node has created it");
+            let text = std::fs::read_to_string(&self.path).expect("the audit file exists");
             let lines: Vec<&str> = text.lines().skip(self.read).collect();
             let is_marker = |line: &&str| line.contains(r#""verb":"marker""#);
             if let Some(end) = lines.iter().position(is_marker) {
@@ -215,7 +215,7 @@ impl Drop for AuditFile {
 /// Waits until a condition holds.
 ///
 /// # Panics
-/// It doesn't within a minute.
+/// The condition does not hold within a minute.
 pub async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
     let waited = async {
         while !holds().await {

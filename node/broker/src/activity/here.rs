@@ -1,4 +1,4 @@
-//! What this node knows: what came and went through it, and what is in the shards that it leads.
+//! This node's activity report: its traffic, and the contents of the shards that it leads.
 
 use std::sync::Arc;
 
@@ -14,19 +14,19 @@ use tokio::time::Instant;
 
 use crate::rooms::Rooms;
 
-/// Partitions that are read in one step.
+/// Partitions read per page.
 const PAGE: usize = 250;
-/// Topics in one part of the answer.
+/// Topics per part of the report.
 const TOPICS: usize = 1_000;
-/// Parts that wait for whoever asks.
+/// Report parts buffered for the receiver.
 const AHEAD: usize = 4;
 
-/// Says it, part by part, as long as somebody listens.
+/// Streams this node's report in parts, until it is complete or the receiver is dropped.
 pub(crate) fn tell(rooms: &Arc<Rooms>) -> mpsc::Receiver<ActivityPart> {
     let (parts, told) = mpsc::channel(AHEAD);
     let rooms = Arc::clone(rooms);
     tokio::spawn(async move {
-        // It ends early where nobody listens any more.
+        // An error only means that the receiver was dropped.
         let _ = tell_all(&rooms, &parts).await;
     });
     told
@@ -34,7 +34,7 @@ pub(crate) fn tell(rooms: &Arc<Rooms>) -> mpsc::Receiver<ActivityPart> {
 
 type Told = Result<(), mpsc::error::SendError<ActivityPart>>;
 
-/// Microseconds since then.
+/// Microseconds elapsed since `since`.
 fn busy_us(since: Instant) -> u32 {
     u32::try_from(since.elapsed().as_micros()).unwrap_or(u32::MAX)
 }
@@ -60,7 +60,7 @@ async fn tell_all(rooms: &Rooms, parts: &mpsc::Sender<ActivityPart>) -> Told {
             let (partitions, last) = match page(rooms, &shard, after) {
                 Ok(page) => page,
                 Err(error) => {
-                    tracing::debug!(shard = %shard.id(), %error, "its partitions can't be read");
+                    tracing::debug!(shard = %shard.id(), %error, "failed to read partitions");
                     break;
                 }
             };
@@ -99,7 +99,7 @@ fn traffic(rooms: &Rooms) -> Vec<Traffic> {
     all
 }
 
-/// The next partitions of a shard, and the last of them if there may be more.
+/// Reads a shard's next page of partitions. Also returns the last id if more may follow.
 fn page(
     rooms: &Rooms,
     shard: &Shard,

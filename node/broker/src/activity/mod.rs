@@ -1,11 +1,10 @@
-//! What goes on in the whole cluster: what comes and goes, what waits, and how far subscriptions
-//! are behind. For consoles that people look at.
+//! Cluster-wide statistics for the console: throughput, queue depths and subscription lag.
 //!
-//! * `here`: what one node says
-//! * `sample`: what all of them say at a moment
-//! * `watch`: takes samples as long as somebody looks, and never otherwise
+//! * `local`: one node's report
+//! * `sample`: the reports of all nodes at one point in time
+//! * `sampler`: takes samples, but only while clients request statistics
 //!
-//! Memory: some 300 bytes for each topic, queue and subscription while somebody looks.
+//! Memory: about 300 bytes per topic, queue and subscription while sampling runs.
 
 mod here;
 mod sample;
@@ -23,99 +22,99 @@ use self::sample::Sample;
 pub(crate) use self::watch::Watch;
 use crate::rooms::Rooms;
 
-/// Topics looked at in one step: whoever changes the catalog doesn't wait for all of them.
+/// Topics read per catalog access, so that catalog updates are not blocked for the whole scan.
 const STEP: usize = 1_000;
 
-/// What comes and goes in a second.
+/// Throughput per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Flow {
-    /// Records, or messages.
+    /// Records produced, or messages sent.
     pub records_in: f64,
-    /// Their bytes.
+    /// Bytes produced or sent.
     pub bytes_in: f64,
-    /// Records that were read, or deliveries of messages.
+    /// Records read, or messages delivered.
     pub records_out: f64,
-    /// Their bytes.
+    /// Bytes read or delivered.
     pub bytes_out: f64,
 }
 
-/// A topic that isn't a queue.
+/// Statistics of a topic that is not a queue.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicActivity {
-    /// Its name.
+    /// Topic name.
     pub topic: String,
-    /// How many partitions it has.
+    /// Number of partitions.
     pub partitions: u32,
-    /// Records and bytes that are stored, if the leaders of all partitions have said so.
+    /// Stored records and bytes; `None` unless the leaders of all partitions reported.
     pub stored: Option<(u64, u64)>,
-    /// Not known from the first look.
+    /// Throughput; `None` until there are two samples.
     pub flow: Option<Flow>,
 }
 
-/// A queue.
+/// Statistics of a queue.
 #[derive(Debug, Clone, PartialEq)]
 pub struct QueueActivity {
-    /// Its name.
+    /// Queue name.
     pub queue: String,
-    /// Other queues have it as their dead-letter queue.
+    /// Whether this is the dead-letter queue of another queue.
     pub has_dead_letters: bool,
-    /// What is in it, if its leader has said so.
+    /// Message and consumer counts; `None` unless the queue's leader reported.
     pub content: Option<Content>,
-    /// Not known from the first look.
+    /// Throughput; `None` until there are two samples.
     pub flow: Option<Flow>,
 }
 
-/// What is in a queue.
+/// Message and consumer counts of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Content {
     /// Messages that can be received now.
     pub available: u64,
-    /// Messages that consumers have.
+    /// Messages leased to consumers.
     pub leased: u64,
-    /// Messages that wait for a time.
+    /// Messages scheduled for later delivery.
     pub scheduled: u64,
-    /// Messages on their way to another queue.
+    /// Messages being transferred to another queue.
     pub moving: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970.
     pub oldest_ms: Option<i64>,
-    /// Consumers that are there.
+    /// Number of active consumers.
     pub consumers: u32,
-    /// Whether it delivers.
+    /// State of the circuit breaker, which can pause delivery.
     pub breaker: BreakerState,
 }
 
-/// A durable subscription.
+/// Statistics of a durable subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SubscriptionActivity {
-    /// Its name.
+    /// Subscription name.
     pub subscription: String,
-    /// Over the names of topics.
+    /// Pattern that selects topics by name.
     pub pattern: String,
-    /// Records that it hasn't acknowledged, and when the oldest of them was stored, in milliseconds
-    /// since 1970; if any leader has said so.
+    /// Lag: the number of unacknowledged records, and when the oldest was stored (milliseconds
+    /// since 1970). `None` if no leader reported.
     pub behind: Option<(u64, Option<i64>)>,
-    /// The node that its consumer is connected to.
+    /// The node that the subscription's consumer is connected to.
     pub attached: Option<u32>,
 }
 
-/// See the module.
+/// Statistics of all topics, queues and durable subscriptions in the cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Activity {
-    /// Topics by name, without queues.
+    /// Topics sorted by name, excluding queues.
     pub topics: Vec<TopicActivity>,
-    /// Queues by name.
+    /// Queues sorted by name.
     pub queues: Vec<QueueActivity>,
-    /// Durable subscriptions by name.
+    /// Durable subscriptions sorted by name.
     pub subscriptions: Vec<SubscriptionActivity>,
-    /// Nodes that have not said what they know: some figures are missing, or too low.
+    /// Nodes that did not report. If there are any, some statistics are missing or too low.
     pub silent: Vec<u32>,
-    /// When that was so, in the time of the cluster: milliseconds since 1970.
+    /// Cluster time of the statistics, in milliseconds since 1970.
     pub time_ms: i64,
 }
 
-/// As much of it as a client may see.
+/// An [`Activity`] filtered to the objects that a client may describe.
 #[derive(Debug, Clone)]
 pub struct SeenActivity {
     pub(crate) all: Arc<Activity>,
@@ -125,29 +124,29 @@ pub struct SeenActivity {
 }
 
 impl SeenActivity {
-    /// Topics by name, without queues.
+    /// Returns the visible topics sorted by name, excluding queues.
     pub fn topics(&self) -> impl Iterator<Item = &TopicActivity> {
         self.all.topics.iter().filter(|topic| self.topics.has(&topic.topic))
     }
 
-    /// Queues by name.
+    /// Returns the visible queues sorted by name.
     pub fn queues(&self) -> impl Iterator<Item = &QueueActivity> {
         self.all.queues.iter().filter(|queue| self.queues.has(&queue.queue))
     }
 
-    /// Durable subscriptions by name.
+    /// Returns the visible durable subscriptions sorted by name.
     pub fn subscriptions(&self) -> impl Iterator<Item = &SubscriptionActivity> {
         let all = self.all.subscriptions.iter();
         all.filter(|subscription| self.subscriptions.has(&subscription.subscription))
     }
 
-    /// See [`Activity::silent`].
+    /// Returns the nodes that did not report: see [`Activity::silent`].
     #[must_use]
     pub fn silent(&self) -> &[u32] {
         &self.all.silent
     }
 
-    /// See [`Activity::time_ms`].
+    /// Returns the cluster time of the statistics, in milliseconds since 1970.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.all.time_ms
@@ -155,7 +154,7 @@ impl SeenActivity {
 }
 
 impl Activity {
-    /// Puts names to what nodes have said.
+    /// Joins a sample with the names in the catalog. Rates are computed against `before`.
     fn of(rooms: &Rooms, now: &Sample, before: Option<&Sample>) -> Self {
         let (time_ms, silent) = (rooms.node.time_ms(), now.silent.clone());
         let mut activity = Self { time_ms, silent, ..Self::default() };
@@ -165,7 +164,7 @@ impl Activity {
             let flow = before.map(|_| flows.get(&topic.topic.0).copied().unwrap_or_default());
             let name = topic.name.clone();
             let Some(settings) = &topic.queue else {
-                let partitions = u32::try_from(topic.partitions.len()).expect("bounded by a u32");
+                let partitions = u32::try_from(topic.partitions.len()).expect("the count is a u32");
                 let stored = now.stored(topic.topic.0, partitions);
                 activity.topics.push(TopicActivity { topic: name, partitions, stored, flow });
                 return;

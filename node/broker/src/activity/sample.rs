@@ -1,4 +1,4 @@
-//! What all nodes say at a moment, and what has come and gone between two of them.
+//! A sample of all nodes' activity reports, and the throughput between two samples.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,34 +15,34 @@ use tokio::time::Instant;
 use super::{Content, Flow, tell};
 use crate::rooms::Rooms;
 
-/// How long another node may take. With many queues it takes some tenths of a second.
+/// Timeout for a peer's whole report. With many queues, a report takes a few hundred ms.
 const ASK: Duration = Duration::from_secs(5);
-/// Without a sign of life for so long, it is not waited for.
+/// Timeout for each message of a peer's report.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// What one node says.
+/// One node's activity report.
 #[derive(Debug, Default)]
 struct Word {
     /// Records and bytes in, records and bytes out, by topic.
     traffic: HashMap<u64, [u64; 4]>,
-    /// Partitions, records and bytes, by topic.
+    /// Partition count, records and bytes, by topic.
     stored: HashMap<u64, (u32, u64, u64)>,
-    /// With the bytes that are stored.
+    /// Counters and stored bytes, by queue.
     queues: HashMap<u64, (Queue, u64)>,
-    /// Records and the time of the oldest, by subscription.
+    /// Lag in records and the timestamp of the oldest unacknowledged record, by subscription.
     behind: HashMap<u64, (u64, i64)>,
     attached: Vec<String>,
     busy: Duration,
 }
 
-/// See the module.
+/// The activity reports of all nodes at one point in time.
 #[derive(Debug)]
 pub(super) struct Sample {
     at: Instant,
     words: BTreeMap<u32, Word>,
-    /// Nodes that have not answered.
+    /// Nodes that did not respond.
     pub(super) silent: Vec<u32>,
-    /// How long the one that had the most to do has worked on it.
+    /// The longest time that any node spent building its report.
     pub(super) busy: Duration,
 }
 
@@ -68,13 +68,13 @@ impl Word {
 }
 
 impl Sample {
-    /// Nobody has been asked yet.
+    /// Returns a sample without reports.
     pub(super) fn nothing() -> Self {
         let (words, silent) = (BTreeMap::new(), Vec::new());
         Self { at: Instant::now(), words, silent, busy: Duration::ZERO }
     }
 
-    /// Asks all nodes.
+    /// Collects the reports of all nodes.
     pub(super) async fn take(rooms: &Arc<Rooms>) -> Self {
         let at = Instant::now();
         let nodes: Vec<NodeId> = rooms.node.catalog.look(|catalog| {
@@ -99,17 +99,17 @@ impl Sample {
         Self { at, words, silent, busy }
     }
 
-    /// What came and went since then, by topic.
+    /// Returns the throughput since the sample `before`, by topic.
     pub(super) fn flows(&self, before: Option<&Self>) -> HashMap<u64, Flow> {
         let mut flows: HashMap<u64, Flow> = HashMap::new();
         let Some(before) = before else { return flows };
         let seconds = self.at.saturating_duration_since(before.at).as_secs_f64().max(0.001);
         for (node, word) in &self.words {
-            // One that wasn't asked then has counted for longer.
+            // A node that is missing from the earlier sample has no baseline for its counters.
             let Some(then) = before.words.get(node) else { continue };
             for (topic, now) in &word.traffic {
                 let then = then.traffic.get(topic).copied().unwrap_or_default();
-                // It counts from 0 again when it was started again.
+                // Counters start from 0 again after a node restarts.
                 let since = |at: usize| now[at].checked_sub(then[at]).unwrap_or(now[at]) as f64;
                 let flow = flows.entry(*topic).or_default();
                 flow.records_in += since(0) / seconds;
@@ -123,27 +123,27 @@ impl Sample {
                 let Some((then, _)) = before.queue(*queue) else { continue };
                 let flow = flows.entry(*queue).or_default();
                 flow.records_in = now.stored.saturating_sub(then.stored) as f64 / seconds;
-                // What is given back because nobody got it is taken off.
+                // The counter can decrease: messages that reached no consumer are subtracted.
                 flow.records_out = now.delivered.saturating_sub(then.delivered) as f64 / seconds;
             }
         }
         flows
     }
 
-    /// Records and bytes of a topic with so many partitions, if all of them are known.
+    /// Returns a topic's stored records and bytes, if all of its `partitions` were reported.
     pub(super) fn stored(&self, topic: u64, partitions: u32) -> Option<(u64, u64)> {
         let all = self.words.values().filter_map(|word| word.stored.get(&topic));
         let sum = all.fold((0, 0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1, sum.2 + one.2));
         (sum.0 >= partitions).then_some((sum.1, sum.2))
     }
 
-    /// As the newest leader says.
+    /// Returns a queue's most recent report: old and new leader may both have sent one.
     fn queue(&self, queue: u64) -> Option<&(Queue, u64)> {
         let all = self.words.values().filter_map(|word| word.queues.get(&queue));
         all.max_by_key(|(queue, _)| queue.stored + queue.delivered)
     }
 
-    /// What is in a queue.
+    /// Returns a queue's message and consumer counts.
     pub(super) fn content(&self, queue: u64) -> Option<Content> {
         let (queue, bytes) = self.queue(queue)?;
         Some(Content {
@@ -158,7 +158,7 @@ impl Sample {
         })
     }
 
-    /// What a subscription lacks.
+    /// Returns a subscription's lag in records, and the timestamp of the oldest of them.
     pub(super) fn behind(&self, subscription: u64) -> Option<(u64, Option<i64>)> {
         let all = self.words.values().filter_map(|word| word.behind.get(&subscription));
         all.fold(None, |sum, (records, oldest_ms)| {
@@ -183,7 +183,7 @@ async fn own(rooms: &Arc<Rooms>) -> Word {
     word
 }
 
-/// `None`: it can't be reached, or is of a release that doesn't know the question.
+/// Fetches a peer's report. `None` if the peer is unreachable or too old to support the request.
 async fn ask(rooms: &Rooms, node: NodeId) -> Option<Word> {
     if !rooms.node.raft.reachable(node) {
         return None;

@@ -1,4 +1,4 @@
-//! What two samples come to.
+//! Tests of the rates and totals computed from samples.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn rates_of_nodes_add_up_and_one_that_was_started_again_counts_from_zero() {
     let now = vec![
         (1, passed([120, 3_000, 4, 40])),
         (2, passed([10, 0, 0, 0])),
-        // It could not be reached before: nobody knows since when it has counted.
+        // Node 3 is missing from the earlier sample, so its counters have no baseline.
         (3, passed([1_000_000, 0, 0, 0])),
     ];
     let now = sample(begun + Duration::from_secs(2), now);
@@ -42,7 +42,7 @@ fn a_queue_keeps_its_rates_when_another_node_leads_it() {
     let now = sample(begun + Duration::from_secs(10), now);
     let flow = now.flows(Some(&before))[&TOPIC];
     assert_eq!((flow.records_in, flow.records_out), (2.0, 1.0));
-    assert_eq!(now.content(TOPIC).map(|content| content.available), Some(20), "the newest counts");
+    assert_eq!(now.content(TOPIC).map(|content| content.available), Some(20), "newest report");
     assert_eq!(now.content(8), None);
 }
 

@@ -1,5 +1,5 @@
-//! Takes samples as long as somebody looks. What it costs is bounded: with many queues, samples are
-//! taken less often.
+//! Takes activity samples while clients request them. To bound the cost, the interval grows with
+//! the time that a sample takes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,20 +11,20 @@ use super::Activity;
 use super::sample::Sample;
 use crate::rooms::Rooms;
 
-/// Between two samples, at least.
+/// Minimum interval between samples.
 const EVERY: Duration = Duration::from_secs(2);
-/// ... and so many times as long as a node works on one: a hundredth of a core.
+/// Ratio of the interval to the time spent on a sample; limits sampling to 1% of a core.
 const REST: u32 = 100;
-/// ... but no longer than this.
+/// Maximum interval between samples.
 const LONGEST: Duration = Duration::from_secs(30);
-/// After the first one, which has no rates.
+/// Minimum interval after the first sample, which has no rates.
 const SOON: Duration = Duration::from_secs(1);
-/// How long whoever looks first waits for figures; then the names come without them.
+/// How long the first request waits for a sample before it returns names without statistics.
 const FIRST: Duration = Duration::from_millis(200);
-/// Nobody has looked for so long: nobody looks any more.
+/// Sampling stops after this time without a request.
 const FORGOTTEN: Duration = Duration::from_secs(15);
 
-/// See the module.
+/// The latest activity statistics, and the state of the task that samples them.
 #[derive(Debug)]
 pub(crate) struct Watch {
     state: Mutex<State>,
@@ -34,7 +34,7 @@ pub(crate) struct Watch {
 #[derive(Debug)]
 struct State {
     runs: bool,
-    /// When somebody looked last.
+    /// Time of the last request.
     looked: Instant,
 }
 
@@ -50,7 +50,7 @@ impl Watch {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether it has ended: nobody has looked for a while.
+    /// Marks sampling as stopped if there was no recent request. Returns whether it stopped.
     fn ends(&self) -> bool {
         let mut state = self.lock();
         state.runs = state.looked.elapsed() < FORGOTTEN;
@@ -62,7 +62,7 @@ impl Watch {
 }
 
 impl Rooms {
-    /// What goes on, as it was found last.
+    /// Returns the latest statistics, and starts sampling if it is not running.
     pub(crate) async fn activity(self: &Arc<Self>) -> Arc<Activity> {
         let mut latest = self.watch.latest.subscribe();
         let begins = {
@@ -78,7 +78,7 @@ impl Rooms {
             return found;
         }
         let names = Arc::new(Activity::of(self, &Sample::nothing(), None));
-        // Whoever comes next doesn't wait for them again.
+        // Cache the names, so that the next request does not wait as well.
         self.watch.latest.send_if_modified(|latest| {
             let is_first = latest.is_none();
             latest.get_or_insert_with(|| Arc::clone(&names));

@@ -11,10 +11,10 @@ use crate::session::Session;
 use crate::session::audit::Call;
 
 impl Session {
-    /// Counts that somebody asked who they are. [`Session::client`] knows.
+    /// Counts a `who_am_i` request. The identity itself comes from [`Session::client`].
     ///
     /// # Errors
-    /// They ask too often.
+    /// The client exceeds its request rate limit.
     pub fn who_am_i(&self) -> Result<(), Error> {
         let call = self.caller.may(Verb::WhoAmI, "")?;
         call.done(Ok(()))
@@ -23,7 +23,7 @@ impl Session {
     /// Creates a user.
     ///
     /// # Errors
-    /// A name, role or password that can't be, one that exists, or the catalog can't be asked.
+    /// The name, a role or the password is invalid, the user exists, or the catalog is unavailable.
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         let detail = || format!("roles={:?} quota={:?}", new.roles, new.quota);
         let mut call = self.caller.may_with(Verb::CreateUser, &new.name, detail)?;
@@ -34,10 +34,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Changes a user. A user who logged in with their password may replace it.
+    /// Changes a user. A user who authenticated with a password may change their own password.
     ///
     /// # Errors
-    /// No such user, a role or password that can't be, or the catalog can't be asked.
+    /// The user does not exist, a role or the password is invalid, or the catalog is unavailable.
     pub async fn alter_user(&self, change: UserChange) -> Result<(), Error> {
         let UserChange { name, roles, disabled, quota, .. } = &change;
         let client = &self.caller.client;
@@ -58,17 +58,17 @@ impl Session {
     /// Changes some limits of a user, and keeps the others.
     ///
     /// # Errors
-    /// No such user, a limit out of range, or the catalog is unavailable.
+    /// The user does not exist, a limit is out of range, or the catalog is unavailable.
     pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
         let call = self.caller.may_with(Verb::AlterUser, &name, || format!("quota={change:?}"))?;
         let done = self.caller.door.alter_user_limits(name, change).await;
         call.done(done)
     }
 
-    /// Gives a user the password of which RabbitMQ has this hash.
+    /// Sets a user's password from a RabbitMQ password hash.
     ///
     /// # Errors
-    /// No such user, a hash that is none, or the catalog can't be asked.
+    /// The user does not exist, the hash is invalid, or the catalog is unavailable.
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         let detail = || "password=imported".to_owned();
         let call = self.caller.may_with(Verb::AlterUser, &name, detail)?;
@@ -81,17 +81,17 @@ impl Session {
     /// Deletes a user.
     ///
     /// # Errors
-    /// No such user, or the catalog can't be asked.
+    /// The user does not exist, or the catalog is unavailable.
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
         let call = self.caller.may(Verb::DeleteUser, &name)?;
         let done = self.caller.door.delete_user(name).await;
         call.done(done)
     }
 
-    /// Users by name, a page; and whether more follow.
+    /// Returns a page of users sorted by name, and whether more follow.
     ///
     /// # Errors
-    /// A limit out of bounds.
+    /// `limit` is out of range.
     pub fn list_users(&self, after: &str, limit: u32) -> Result<(Vec<Arc<User>>, bool), Error> {
         let call = self.caller.may(Verb::ListUsers, "")?;
         let limit = bounds::LIST.size(limit);
@@ -99,10 +99,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Makes an access key for a user: its id and its secret.
+    /// Creates an access key for a user. Returns its id and secret.
     ///
     /// # Errors
-    /// No such user, one with as many keys as there may be, or the catalog can't be asked.
+    /// The user does not exist or has the maximum number of keys, or the catalog is unavailable.
     pub async fn create_access_key(&self, user: String) -> Result<(String, String), Error> {
         let call = self.caller.may(Verb::CreateAccessKey, &user)?;
         let mut call = call.admit(self.caller.client.may_create_credentials(&user))?;
@@ -116,7 +116,7 @@ impl Session {
     /// Deletes an access key.
     ///
     /// # Errors
-    /// No such user or key, or the catalog can't be asked.
+    /// The user or key does not exist, or the catalog is unavailable.
     pub async fn delete_access_key(&self, user: String, id: String) -> Result<(), Error> {
         let detail = || format!("key={id:?}");
         let call = self.caller.may_with(Verb::DeleteAccessKey, &user, detail)?;
@@ -127,36 +127,36 @@ impl Session {
     /// Creates a role.
     ///
     /// # Errors
-    /// A name that can't be, one that exists, or the catalog can't be asked.
+    /// The name is invalid, the role exists, or the catalog is unavailable.
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
         let call = self.caller.may(Verb::CreateRole, &name)?;
         let done = self.caller.door.create_role(name).await;
         call.done(done)
     }
 
-    /// Deletes a role that nobody has.
+    /// Deletes a role that is not assigned to any user.
     ///
     /// # Errors
-    /// No such role, one that somebody has, or the catalog can't be asked.
+    /// The role does not exist or is still assigned, or the catalog is unavailable.
     pub async fn delete_role(&self, name: String) -> Result<(), Error> {
         let call = self.caller.may(Verb::DeleteRole, &name)?;
         let done = self.caller.door.delete_role(name).await;
         call.done(done)
     }
 
-    /// The roles that were created, by name.
+    /// Returns the user-defined roles, sorted by name.
     ///
     /// # Errors
-    /// The client may not see them.
+    /// The client lacks permission to list roles.
     pub fn list_roles(&self) -> Result<Vec<Role>, Error> {
         let call = self.caller.may(Verb::ListRoles, "")?;
         call.done(Ok(self.caller.door.roles()))
     }
 
-    /// Adds a rule: its number, and whether it was there already.
+    /// Adds an access rule. Returns its number, and whether it already existed.
     ///
     /// # Errors
-    /// No such role, a name that can't be, or the catalog can't be asked.
+    /// The role does not exist, a name is invalid, or the catalog is unavailable.
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
         let detail = || format_rule(&rule);
         let mut call = self.caller.may_with(Verb::AddRule, "", detail)?;
@@ -167,10 +167,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Deletes a rule.
+    /// Deletes an access rule.
     ///
     /// # Errors
-    /// No such rule, or the catalog can't be asked.
+    /// The rule does not exist, or the catalog is unavailable.
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
         let detail = || {
             let found = self.caller.door.rules().into_iter().find(|row| row.number == number);
@@ -181,17 +181,17 @@ impl Session {
         call.done(done)
     }
 
-    /// All rules, by number.
+    /// Returns all access rules, sorted by number.
     ///
     /// # Errors
-    /// The client may not see them.
+    /// The client lacks permission to list rules.
     pub fn list_rules(&self) -> Result<Vec<Arc<RuleRow>>, Error> {
         let call = self.caller.may(Verb::ListRules, "")?;
         call.done(Ok(self.caller.door.rules()))
     }
 }
 
-/// The fields that change, for the audit log.
+/// Formats the changed fields for the audit log.
 fn user_change(change: &UserChange) -> String {
     let fields = [
         change.password.as_ref().map(|_| "password=changed".to_owned()),

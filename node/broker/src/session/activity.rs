@@ -1,5 +1,5 @@
-//! What is shown to people who look at the cluster for long. Where others refuse, this leaves out
-//! what the client may not see: nobody fills the audit log by leaving a page open.
+//! Statistics that the console polls. Objects that the client may not see are omitted instead of
+//! causing a denial, so an open page does not fill the audit log.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use crate::counts::Verb;
 use crate::session::Session;
 
 impl Session {
-    /// Health, nodes and shards as this node saw them about a second ago, if the client may see
-    /// them. Costs next to nothing, and asks nobody.
+    /// Returns the cached cluster description (health, nodes and shards), about a second old;
+    /// `None` if the client may not see it. Sends no requests to other nodes.
     ///
     /// # Errors
-    /// The client asks too often.
+    /// The client exceeds its request rate limit.
     pub fn overview(&self) -> Result<Option<Arc<ClusterDescription>>, Error> {
         let begun = self.caller.begin();
         self.caller.done(Verb::Overview, begun)?;
@@ -24,12 +24,11 @@ impl Session {
         Ok(allowed.then(|| self.cluster.latest()))
     }
 
-    /// What comes and goes in topics and queues, what waits there, and how far subscriptions are
-    /// behind: some seconds ago, for the whole cluster. While somebody asks, it costs the nodes a
-    /// hundredth of a core.
+    /// Returns cluster-wide throughput, queue depths and subscription lag, a few seconds old. While
+    /// clients poll this, sampling costs each node 1% of a core.
     ///
     /// # Errors
-    /// The client asks too often.
+    /// The client exceeds its request rate limit.
     pub async fn activity(&self) -> Result<SeenActivity, Error> {
         let begun = self.caller.begin();
         self.caller.done(Verb::Activity, begun)?;

@@ -1,8 +1,8 @@
-//! The audit log's view of calls: which verbs change something, and how their entries are written.
+//! Audit logging of session calls: which verbs make changes, and how their entries are written.
 //!
-//! Every session method that checks a right gets a [`Call`] and passes its result through it. A
-//! call that changes something is written exactly once, with its outcome, even if it is refused or
-//! its client disconnects. Other calls allocate nothing, and are written only when refused.
+//! Every session method that checks a permission gets a [`Call`] and passes its result through it.
+//! A call that makes a change is logged exactly once, with its outcome, even if it is rejected or
+//! its client disconnects. Other calls allocate nothing, and are logged only when denied.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::caller::{Caller, Many, first_failure};
 use crate::counts::Verb;
 
 impl Verb {
-    /// The kind of object that the verb changes; `None` for reads and for the flow of messages.
+    /// Returns the kind of object that the verb changes; `None` for reads and message traffic.
     #[rustfmt::skip]
     pub(crate) fn changes(self) -> Option<&'static str> {
         match self {
@@ -37,7 +37,7 @@ impl Verb {
             | Self::Bind
             | Self::Unbind => Some("exchange"),
             Self::SetParameter | Self::ClearParameter => Some("parameter"),
-            // A backup changes nothing, but hands out all data.
+            // A backup changes nothing, but exposes all data.
             Self::BeginBackup
             | Self::AddNode
             | Self::RemoveNode
@@ -87,7 +87,7 @@ struct Entry {
 }
 
 impl<'a> Call<'a> {
-    /// A call about one object. `detail` describes the change, without secrets.
+    /// Starts a call on one object. `detail` describes the change, without secrets.
     pub(super) fn new(
         caller: &'a Caller,
         verb: Verb,
@@ -101,14 +101,14 @@ impl<'a> Call<'a> {
         call
     }
 
-    /// A call that changes several objects, given by name and detail: each gets an entry.
+    /// Starts a call that changes several objects, with one entry per (name, detail) pair.
     pub(super) fn of_each<'n>(
         caller: &'a Caller,
         verb: Verb,
         objects: impl Iterator<Item = (&'n str, String)>,
     ) -> Self {
         let mut call = Self { caller, verb, entries: Vec::new() };
-        let kind = verb.changes().expect("the verb changes something");
+        let kind = verb.changes().expect("only verbs that make changes use this");
         objects.for_each(|(name, detail)| call.add(kind, name, || detail));
         call
     }
@@ -120,17 +120,17 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Names an object whose name the cluster has chosen.
+    /// Sets the object name in the entries, for a name that the cluster generated.
     pub(super) fn name(&mut self, name: impl ToString) {
         self.entries.iter_mut().for_each(|entry| entry.name = name.to_string());
     }
 
-    /// Sets a detail that only the result has.
+    /// Sets the detail of the entries, for information that is only in the result.
     pub(super) fn describe(&mut self, detail: &str) {
         self.entries.iter_mut().for_each(|entry| detail.clone_into(&mut entry.detail));
     }
 
-    /// Continues if a check has passed, and otherwise ends the call as refused.
+    /// Returns the call if `checked` is `Ok`; otherwise counts and audits it as rejected.
     pub(super) fn admit(mut self, checked: Result<(), Error>) -> Result<Self, Error> {
         let Err(error) = checked else { return Ok(self) };
         self.write(|_| (false, Some(&error)));
@@ -138,7 +138,7 @@ impl<'a> Call<'a> {
         Err(error)
     }
 
-    /// Ends the call with its result.
+    /// Counts and audits the call, and returns `result` unchanged.
     pub(super) fn done<T>(mut self, result: Result<T, Error>) -> Result<T, Error> {
         let failure = result.as_ref().err();
         self.write(|_| judged(failure));
@@ -146,7 +146,7 @@ impl<'a> Call<'a> {
         result
     }
 
-    /// The same with a result for each item of the request.
+    /// Like [`done`](Self::done), with a result for each item of the request.
     pub(super) fn all_done<T>(mut self, results: Many<T>) -> Many<T> {
         let (failure, count) = (first_failure(&results), self.entries.len());
         self.write(|at| match &results {
@@ -157,11 +157,11 @@ impl<'a> Call<'a> {
         results
     }
 
-    /// `outcome` tells for each entry whether it was allowed, and how it failed.
+    /// Writes the entries. `outcome` maps an entry's index to (allowed, error).
     fn write<'e>(&mut self, outcome: impl Fn(usize) -> (bool, Option<&'e Error>)) {
         for (at, mut entry) in self.entries.drain(..).enumerate() {
             let (allowed, failure) = outcome(at);
-            // It names the missing right, which may be one to another object.
+            // The error names the missing permission, which may be on a different object.
             if let Some(error) = failure.filter(|error| error.kind == ErrorKind::Denied) {
                 let separator = if entry.detail.is_empty() { "" } else { "; " };
                 entry.detail = format!("{}{separator}{}", error.detail, entry.detail);
@@ -178,7 +178,7 @@ fn judged(failure: Option<&Error>) -> (bool, Option<&Error>) {
 }
 
 impl Drop for Call<'_> {
-    /// The client has disconnected or given up, and its proposal may still be applied.
+    /// Logs an unknown outcome: the client canceled, but its proposal may still be applied.
     fn drop(&mut self) {
         for Entry { kind, name, detail } in &self.entries {
             let outcome = ErrorKind::Unknown.name();
@@ -188,7 +188,7 @@ impl Drop for Call<'_> {
 }
 
 impl Caller {
-    /// Writes a refusal that no [`Call`] writes.
+    /// Audits a denial that is not covered by a [`Call`].
     pub(super) fn audit_refusal(&self, verb: &str, kind: &str, name: &str) {
         self.audit(verb, (kind, name), false, ErrorKind::Denied.name(), "");
     }
@@ -204,17 +204,17 @@ impl Caller {
     }
 }
 
-/// For checks and changes that a gateway makes itself. `verb` names the request in the audit log.
+/// Auditing of checks and changes that a gateway makes itself. `verb` is the name to log.
 impl Session {
-    /// Checks a right, and audits a refusal.
+    /// Checks a permission, and audits a denial.
     ///
     /// # Errors
-    /// The client lacks the right.
+    /// The client lacks the permission.
     pub fn authorize(&self, verb: &str, right: Right, kind: Kind, name: &str) -> Result<(), Error> {
         self.caller.authorize(verb, right, kind, name)
     }
 
-    /// Audits a refusal for another reason than a missing right.
+    /// Audits a denial whose reason is not a missing permission.
     pub fn audit_refusal(&self, verb: &str, kind: &str, name: &str) {
         self.caller.audit_refusal(verb, kind, name);
     }
@@ -227,7 +227,7 @@ impl Session {
     }
 }
 
-/// The detail of a call that sets and resets settings.
+/// Formats the audit detail of a call that sets and resets settings.
 pub(super) fn settings(
     set: &BTreeMap<String, String>,
     reset: &[String],

@@ -1,4 +1,4 @@
-//! Copies of the whole cluster, and their way into a new one.
+//! Backup of the whole cluster, and restore into a new cluster.
 
 use std::collections::BTreeMap;
 
@@ -13,30 +13,30 @@ use crate::counts::Verb;
 use crate::session::Session;
 
 impl Session {
-    /// Copies all shards as they are at one moment.
+    /// Starts a backup by taking a point-in-time copy of all shards.
     ///
     /// # Errors
-    /// That was not possible in time.
+    /// The copies could not be taken before the deadline.
     pub async fn begin_backup(&self) -> Result<Begun, Error> {
         let call = self.caller.may(Verb::BeginBackup, "")?;
         let done = Box::pin(self.rooms.backups.begin()).await;
         call.done(done)
     }
 
-    /// Says that the copies of a backup are still needed.
+    /// Keeps the shard copies of a backup from expiring.
     ///
     /// # Errors
-    /// A node has lost its own.
+    /// A node no longer has its copies.
     pub async fn keep_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let call = self.caller.may(Verb::KeepBackup, "")?;
         let done = self.rooms.backups.keep(backup, nodes).await;
         call.done(done)
     }
 
-    /// Reads the copy that a node has of a shard, after a key.
+    /// Reads a node's copy of a shard, starting after the key `after`.
     ///
     /// # Errors
-    /// The node has none, or can't be reached.
+    /// The node has no such copy, or is unreachable.
     pub async fn read_backup(
         &self,
         backup: BackupId,
@@ -48,20 +48,20 @@ impl Session {
         call.done(done)
     }
 
-    /// Says that the copies of a backup are not needed any more.
+    /// Releases the shard copies of a backup.
     ///
     /// # Errors
-    /// The client may not make backups.
+    /// The client lacks permission to take backups.
     pub async fn end_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let call = self.caller.may(Verb::EndBackup, "")?;
         self.rooms.backups.end(backup, nodes).await;
         call.done(Ok(()))
     }
 
-    /// Prepares this cluster for a backup: how far each shard is.
+    /// Prepares this cluster for a restore. Returns the restore progress of each shard.
     ///
     /// # Errors
-    /// It has been in use or doesn't fit, or a shard can't be asked.
+    /// The cluster was already used or is incompatible with the backup, or a shard is unavailable.
     pub async fn begin_restore(
         &self,
         contents: Contents,
@@ -72,10 +72,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Gives a shard the rows of a part: how far it is then.
+    /// Writes one part of a backup to a shard. Returns the shard's restore progress.
     ///
     /// # Errors
-    /// They were damaged on their way, it is not their turn, or the shard can't be asked.
+    /// The checksum does not match, the part is out of order, or the shard is unavailable.
     pub async fn restore_part(
         &self,
         backup: BackupId,
@@ -85,7 +85,7 @@ impl Session {
     ) -> Result<Restored, Error> {
         let detail = || format!("backup={backup} shard={} part={}", part.0.0, part.1);
         let mut call = self.caller.may_with(Verb::RestorePart, "", detail)?;
-        // Otherwise a backup of one's own making would be a way to more rights.
+        // Without this check, a client could gain permissions by restoring a forged backup.
         if part.0 == ShardId::CATALOG && rows.iter().any(|row| is_about_access(&row.key)) {
             let (verb, kind) = (Verb::RestorePart, Kind::Access);
             let permitted = self.caller.permit_to(verb, Right::Alter, kind, "");
@@ -95,10 +95,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Makes the cluster what the parts say.
+    /// Completes a restore: the restored parts become the state of the cluster.
     ///
     /// # Errors
-    /// Some are missing, or a shard can't be asked.
+    /// Parts are missing, or a shard is unavailable.
     pub async fn finish_restore(
         &self,
         backup: BackupId,

@@ -1,4 +1,4 @@
-//! Who calls: what they may do, and what is counted of it.
+//! Authorization, rate limiting and counting of one client's requests.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use super::Protocol;
 use super::audit::Call;
 use crate::counts::{Counts, Verb};
 
-/// An answer for each thing that a request was about.
+/// A result for each item of a request, or an error for the whole request.
 pub(super) type Many<T> = Result<Vec<Result<T, Error>>, Error>;
 
-/// The outcome of a request about many things is that of the first one that failed.
+/// Returns the first error, which counts as the outcome of a request with several items.
 pub(super) fn first_failure<T>(results: &Many<T>) -> Option<&Error> {
     match results {
         Ok(each) => each.iter().find_map(|one| one.as_ref().err()),
@@ -20,7 +20,7 @@ pub(super) fn first_failure<T>(results: &Many<T>) -> Option<&Error> {
     }
 }
 
-/// See the module.
+/// The client of a session, with the state needed to authorize, count and audit its requests.
 #[derive(Clone)]
 pub(super) struct Caller {
     pub(super) counts: Arc<Counts>,
@@ -30,7 +30,7 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Counts an answered request that has no [`Call`], because it outlives the session's borrow.
+    /// Counts a completed request that has no [`Call`], because it outlives the session's borrow.
     pub(super) fn count(&self, verb: Verb, failure: Option<&Error>) {
         debug_assert!(verb.changes().is_none(), "{verb:?} must end through its audited call");
         self.add_to_counts(verb, failure);
@@ -40,29 +40,29 @@ impl Caller {
         self.counts.add(self.protocol, verb, failure.map(|error| error.kind));
         if let Some(error) = failure.filter(|error| error.kind == ErrorKind::Internal) {
             let (protocol, verb, by) = (self.protocol.name(), verb.name(), self.client.principal());
-            tracing::error!(protocol, verb, %by, %error, "a request failed");
+            tracing::error!(protocol, verb, %by, %error, "request failed");
         }
     }
 
-    /// The same, on its way to the client.
+    /// Counts a completed request, and returns `result` unchanged.
     pub(super) fn done<T>(&self, verb: Verb, result: Result<T, Error>) -> Result<T, Error> {
         self.count(verb, result.as_ref().err());
         result
     }
 
-    /// The same for one that is about many things.
+    /// Counts a completed request with several items, and returns `results` unchanged.
     pub(super) fn all_done<T>(&self, verb: Verb, results: Many<T>) -> Many<T> {
         self.count(verb, first_failure(&results));
         results
     }
 
-    /// A request begins: refused, and counted, where the client has made as many as it may, or may
-    /// not do this with the thing of this name.
+    /// Starts a call on the object `name`. Rejects and counts the call if the client exceeds its
+    /// rate limit or lacks the permission that `verb` requires.
     pub(super) fn may(&self, verb: Verb, name: &str) -> Result<Call<'_>, Error> {
         self.may_with(verb, name, String::new)
     }
 
-    /// The same for a change whose arguments belong in the audit log.
+    /// Like [`may`](Self::may), for a change whose arguments belong in the audit log.
     pub(super) fn may_with(
         &self,
         verb: Verb,
@@ -72,15 +72,15 @@ impl Caller {
         Call::new(self, verb, name, detail).admit(self.check(verb, name))
     }
 
-    /// The checks of [`may`](Self::may) alone.
+    /// Runs the checks of [`may`](Self::may) without creating a [`Call`].
     pub(super) fn check(&self, verb: Verb, name: &str) -> Result<(), Error> {
         self.begin()?;
         self.permit(verb, name)
     }
 
-    /// A request begins that names many things, or none.
+    /// Admits a request without checking permissions: applies the login check and the rate limit.
     pub(super) fn begin(&self) -> Result<(), Error> {
-        // A call is authenticated by its headers, and its messages may arrive any time later.
+        // A gRPC call is authenticated by its headers, but its messages may arrive much later.
         if self.protocol == Protocol::Grpc && !self.client.is_current() {
             return Err(Error::rights_changed());
         }
@@ -88,12 +88,12 @@ impl Caller {
             Protocol::Grpc | Protocol::Http | Protocol::Sqs => {
                 self.client.usage().map_or(Ok(()), |usage| usage.request())
             }
-            // Its clients are told to pause: see `Session::pace`.
+            // These clients are throttled instead of rejected: see `Session::pace`.
             Protocol::Kafka | Protocol::Amqp => Ok(()),
         }
     }
 
-    /// Whether the client may do this with the thing of this name.
+    /// Checks the permission that `verb` requires on the object `name`.
     pub(super) fn permit(&self, verb: Verb, name: &str) -> Result<(), Error> {
         match verb.needs() {
             Some((right, kind)) => self.permit_to(verb, right, kind, name),
@@ -101,7 +101,7 @@ impl Caller {
         }
     }
 
-    /// The same for another thing that a request touches.
+    /// Checks a specific permission on an object that a request touches.
     pub(super) fn permit_to(
         &self,
         verb: Verb,
@@ -110,13 +110,13 @@ impl Caller {
         name: &str,
     ) -> Result<(), Error> {
         match verb.changes() {
-            // Its call writes the refusal, with the object and the arguments.
+            // The `Call` audits the denial, with the object and the arguments.
             Some(_) => self.client.may(right, kind, name),
             None => self.authorize(verb.name(), right, kind, name),
         }
     }
 
-    /// Checks a right, and audits a refusal.
+    /// Checks a permission, and audits a denial.
     pub(super) fn authorize(
         &self,
         verb: &str,
@@ -131,8 +131,8 @@ impl Caller {
         })
     }
 
-    /// Whether the client may purge a queue. As in RabbitMQ, an AMQP client may if it may read: it
-    /// could take all of the messages anyway.
+    /// Starts a purge call. As in RabbitMQ, read permission is enough for an AMQP client: it could
+    /// consume all of the messages anyway.
     pub(super) fn may_purge(&self, queue: &str) -> Result<Call<'_>, Error> {
         if self.protocol == Protocol::Amqp && self.client.allowed(Right::Read, Kind::Queue, queue) {
             let admitted = self.begin().and_then(|()| self.client.require_current_rights());
@@ -141,7 +141,7 @@ impl Caller {
         self.may(Verb::PurgeQueue, queue)
     }
 
-    /// Takes out of a request what the client may not ask for.
+    /// Removes the items that the client lacks permission for from a request, and returns them.
     pub(super) fn sift<T>(
         &self,
         verb: Verb,
@@ -167,7 +167,7 @@ impl Caller {
         Sifted(all.into_iter().map(sift).collect())
     }
 
-    /// The things of these kinds that the client may do something with.
+    /// Returns a name filter for the objects of these kinds on which the client has `right`.
     pub(super) fn seen(&self, right: Right, kinds: &'static [Kind]) -> Seen {
         if self.client.may_do_everything() {
             return Seen::all();
@@ -177,17 +177,17 @@ impl Caller {
     }
 }
 
-/// What was taken out of a request, with the reason; `None` in the places of what was left. Empty:
-/// nothing was taken out.
+/// The denied items of a request with their errors, in request order; `None` marks an allowed item.
+/// Empty if no item was denied.
 pub(super) struct Sifted<T>(Vec<Option<(T, Error)>>);
 
 impl<T> Sifted<T> {
-    /// Whether there is nothing left to ask for, though there was something.
+    /// Whether the request had items and all of them were denied.
     pub(super) fn is_all(&self) -> bool {
         !self.0.is_empty() && self.0.iter().all(Option::is_some)
     }
 
-    /// Puts refusals into their places among the answers.
+    /// Merges the results of the denied and the allowed items, in request order.
     pub(super) fn merge<A>(self, answers: Vec<A>, refusal: impl Fn(T, Error) -> A) -> Vec<A> {
         if self.0.is_empty() {
             return answers;
@@ -195,7 +195,7 @@ impl<T> Sifted<T> {
         let mut answers = answers.into_iter();
         let place = |taken: Option<(T, Error)>| match taken {
             Some((thing, error)) => refusal(thing, error),
-            None => answers.next().expect("what was asked for has an answer"),
+            None => answers.next().expect("each allowed item has a result"),
         };
         self.0.into_iter().map(place).collect()
     }

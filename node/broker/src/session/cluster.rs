@@ -1,4 +1,4 @@
-//! Nodes and shards.
+//! Administration of nodes and shards.
 
 use std::collections::BTreeSet;
 
@@ -12,24 +12,24 @@ use crate::counts::Verb;
 use crate::session::Session;
 
 impl Session {
-    /// Nodes and shards, as they are.
+    /// Returns the current state of nodes and shards.
     ///
     /// # Errors
-    /// The client may not see them.
+    /// The client lacks permission to describe the cluster.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         let call = self.caller.may(Verb::DescribeCluster, "")?;
         let described = self.cluster.describe().await;
         call.done(Ok(described))
     }
 
-    /// Whether this node has a link to another one. Like metadata, it needs no right.
+    /// Whether `node` is reachable from this node. Like metadata, this needs no permission.
     #[must_use]
     pub fn reaches(&self, node: u32) -> bool {
         self.rooms.node.raft.reachable(NodeId(node))
     }
 
-    /// Shard and node of the replicas that were catching up about a second ago. Like metadata, it
-    /// needs no right.
+    /// Returns (shard, node) for each replica that was catching up about a second ago. Like
+    /// metadata, this needs no permission.
     #[must_use]
     pub fn replicas_behind(&self) -> BTreeSet<(u32, u32)> {
         let mut behind = BTreeSet::new();
@@ -43,19 +43,19 @@ impl Session {
         behind
     }
 
-    /// The settings of this node.
+    /// Returns the settings of this node.
     ///
     /// # Errors
-    /// The client may not see them.
+    /// The client lacks permission to describe the cluster.
     pub fn node_options(&self) -> Result<&Options, Error> {
         let call = self.caller.may(Verb::DescribeCluster, "")?;
         call.done(Ok(&self.rooms.node.options))
     }
 
-    /// What this node has of topics, and its disk, where that is known.
+    /// Returns the topic data stored on this node, and its disk space if known.
     ///
     /// # Errors
-    /// The client may not see it.
+    /// The client lacks permission to describe the cluster.
     pub async fn describe_storage(&self) -> Result<(Vec<Stored>, Option<DiskSpace>), Error> {
         let call = self.caller.may(Verb::DescribeCluster, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Topic]);
@@ -65,10 +65,10 @@ impl Session {
         call.done(Ok((stored, here.and_then(|node| node.disk))))
     }
 
-    /// Invites a node that waits for it.
+    /// Invites a node that is waiting to join the cluster.
     ///
     /// # Errors
-    /// A node that can't be reached or belongs to another cluster, or the catalog can't be asked.
+    /// The node is unreachable or belongs to another cluster, or the catalog is unavailable.
     pub async fn add_node(&self, node: NodeId, peer_address: &str) -> Result<(), Error> {
         let detail = || format!("node={} peer_address={peer_address:?}", node.0);
         let call = self.caller.may_with(Verb::AddNode, "", detail)?;
@@ -76,10 +76,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Removes a node, once its shards have moved: how many have to.
+    /// Removes a node once its replicas have moved. Returns the number of replicas to move.
     ///
     /// # Errors
-    /// No such node, too few others, or the catalog can't be asked.
+    /// The node does not exist, too few nodes would remain, or the catalog is unavailable.
     pub async fn remove_node(&self, node: NodeId) -> Result<usize, Error> {
         let detail = || format!("node={}", node.0);
         let call = self.caller.may_with(Verb::RemoveNode, "", detail)?;
@@ -87,10 +87,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Takes the removal of a node back.
+    /// Cancels the removal of a node.
     ///
     /// # Errors
-    /// No such node, one that has left already, or the catalog can't be asked.
+    /// The node does not exist or has already left, or the catalog is unavailable.
     pub async fn keep_node(&self, node: NodeId) -> Result<(), Error> {
         let detail = || format!("node={}", node.0);
         let call = self.caller.may_with(Verb::KeepNode, "", detail)?;
@@ -101,7 +101,7 @@ impl Session {
     /// Moves the replicas of a shard to these nodes.
     ///
     /// # Errors
-    /// No such shard or node, or the catalog can't be asked.
+    /// The shard or a node does not exist, or the catalog is unavailable.
     pub async fn move_shard(&self, shard: ShardId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let detail = || format!("shard={} nodes={nodes:?}", shard.0);
         let call = self.caller.may_with(Verb::MoveShard, "", detail)?;
@@ -109,10 +109,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Makes another node lead a shard.
+    /// Transfers the leadership of a shard to another node.
     ///
     /// # Errors
-    /// No such shard, a node that has no replica of it, or one that doesn't answer.
+    /// The shard does not exist, or the node has no replica of it or does not respond.
     pub async fn transfer_leadership(&self, shard: ShardId, to: NodeId) -> Result<(), Error> {
         let detail = || format!("shard={} node={}", shard.0, to.0);
         let call = self.caller.may_with(Verb::TransferLeadership, "", detail)?;
@@ -120,10 +120,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Spreads replicas and leaderships over the nodes: what is moved.
+    /// Distributes replicas and leaderships evenly over the nodes. Returns the moves.
     ///
     /// # Errors
-    /// The catalog can't be asked.
+    /// The catalog is unavailable.
     pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
         let detail = || format!("dry_run={dry_run}");
         let call = self.caller.may_with(Verb::Rebalance, "", detail)?;
@@ -131,10 +131,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Raises what the nodes may do together: the level then.
+    /// Raises the cluster's feature level. Returns the new level.
     ///
     /// # Errors
-    /// A node that can't do it yet, or the catalog can't be asked.
+    /// A node does not support the level, or the catalog is unavailable.
     pub async fn raise_feature_level(&self, level: Option<u32>) -> Result<u32, Error> {
         let detail = || level.map(|level| format!("level={level}")).unwrap_or_default();
         let call = self.caller.may_with(Verb::RaiseFeatureLevel, "", detail)?;

@@ -1,4 +1,4 @@
-//! Exchanges, bindings, and what is published.
+//! Exchanges, bindings and publishing.
 
 use std::sync::Arc;
 
@@ -17,17 +17,17 @@ use crate::session::caller::{Caller, Many};
 use crate::session::{Destination, Session};
 
 impl Session {
-    /// Creates an exchange. False: it was there already.
+    /// Creates an exchange. Returns false if it already existed.
     ///
     /// # Errors
-    /// What can't be, another one of that name, a limit, or the catalog can't be asked.
+    /// Invalid arguments, a conflicting exchange, an exceeded limit, or an unavailable catalog.
     pub async fn create_exchange(&self, create: CreateExchange) -> Result<bool, Error> {
         let alternate = create.alternate.clone();
         self.declare_exchange(create, alternate.as_deref()).await
     }
 
-    /// The same where a policy, whose routes were checked when it was set, may have given the
-    /// alternate exchange. `requested` is the one that the client itself has named.
+    /// Creates an exchange whose alternate exchange may come from a policy, which was authorized
+    /// when it was set. Only `requested`, the alternate that the client named, is checked.
     ///
     /// # Errors
     /// As [`Session::create_exchange`].
@@ -49,7 +49,7 @@ impl Session {
     /// Replaces the alternate exchange and the labels of an exchange.
     ///
     /// # Errors
-    /// No such exchange, a value that can't be, or the catalog can't be asked.
+    /// The exchange does not exist, a value is invalid, or the catalog is unavailable.
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
         let (verb, named) = (Verb::AlterExchange, alter.alternate.as_deref());
         let call = self.caller.may_with(verb, &alter.name, || alternate(named))?;
@@ -59,39 +59,39 @@ impl Session {
         call.done(done)
     }
 
-    /// An exchange, as this node knows it. Not counted as a request.
+    /// Looks up an exchange in this node's copy of the catalog. Not counted as a request.
     ///
     /// # Errors
-    /// No such exchange, or the client has no right to it.
+    /// The exchange does not exist, or the client lacks permission to describe it.
     pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
         self.caller.permit(Verb::DescribeExchange, name)?;
         self.rooms.queues.exchange_info(name)
     }
 
-    /// Deletes an exchange: how many bindings went with it.
+    /// Deletes an exchange. Returns the number of bindings deleted with it.
     ///
     /// # Errors
-    /// No such exchange, one that is used, or the catalog can't be asked.
+    /// The exchange does not exist or is in use, or the catalog is unavailable.
     pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<u64, Error> {
         let call = self.caller.may(Verb::DeleteExchange, name)?;
         let done = self.rooms.queues.delete_exchange(name, if_unused).await;
         call.done(done)
     }
 
-    /// An exchange, and how many bindings it has.
+    /// Returns an exchange and its number of bindings.
     ///
     /// # Errors
-    /// No such exchange, or the catalog can't be asked.
+    /// The exchange does not exist, or the catalog is unavailable.
     pub async fn describe_exchange(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.may(Verb::DescribeExchange, name)?;
         let done = self.rooms.queues.describe_exchange(name).await;
         call.done(done)
     }
 
-    /// Exchanges by name, a page; and whether more follow.
+    /// Returns a page of exchanges sorted by name, and whether more follow.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// `limit` is out of range, or the node has no catalog yet.
     pub fn list_exchanges(
         &self,
         prefix: &str,
@@ -104,28 +104,28 @@ impl Session {
         call.done(done)
     }
 
-    /// Binds; when it returns, it counts on every node. False: it was bound already.
+    /// Creates a binding, in effect on every node on return. Returns false if it already existed.
     ///
     /// # Errors
-    /// No such exchange or queue, what can't be, a limit, or the catalog can't be asked.
+    /// An unknown exchange or queue, invalid arguments, a limit, or an unavailable catalog.
     pub async fn bind(&self, bound: Bound) -> Result<bool, Error> {
         let call = self.may_bind(Verb::Bind, &bound)?;
         call.done(self.rooms.queues.bind(bound).await)
     }
 
-    /// Takes a binding back. False: there was none.
+    /// Deletes a binding. Returns false if it did not exist.
     ///
     /// # Errors
-    /// No such exchange or queue, or the catalog can't be asked.
+    /// The exchange or queue does not exist, or the catalog is unavailable.
     pub async fn unbind(&self, bound: Bound) -> Result<bool, Error> {
         let call = self.may_bind(Verb::Unbind, &bound)?;
         call.done(self.rooms.queues.unbind(bound).await)
     }
 
-    /// Bindings by number, a page; and whether more follow.
+    /// Returns a page of bindings sorted by number, and whether more follow.
     ///
     /// # Errors
-    /// No such exchange or queue, a limit out of bounds, or no catalog yet.
+    /// The exchange or queue does not exist, the limit is out of range, or there is no catalog yet.
     pub fn list_bindings(&self, ends: &Ends) -> Result<(Vec<Listed>, bool), Error> {
         let call = self.caller.may(Verb::ListBindings, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Exchange]);
@@ -133,10 +133,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Publishes messages: one answer for each, when every queue that gets it has it on disk.
+    /// Publishes messages. Returns a result for each once all its target queues have it on disk.
     ///
     /// # Errors
-    /// No such exchange, a reserved header, or a limit: nothing is stored then.
+    /// An unknown exchange, a reserved header or an exceeded limit. No message is stored then.
     pub async fn publish(&self, publish: Publish) -> Result<Vec<Result<Published, Error>>, Error> {
         let published = match may_publish(&self.rooms.node, &self.caller, &publish) {
             Ok(()) => self.rooms.queues.publish(publish).await,
@@ -145,7 +145,7 @@ impl Session {
         self.caller.all_done(Verb::Publish, published)
     }
 
-    /// Whoever binds takes what is published to the exchange, and brings it to the destination.
+    /// Starts a bind or unbind call, which requires reading the source and writing the destination.
     pub(super) fn may_bind(&self, verb: Verb, bound: &Bound) -> Result<Call<'_>, Error> {
         let (kind, name, destination) = match &bound.to {
             To::Queue(name) => (Kind::Queue, name, Destination::Queue(name)),
@@ -157,7 +157,7 @@ impl Session {
         call.admit(self.may_route(verb, (Kind::Exchange, &bound.source), Some(destination)))
     }
 
-    /// Publishes in the order of its calls, many of which may be under way.
+    /// Returns a publisher that preserves call order with many calls in flight.
     pub fn publisher(&self) -> Publisher {
         Publisher {
             publisher: self.rooms.queues.publisher(),
@@ -167,7 +167,7 @@ impl Session {
     }
 }
 
-/// An alternate exchange in the audit log.
+/// Formats an alternate exchange for the audit log.
 fn alternate(name: Option<&str>) -> String {
     format!("alternate={:?}", name.unwrap_or_default())
 }
@@ -180,7 +180,7 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Publishes messages: as [`Session::publish`]. The call has its place when this returns.
+    /// Like [`Session::publish`], but the order of the call is fixed before its future is polled.
     pub fn publish(
         &self,
         publish: Publish,
@@ -198,7 +198,7 @@ impl Publisher {
     }
 }
 
-/// The default exchange leads to each queue by its name: it is as if one sent to them.
+/// Checks a publish. Publishing to a default exchange is authorized like sending to each queue.
 fn may_publish(node: &Node, caller: &Caller, publish: &Publish) -> Result<(), Error> {
     caller.begin()?;
     caller.client.require_current_rights()?;

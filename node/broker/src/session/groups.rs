@@ -17,27 +17,27 @@ use crate::counts::Verb;
 use crate::session::Session;
 
 impl Session {
-    /// The node that coordinates a group, where it is known.
+    /// Returns the node that coordinates a group, if known.
     ///
     /// # Errors
-    /// A name that can't be, or that the client may not know.
+    /// The name is invalid, or the client lacks permission to describe the group.
     pub fn group_coordinator(&self, group: &str) -> Result<Option<NodeId>, Error> {
         let call = self.caller.may(Verb::DescribeGroup, group)?;
         let done = self.rooms.groups.coordinator(group);
         call.done(done)
     }
 
-    /// Whether this node coordinates a group, as far as it knows.
+    /// Whether this node coordinates a group, according to its local state.
     #[must_use]
     pub fn coordinates(&self, group: &str) -> bool {
         self.rooms.groups.coordinator(group).is_ok_and(|node| node == Some(self.node()))
     }
 
-    /// Asks the coordinator of a group as one of its members: to join, to go on, to leave. It may
-    /// take until all others are there.
+    /// Sends a member's request (such as join, heartbeat or leave) to the group's coordinator. The
+    /// response may be delayed until all other members have joined.
     ///
     /// # Errors
-    /// It refuses, or can't be asked; or the client may not read a topic that it subscribes to.
+    /// The coordinator rejects the request or is unavailable, or a subscribed topic is denied.
     pub async fn ask_group(
         &self,
         group: &str,
@@ -67,7 +67,7 @@ impl Session {
             pattern.reader = Some(Box::new(Reader { user, roles }));
             return Ok(());
         }
-        // A coordinator of an older release would assign all topics that match.
+        // A coordinator of an older release would assign all matching topics, even unreadable ones.
         let may_read = |topic: &str| client.allowed(Right::Read, Kind::Topic, topic);
         self.rooms.groups.check_pattern(pattern, may_read).inspect_err(|error| {
             if error.kind == ErrorKind::Denied {
@@ -80,20 +80,20 @@ impl Session {
         })
     }
 
-    /// The client takes part in a group for as long as it is connected.
+    /// Makes the client a member of a group for as long as it is connected.
     ///
     /// # Errors
-    /// A name that can't be, or the client may not join the group or read a topic.
+    /// The name is invalid, or the client lacks permission to join the group or read a topic.
     pub fn join_group(&self, mut join: Join) -> Result<Membership, Error> {
         let call = self.caller.may(Verb::JoinGroup, &join.group)?;
         let call = call.admit(self.may_read(&mut join.subscription))?;
         call.done(self.rooms.groups.attend(join))
     }
 
-    /// Commits how far a group has come: one answer for each offset.
+    /// Commits a group's offsets. Returns a result for each offset.
     ///
     /// # Errors
-    /// The client isn't a member that may say so; then nothing is committed.
+    /// The client is not a member that may commit. No offset is committed then.
     pub async fn commit_offsets(
         &self,
         group: &str,
@@ -111,10 +111,10 @@ impl Session {
         call.all_done(done)
     }
 
-    /// How far a group has come: in these partitions, or in all of them.
+    /// Returns a group's committed offsets for `partitions`, or for all partitions if `None`.
     ///
     /// # Errors
-    /// Its leader can't be asked.
+    /// The coordinator is unavailable.
     pub async fn committed_offsets(
         &self,
         group: &str,
@@ -134,10 +134,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Sets how far a group without members has come.
+    /// Sets the committed offsets of a group that has no members.
     ///
     /// # Errors
-    /// It has members, or its leader can't be asked.
+    /// The group has members, or the coordinator is unavailable.
     pub async fn reset_offsets(
         &self,
         group: &str,
@@ -154,10 +154,10 @@ impl Session {
         call.all_done(done)
     }
 
-    /// Forgets how far a group without members has come in some partitions.
+    /// Deletes the committed offsets of some partitions from a group that has no members.
     ///
     /// # Errors
-    /// It has members, doesn't exist, or its leader can't be asked.
+    /// The group has members or does not exist, or the coordinator is unavailable.
     pub async fn forget_offsets(
         &self,
         group: &str,
@@ -174,7 +174,7 @@ impl Session {
     /// Covers the partitions with a committed offset and those that members subscribe to.
     ///
     /// # Errors
-    /// Its leader can't be asked.
+    /// The coordinator is unavailable.
     pub async fn group_lag(
         &self,
         group: &str,
@@ -189,10 +189,10 @@ impl Session {
         call.done(done)
     }
 
-    /// How a group is, and who its members are.
+    /// Returns the state and members of a group.
     ///
     /// # Errors
-    /// There is none of that name, or its leader can't be asked.
+    /// The group does not exist, or the coordinator is unavailable.
     pub async fn describe_group(
         &self,
         group: &str,
@@ -203,7 +203,7 @@ impl Session {
         call.done(done)
     }
 
-    /// The partitions that a member has, as far as the client may know of them.
+    /// Returns the partitions assigned to a member, limited to topics that the client may see.
     #[must_use]
     pub fn partitions_of(&self, member: &Described) -> Vec<(String, u32)> {
         let seen = self.caller.seen(Right::Describe, &[Kind::Topic]);
@@ -212,10 +212,10 @@ impl Session {
         partitions
     }
 
-    /// Groups by name, a page.
+    /// Returns a page of groups sorted by name.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// `limit` is out of range, or the node has no catalog yet.
     pub async fn list_groups(&self, after: &str, limit: u32) -> Result<Listed, Error> {
         let call = self.caller.may(Verb::ListGroups, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Group]);
@@ -226,7 +226,7 @@ impl Session {
     /// Deletes a group with its offsets, if it has no members.
     ///
     /// # Errors
-    /// It has members, doesn't exist, or its leader can't be asked.
+    /// The group has members or does not exist, or the coordinator is unavailable.
     pub async fn delete_group(&self, group: &str, routing: Routing) -> Result<(), Error> {
         let call = self.caller.may(Verb::DeleteGroup, group)?;
         let done = self.rooms.groups.delete(group, routing).await;

@@ -13,14 +13,14 @@ use crate::counts::Verb;
 use crate::session::Session;
 use crate::session::audit::Call;
 
-/// Users with this role set the policies of the virtual hosts that they may enter.
+/// Users with this role may set policies in the virtual hosts that they can access.
 const POLICYMAKER: &str = "policymaker";
 
 impl Session {
-    /// For answers that rest on the absence of something in this node's copy of the catalog.
+    /// Checks that this node's copy of the catalog is current, so that "not found" is reliable.
     ///
     /// # Errors
-    /// The copy is not known to be current.
+    /// The copy may be stale.
     pub fn require_current_catalog(&self) -> Result<(), Error> {
         self.rooms.node.catalog.require_current()
     }
@@ -28,7 +28,7 @@ impl Session {
     /// Whether a virtual host exists.
     ///
     /// # Errors
-    /// The node isn't ready, or the cluster's feature level is too low.
+    /// The node is not ready, or the cluster's feature level is too low.
     pub fn has_host(&self, name: &str) -> Result<bool, Error> {
         let catalog = &self.rooms.node.catalog;
         self.rooms.queues.check_amqp_level("a virtual host")?;
@@ -40,7 +40,7 @@ impl Session {
         Ok(catalog.look(|catalog| catalog.parameters().has_host(name)))
     }
 
-    /// The parameters of a component that the client may see, in one virtual host or in all.
+    /// Returns a component's parameters that the client may see, in one virtual host or in all.
     #[must_use]
     pub fn parameters(&self, component: Component, host: Option<&str>) -> Vec<Arc<Parameter>> {
         let mut all: Vec<_> = self
@@ -52,20 +52,20 @@ impl Session {
         all
     }
 
-    /// One parameter, if it is there and the client may see it.
+    /// Returns a parameter, if it exists and the client may see it.
     #[must_use]
     pub fn parameter(&self, key: &ParameterKey) -> Option<Arc<Parameter>> {
         let found = self.rooms.node.catalog.look(|catalog| catalog.parameters().get(key).cloned());
         found.filter(|_| self.may_see(key))
     }
 
-    /// Creates or replaces a parameter; when it returns, it counts on every node.
+    /// Creates or replaces a parameter. The change is in effect on every node on return.
     ///
     /// # Errors
-    /// No such virtual host, a value that can't be, a limit, or the catalog can't be asked.
+    /// An unknown virtual host, an invalid value, an exceeded limit, or an unavailable catalog.
     pub async fn set_parameter(&self, parameter: Parameter) -> Result<(), Error> {
         let (verb, component) = (Verb::SetParameter, parameter.key.component);
-        // Tools keep anything in global parameters, credentials included.
+        // Global parameters may contain credentials, so their values are not audited.
         let value = if component == Component::Global { "" } else { parameter.value.as_str() };
         let mut call = self.begin_change(verb, &parameter.key, value)?;
         if matches!(component, Component::Policy | Component::OperatorPolicy) {
@@ -80,17 +80,17 @@ impl Session {
         call.done(done.await)
     }
 
-    /// Deletes a parameter, if it is there. A virtual host is deleted with everything in it.
+    /// Deletes a parameter, if it exists. A virtual host is deleted with everything in it.
     ///
     /// # Errors
-    /// The virtual host `/`, or the catalog can't be asked.
+    /// The key is the virtual host `/`, which cannot be deleted, or the catalog is unavailable.
     pub async fn clear_parameter(&self, key: ParameterKey) -> Result<(), Error> {
         let call = self.begin_change(Verb::ClearParameter, &key, "")?;
         call.done(self.change_parameters(Command::ClearParameter(key)).await)
     }
 
-    /// How many queues and declared streams a virtual host has, for its limit: whether the client
-    /// may see them or not.
+    /// Returns the number of queues and declared streams in a virtual host, for its queue limit.
+    /// Includes those that the client may not see.
     ///
     /// # Errors
     /// The node's catalog is not current.
@@ -105,7 +105,7 @@ impl Session {
         }))
     }
 
-    /// The id of a topic that is no queue, if it is there and the client may see it.
+    /// Returns the id of a topic that is not a queue, if it exists and the client may see it.
     #[must_use]
     pub fn stream_id(&self, name: &str) -> Option<u64> {
         let id = self.rooms.node.catalog.look(|catalog| {
@@ -117,7 +117,7 @@ impl Session {
     /// Deletes the queue or topic with this id, if it exists; never a later one of the same name.
     ///
     /// # Errors
-    /// The client may not, or the catalog can't be asked.
+    /// The client lacks permission to delete it, or the catalog is unavailable.
     pub async fn delete_by_id(&self, id: u64) -> Result<(), Error> {
         let (node, id) = (&self.rooms.node, TopicId(id));
         let found = node
@@ -130,7 +130,7 @@ impl Session {
         call.done(done)
     }
 
-    /// How often this node's copy of the catalog has changed.
+    /// Returns the version of this node's copy of the catalog, which grows with each change.
     #[must_use]
     pub fn catalog_version(&self) -> u64 {
         self.rooms.node.catalog.look(|catalog| catalog.version().0)
@@ -151,16 +151,16 @@ impl Session {
         })
     }
 
-    /// Waits until this node knows every change of the catalog that was answered before the call.
+    /// Waits until this node has applied every catalog change acknowledged before the call.
     ///
     /// # Errors
-    /// The catalog's leader doesn't answer in time.
+    /// The catalog's leader does not respond in time.
     pub async fn catalog_barrier(&self) -> Result<(), Error> {
         self.rooms.node.catalog_barrier(self.rooms.node.default_deadline()).await
     }
 
-    /// Waits until every serving node knows what this one does. A declaration that finds its object
-    /// calls it before it succeeds: the request that created the object may still be waiting.
+    /// Waits until every serving node has this node's catalog version. Call it before confirming a
+    /// declaration of an existing object, whose creation may not have reached all nodes yet.
     pub async fn catalog_everywhere(&self) {
         Box::pin(self.rooms.node.catalog_everywhere()).await;
     }
@@ -171,7 +171,7 @@ impl Session {
         self.rooms.node.is_at(level)
     }
 
-    /// A name that nobody else has or can guess.
+    /// Returns a unique name that cannot be guessed.
     #[must_use]
     pub fn unique_name(&self) -> String {
         self.rooms.node.random_name()

@@ -1,4 +1,4 @@
-//! Records and subscriptions.
+//! Producing and fetching records, and subscriptions.
 
 use std::pin::pin;
 
@@ -16,11 +16,11 @@ use crate::session::Session;
 use crate::session::audit::Call;
 
 impl Session {
-    /// Appends records. They have their places behind those of earlier calls when this returns; its
-    /// future has the answer for each partition.
+    /// Appends records. They are ordered after those of earlier calls as soon as this returns; the
+    /// future resolves to a result for each partition.
     ///
     /// # Errors
-    /// What can't be, or a limit of the node: nothing is stored then.
+    /// The request is invalid or exceeds a limit of the node. No record is stored then.
     pub fn produce(
         &self,
         mut request: produce::Request,
@@ -44,15 +44,15 @@ impl Session {
         })
     }
 
-    /// Reads, waiting for records where there are none yet: one answer for each partition.
+    /// Fetches records, waiting if none are available. Returns a result for each partition.
     ///
     /// # Errors
-    /// A field that is out of bounds, or a limit of the node that is reached.
+    /// A field is out of range, or a limit of the node is reached.
     pub async fn fetch(&self, mut request: fetch::Request) -> Result<Vec<FetchedPartition>, Error> {
         let sifted = self.caller.sift(Verb::Fetch, &mut request.partitions, |one| &one.topic);
         let fetched = match self.caller.begin() {
             Ok(()) if sifted.is_all() => Ok(Vec::new()),
-            // Any change of rights ends it: fetching again is harmless.
+            // Any permission change ends the wait: retrying a fetch is harmless.
             Ok(()) => self.while_permitted(|_| false, pin!(self.rooms.log.fetch(request))).await,
             Err(error) => Err(error),
         };
@@ -70,17 +70,17 @@ impl Session {
         fetched
     }
 
-    /// Reads on and on, as much as there is credit for.
+    /// Opens a streaming reader with credit-based flow control.
     pub fn reader(&self) -> (ReaderControl, ReaderOutput) {
         self.caller.count(Verb::OpenReader, None);
         let caller = self.caller.clone();
         self.rooms.log.reader(Box::new(move |topic| caller.permit(Verb::Fetch, topic)))
     }
 
-    /// Finds offsets: the first, the last, or by time.
+    /// Looks up offsets: earliest, latest, or by timestamp.
     ///
     /// # Errors
-    /// A number of partitions out of bounds.
+    /// The number of partitions is out of range.
     pub async fn list_offsets(
         &self,
         mut queries: Vec<Query>,
@@ -96,10 +96,10 @@ impl Session {
         self.caller.all_done(Verb::ListOffsets, done)
     }
 
-    /// Deletes records before an offset: where each partition begins then.
+    /// Deletes the records before an offset. Returns the new start offset of each partition.
     ///
     /// # Errors
-    /// A number of partitions out of bounds.
+    /// The number of partitions is out of range.
     pub async fn delete_records(
         &self,
         mut targets: Vec<Target>,
@@ -119,20 +119,20 @@ impl Session {
         call.all_done(done)
     }
 
-    /// Gives a producer its id and epoch.
+    /// Assigns a producer id and epoch.
     ///
     /// # Errors
-    /// A producer that a newer one has taken over from, or the catalog can't be asked.
+    /// The producer was fenced by a newer one, or the catalog is unavailable.
     pub async fn init_producer(&self, current: Option<(u64, u32)>) -> Result<(u64, u32), Error> {
         let call = self.caller.may(Verb::InitProducer, "")?;
         let done = self.rooms.log.init_producer(current).await;
         call.done(done)
     }
 
-    /// The idempotent producers that a partition remembers: this node has to lead it.
+    /// Returns the idempotent producers that a partition tracks. This node must be its leader.
     ///
     /// # Errors
-    /// No such partition, or another node leads it.
+    /// The partition does not exist, or another node leads it.
     pub async fn describe_producers(
         &self,
         topic: &str,
@@ -143,10 +143,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Subscribes to topics, as far as the client may read them.
+    /// Subscribes to the matching topics that the client may read.
     ///
     /// # Errors
-    /// A pattern or filter that can't be, a limit, or the catalog can't be asked.
+    /// The pattern or filter is invalid, a limit is exceeded, or the catalog is unavailable.
     pub async fn subscribe(&self, subscribe: Subscribe) -> Result<Subscribed, Error> {
         let Subscribe { name, reset, takeover, .. } = &subscribe;
         let mut call = match name.is_empty() {
@@ -167,7 +167,7 @@ impl Session {
     /// Creates a durable subscription.
     ///
     /// # Errors
-    /// What can't be, one that exists, a limit, or the catalog can't be asked.
+    /// Invalid arguments, a name in use, an exceeded limit, or an unavailable catalog.
     pub async fn create_subscription(&self, create: Create) -> Result<(), Error> {
         let detail = || format!("pattern={:?}", create.pattern);
         let call = self.caller.may_with(Verb::CreateSubscription, &create.name, detail)?;
@@ -178,17 +178,17 @@ impl Session {
     /// Deletes a durable subscription with its positions.
     ///
     /// # Errors
-    /// No such subscription, or the catalog can't be asked.
+    /// The subscription does not exist, or the catalog is unavailable.
     pub async fn delete_subscription(&self, name: &str) -> Result<(), Error> {
         let call = self.caller.may(Verb::DeleteSubscription, name)?;
         let done = self.rooms.log.delete_subscription(name).await;
         call.done(done)
     }
 
-    /// Durable subscriptions by name, a page, and those that are open.
+    /// Returns a page of durable subscriptions sorted by name, and the open subscriptions.
     ///
     /// # Errors
-    /// A limit out of bounds, or the catalog can't be asked.
+    /// `limit` is out of range, or the catalog is unavailable.
     pub async fn list_subscriptions(
         &self,
         prefix: &str,

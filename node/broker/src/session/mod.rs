@@ -1,23 +1,22 @@
-//! A client that is connected: whatever it asks of the node, it asks here.
+//! The session of a connected client, through which all its requests pass.
 //!
-//! | module | use cases |
+//! | module | requests |
 //! |---|---|
 //! | `topics` | topics and metadata |
 //! | `log` | records and subscriptions |
 //! | `queues` | queues, their messages, requests and replies |
-//! | `replies` | addresses that take many replies |
+//! | `replies` | reply addresses that accept many replies |
 //! | `groups` | consumer groups and their offsets |
-//! | `exchanges` | exchanges, bindings, and what is published |
+//! | `exchanges` | exchanges, bindings and publishing |
 //! | `hosts` | virtual hosts, their permissions and policies |
 //! | `cluster` | nodes and shards |
 //! | `access` | users, roles and rules |
-//! | `backup` | copies of the cluster, and their way into a new one |
-//! | `activity` | what is shown to people who look at the cluster for long |
+//! | `backup` | backup and restore |
+//! | `activity` | statistics that the console polls |
 //!
-//! `caller` counts what a request was and how it ended, and refuses what the client may not do,
-//! once for all protocols. `revocation` ends waiting calls whose client has lost access.
-//! `audit` writes changes and refusals to the audit log. `routes` checks the rights to every
-//! destination that a setting names.
+//! `caller` authorizes requests and counts their outcomes, once for all protocols. `revocation`
+//! ends waiting calls whose client has lost access. `audit` writes changes and denials to the audit
+//! log. `routes` checks the permissions on every destination that a setting names.
 
 mod access;
 mod activity;
@@ -54,25 +53,25 @@ use self::caller::Caller;
 pub use self::exchanges::Publisher;
 pub use self::routes::Destination;
 
-/// What a client speaks.
+/// The protocol that a client uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// `kontiki.v1`.
+    /// The native gRPC API, `kontiki.v1`.
     Grpc,
-    /// Kafka's protocol.
+    /// The Kafka protocol.
     Kafka,
-    /// The console.
+    /// The web console.
     Http,
-    /// The protocols of SQS and SNS.
+    /// The SQS and SNS APIs.
     Sqs,
-    /// AMQP 0-9-1, and the management API that goes with it.
+    /// AMQP 0-9-1 and the RabbitMQ management API.
     Amqp,
 }
 
 impl Protocol {
     pub(crate) const ALL: [Self; 5] = [Self::Grpc, Self::Kafka, Self::Http, Self::Sqs, Self::Amqp];
 
-    /// Its name in metrics and logs.
+    /// Returns the protocol's name in metrics and logs.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -85,37 +84,37 @@ impl Protocol {
     }
 }
 
-/// Where a client came in.
+/// The listener that a client connected to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
-    /// What it speaks there.
+    /// The protocol that the listener serves.
     pub protocol: Protocol,
-    /// The listener's name, where it is not the node's own: its clients are told the addresses that
-    /// other nodes have for listeners of this name.
+    /// The listener's name; `None` for the default listener. Clients of a named listener receive
+    /// the addresses that other nodes advertise under the same name.
     pub name: Option<Arc<str>>,
 }
 
 impl Listener {
-    /// The node's own listener of a protocol.
+    /// Returns the node's default listener for a protocol.
     #[must_use]
     pub fn own(protocol: Protocol) -> Self {
         Self { protocol, name: None }
     }
 
-    /// What its clients are told to connect to at a node; none, where nothing there speaks their
-    /// protocol.
+    /// Returns the address of `node` to advertise to this listener's clients; `None` if it has none
+    /// for their protocol.
     fn address(&self, node: &NodeSpec) -> Option<String> {
         let name = self.name.as_deref();
         match self.protocol {
             Protocol::Grpc | Protocol::Http => Some(node.client_address_at(name).to_owned()),
             Protocol::Kafka => node.kafka_address_at(name).map(str::to_owned),
-            // Their clients stay with the address that they were given.
+            // SQS and AMQP clients keep using their configured address.
             Protocol::Sqs | Protocol::Amqp => None,
         }
     }
 }
 
-/// See the module. Cheap to clone: what runs beside a call has one of its own.
+/// The API of a node for one client. Cheap to clone, so background tasks can own a copy.
 #[derive(Clone)]
 pub struct Session {
     rooms: Arc<Rooms>,
@@ -136,40 +135,40 @@ impl Session {
         Self { rooms: Arc::clone(&broker.rooms), cluster: broker.cluster.clone(), listener, caller }
     }
 
-    /// Where this client reaches a node, as far as this one knows.
+    /// Returns the address at which this client can reach `node`, if known.
     #[must_use]
     pub fn client_address(&self, node: NodeId) -> Option<String> {
         self.rooms.topics.client_address(node, |node| self.listener.address(node))
     }
 
-    /// The node that it is connected to.
+    /// Returns the id of this node.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.rooms.node.id
     }
 
-    /// The budget for all that is held for clients.
+    /// Returns the memory budget for data buffered for clients.
     #[must_use]
     pub fn memory(&self) -> Arc<Memory> {
         Arc::clone(&self.rooms.node.memory)
     }
 
-    /// Counts a request of a client that isn't refused when it makes more than it may: how long it
-    /// has to pause instead.
+    /// Charges one request to the client's rate limit, and returns how long the client must pause.
+    /// For protocols that throttle clients instead of rejecting their requests.
     #[must_use]
     pub fn pace(&self) -> Duration {
         let usage = self.caller.client.usage();
         usage.map_or(Duration::ZERO, |usage| usage.request_in_advance())
     }
 
-    /// Who it is, and what they may do.
+    /// Returns the client's identity and permissions.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.caller.client
     }
 
-    /// Resolves when streams that would go on for ever have to end, with the reason: the node is
-    /// about to stop, or the client's login has ended or its rights have changed.
+    /// Resolves with an error when long-lived streams must end: the node is shutting down, the
+    /// client's login has expired, or its permissions have changed.
     pub async fn ended(&self) -> Error {
         tokio::select! {
             () = self.rooms.node.stopped() => Error::stopping(),
@@ -177,7 +176,7 @@ impl Session {
         }
     }
 
-    /// Resolves when the client's rights have changed, or this node may have missed such a change.
+    /// Resolves when the client's permissions change, or this node may have missed such a change.
     pub async fn rights_ended(&self) -> Error {
         tokio::select! {
             () = self.caller.client.changed() => Error::rights_changed(),
@@ -185,40 +184,40 @@ impl Session {
         }
     }
 
-    /// Resolves when the node is about to stop.
+    /// Resolves when the node begins to shut down.
     pub async fn stopped(&self) {
         self.rooms.node.stopped().await;
     }
 
-    /// There is something to end in order when the node stops.
+    /// Returns a guard that briefly delays the node's shutdown, so that its holder can clean up.
     #[must_use]
     pub fn open(&self) -> Open {
         self.rooms.node.open()
     }
 
-    /// The time of the cluster, in milliseconds since 1970: this node's clock may be wrong.
+    /// Returns the cluster time in milliseconds since 1970. This node's own clock may be wrong.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.rooms.node.time_ms()
     }
 
-    /// The time by the wall clocks of a majority, for absolute times that clients give or read. It
-    /// can step, so durations use [`time_ms`](Self::time_ms).
+    /// Returns the wall-clock time of a majority of nodes, for absolute times that clients send or
+    /// receive. It can jump, so durations use [`time_ms`](Self::time_ms).
     #[must_use]
     pub fn wall_ms(&self) -> i64 {
         self.rooms.node.wall_ms()
     }
 
-    /// [`wall_ms`](Self::wall_ms) less [`time_ms`](Self::time_ms); normally 0.
+    /// Returns [`wall_ms`](Self::wall_ms) minus [`time_ms`](Self::time_ms); normally 0.
     #[must_use]
     pub fn clock_skew_ms(&self) -> i64 {
         self.rooms.node.raft.clock_skew_ms()
     }
 }
 
-/// Whoever calls may go on in another thread while it waits.
+/// Compile-time check that the futures of session calls are `Send`.
 #[cfg(test)]
-#[allow(dead_code, reason = "it is enough that it compiles")]
+#[allow(dead_code, reason = "compile-time check only")]
 fn calls_can_move_between_threads(
     session: &Session,
     create: kontiki_topics::Create,

@@ -16,7 +16,7 @@ use crate::headers;
 use crate::session::audit::{self, Call};
 use crate::session::{Destination, Protocol, Session};
 
-/// Settings, as texts.
+/// Setting values as strings, by name.
 type Texts = BTreeMap<String, String>;
 
 fn labels(settings: &Texts) -> impl Iterator<Item = &str> {
@@ -24,10 +24,10 @@ fn labels(settings: &Texts) -> impl Iterator<Item = &str> {
 }
 
 impl Session {
-    /// Creates a queue: its id, and its name, which is generated where none is given.
+    /// Creates a queue. Returns its id and name; the name is generated if the request has none.
     ///
     /// # Errors
-    /// A name or setting that can't be, a queue that exists, or the catalog can't be asked.
+    /// The name or a setting is invalid, the queue exists, or the catalog is unavailable.
     pub async fn create_queue(&self, create: Create) -> Result<(u64, String), Error> {
         self.create_queue_if(create, |queue, settings| {
             self.may_route(Verb::CreateQueue, queue, Destination::of_dead_letters(settings))
@@ -35,8 +35,8 @@ impl Session {
         .await
     }
 
-    /// The same for settings that include a policy, whose routes were checked when it was set.
-    /// `requested` is the destination of dead letters that the client itself has named.
+    /// Creates a queue whose settings may come from a policy, which was authorized when it was set.
+    /// Only `requested`, the dead-letter destination that the client named, is checked.
     ///
     /// # Errors
     /// As [`Session::create_queue`].
@@ -54,7 +54,7 @@ impl Session {
         mut create: Create,
         permit: impl FnOnce((Kind, &str), &QueueSettings) -> Result<(), Error>,
     ) -> Result<(u64, String), Error> {
-        // Rules apply to the name that it gets, and not to the empty one.
+        // Generate the name first, so that access rules apply to it and not to the empty name.
         if create.queue.is_empty() {
             create.queue = format!("kontiki.gen-{}", self.unique_name());
         }
@@ -66,10 +66,10 @@ impl Session {
         call.done(Box::pin(self.rooms.queues.create_queue(create, permit)).await)
     }
 
-    /// Changes settings of a queue: all that it has then.
+    /// Changes settings of a queue. Returns all of its settings after the change.
     ///
     /// # Errors
-    /// No such queue, a setting that can't be, or the catalog can't be asked.
+    /// The queue does not exist, a setting is invalid, or the catalog is unavailable.
     pub async fn alter_queue(
         &self,
         name: &str,
@@ -88,30 +88,30 @@ impl Session {
         call.done(Box::pin(altered).await)
     }
 
-    /// Settings and counts.
+    /// Returns a queue's settings and message counts.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time.
+    /// The queue does not exist, or its leader does not respond in time.
     pub async fn describe_queue(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.may(Verb::DescribeQueue, name)?;
         let done = self.rooms.queues.describe_queue(name).await;
         call.done(done)
     }
 
-    /// A queue as this node's catalog has it, for a client that may do anything with it. Not
-    /// counted as a request: gateways ask on the way to one.
+    /// Looks up a queue in this node's copy of the catalog; any permission on the queue is enough.
+    /// Not counted as a request: gateways call it while handling one.
     ///
     /// # Errors
-    /// No such queue, or no right on it.
+    /// The queue does not exist, or the client has no permission on it.
     pub fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
         self.caller.permit(Verb::DescribeQueue, name)?;
         self.rooms.queues.queue_info(name)
     }
 
-    /// The same for queues with a prefix, after a name, at most `max`, that the client may see.
+    /// Looks up at most `max` visible queues whose names start with `prefix` and follow `after`.
     ///
     /// # Errors
-    /// `max` is out of bounds, or no catalog yet.
+    /// `max` is out of range, or the node has no catalog yet.
     pub fn queue_infos(
         &self,
         prefix: &str,
@@ -122,40 +122,40 @@ impl Session {
         self.rooms.queues.queue_infos(prefix, after, max, &seen)
     }
 
-    /// A queue is in use: its `expires_ms` begins anew.
+    /// Marks a queue as in use, which restarts its `expires_ms` timer.
     ///
     /// # Errors
-    /// No right on it.
+    /// The client has no permission on the queue.
     pub async fn renew_queue(&self, name: &str) -> Result<(), Error> {
         self.caller.permit(Verb::DescribeQueue, name)?;
         self.rooms.queues.declared(name).await;
         Ok(())
     }
 
-    /// Deletes a queue with its messages; when it returns, its name is free.
+    /// Deletes a queue with its messages. The name can be reused as soon as this returns.
     ///
     /// # Errors
-    /// No such queue, or the catalog can't be asked.
+    /// The queue does not exist, or the catalog is unavailable.
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
         let call = self.caller.may(Verb::DeleteQueue, name)?;
         let done = self.rooms.queues.delete_queue(name).await;
         call.done(done)
     }
 
-    /// Removes the messages that wait in a queue: how many.
+    /// Deletes the messages awaiting delivery in a queue. Returns their number.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time.
+    /// The queue does not exist, or its leader does not respond in time.
     pub async fn purge_queue(&self, name: &str) -> Result<u64, Error> {
         let call = self.caller.may_purge(name)?;
         let done = self.rooms.queues.purge_queue(name).await;
         call.done(done)
     }
 
-    /// Queues by name, a page; and whether more follow.
+    /// Returns a page of queues sorted by name, and whether more follow.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// The limit is out of range, or the node has no catalog yet.
     pub async fn list_queues(&self, list: List) -> Result<(Vec<Listed>, bool), Error> {
         let call = self.caller.may(Verb::ListQueues, "")?;
         let seen = self.caller.seen(Right::Describe, &[Kind::Queue]);
@@ -163,11 +163,11 @@ impl Session {
         call.done(done)
     }
 
-    /// Sends messages. They have their places in the queue when this returns; its future ends when
-    /// a quorum has them on disk, with one answer for each.
+    /// Sends messages. Their order in the queue is fixed as soon as this returns; the future
+    /// resolves to a result for each message once a quorum has them on disk.
     ///
     /// # Errors
-    /// No such queue, a message that can't be, a reserved header, or a limit: none is stored then.
+    /// An unknown queue, invalid message, reserved header or exceeded limit. Nothing is stored.
     pub fn send(
         &self,
         send: Send,
@@ -186,24 +186,24 @@ impl Session {
         }
     }
 
-    /// Leases messages, and waits for the first.
+    /// Leases messages, waiting until at least one is available or the wait times out.
     ///
     /// # Errors
-    /// No such queue, what can't be, or its leader doesn't answer in time.
+    /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     pub async fn receive(&self, mut receive: Receive) -> Result<Vec<Message>, Error> {
         let call = self.caller.may(Verb::Receive, &receive.queue)?;
         if self.caller.protocol == Protocol::Amqp {
-            // Its consumers have ids and take turns; `basic.get` is none.
+            // AMQP consumers have ids and are served round-robin; `basic.get` is not a consumer.
             (receive.passing, receive.evenly) = (receive.consumer.is_empty(), true);
         }
         let done = self.receive_while_permitted(receive).await;
         call.done(done)
     }
 
-    /// Settles leases: one answer for each.
+    /// Settles leased messages. Returns a result for each receipt.
     ///
     /// # Errors
-    /// No such queue, or a number of receipts out of bounds.
+    /// The queue does not exist, or the number of receipts is out of range.
     pub async fn settle(
         &self,
         queue: &str,
@@ -214,98 +214,98 @@ impl Session {
         call.all_done(done)
     }
 
-    /// Shows messages and leaves them as they are.
+    /// Returns messages without leasing or changing them.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time.
+    /// The queue does not exist, or its leader does not respond in time.
     pub async fn peek(&self, queue: &str, from: u64, max: u32) -> Result<Peeked, Error> {
         let call = self.caller.may(Verb::Peek, queue)?;
         let done = self.rooms.queues.peek(queue, from, max).await;
         call.done(done)
     }
 
-    /// A name for a consumer that has none.
+    /// Generates an id for a consumer that has none.
     pub fn consumer_id(&self) -> String {
         self.rooms.queues.consumer_id()
     }
 
-    /// How often a consumer that waits has to say that it is there.
+    /// Returns the interval at which a consumer that is not receiving must send heartbeats.
     pub fn attend_every(&self, queue: &str) -> Duration {
         self.rooms.queues.attend_every(queue)
     }
 
-    /// A consumer is there. Not counted as a request: its stream was.
+    /// Records a consumer's heartbeat. Not counted as a request: its stream already was.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time.
+    /// The queue does not exist, or its leader does not respond in time.
     pub async fn attend(&self, queue: &str, consumer: &str) -> Result<(), Error> {
         self.caller.permit(Verb::Receive, queue)?;
         self.rooms.queues.attend(queue, consumer).await
     }
 
-    /// A consumer is there, and is counted until it goes or is silent. `sole`: no other may be.
+    /// Registers a consumer until it detaches or times out. `sole` excludes all other consumers.
     ///
     /// # Errors
-    /// No such queue, other consumers are in the way, or its leader doesn't answer in time.
+    /// The queue does not exist, another consumer conflicts, or the leader times out.
     pub async fn attach(&self, queue: &str, consumer: &str, sole: bool) -> Result<(), Error> {
         self.caller.permit(Verb::Receive, queue)?;
         self.rooms.queues.attach(queue, consumer, sole).await
     }
 
-    /// A consumer has gone, and another one may take its place at once.
+    /// Unregisters a consumer, so that another one can take over immediately.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time.
+    /// The queue does not exist, or its leader does not respond in time.
     pub async fn detach(&self, queue: &str, consumer: &str) -> Result<(), Error> {
-        // Other clients may come back under the same id.
+        // Consumers of other protocols may reconnect with the same id.
         let for_good = self.caller.protocol == Protocol::Amqp;
         self.rooms.queues.detach(queue, consumer, for_good).await
     }
 
-    /// Begins to move messages to another queue: the number of the redrive.
+    /// Starts a redrive, which moves messages to another queue. Returns the redrive's number.
     ///
     /// # Errors
-    /// No such queue, what can't be, or its leader doesn't answer in time.
+    /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     pub async fn start_redrive(&self, redrive: Redrive) -> Result<u64, Error> {
         let call = self.begin_redrive(&redrive).await?;
         let done = self.rooms.queues.start_redrive(redrive).await;
         call.done(done)
     }
 
-    /// The same, to be followed.
+    /// Starts a redrive, and returns a handle for following its progress.
     ///
     /// # Errors
-    /// No such queue, what can't be, or its leader doesn't answer in time.
+    /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     pub async fn redrive(&self, redrive: Redrive) -> Result<Redriving, Error> {
         let call = self.begin_redrive(&redrive).await?;
         let done = self.rooms.queues.redrive(redrive).await;
         call.done(done)
     }
 
-    /// Redrives of a queue: those that run, and the last ones that ended.
+    /// Returns the running and the most recently finished redrives of a queue.
     ///
     /// # Errors
-    /// No such queue, or its leader doesn't answer in time.
+    /// The queue does not exist, or its leader does not respond in time.
     pub async fn redrives(&self, queue: &str) -> Result<Vec<Task>, Error> {
         let call = self.caller.may(Verb::ListRedrives, queue)?;
         let done = self.rooms.queues.redrives(queue).await;
         call.done(done)
     }
 
-    /// One redrive, as it stands.
+    /// Returns the current state of a redrive.
     ///
     /// # Errors
-    /// No such queue or redrive, or its leader doesn't answer in time.
+    /// The queue or redrive does not exist, or the queue's leader does not respond in time.
     pub async fn describe_redrive(&self, queue: &str, number: u64) -> Result<Task, Error> {
         let call = self.caller.may(Verb::ListRedrives, queue)?;
         let done = self.rooms.queues.describe_redrive(queue, number).await;
         call.done(done)
     }
 
-    /// Ends a redrive; what has been moved stays moved.
+    /// Cancels a redrive. Messages that were already moved are not moved back.
     ///
     /// # Errors
-    /// No such queue or redrive, or its leader doesn't answer in time.
+    /// The queue or redrive does not exist, or the queue's leader does not respond in time.
     pub async fn cancel_redrive(&self, queue: &str, number: u64) -> Result<Status, Error> {
         let detail = || format!("redrive={number}");
         let call = self.caller.may_with(Verb::CancelRedrive, queue, detail)?;
@@ -316,7 +316,7 @@ impl Session {
     /// Sends a request to a queue, and waits for its reply.
     ///
     /// # Errors
-    /// As [`Session::send`]; too many wait on this node; no reply in time.
+    /// As [`Session::send`]; also too many pending requests on this node, or no reply in time.
     pub async fn request(&self, request: Request) -> Result<Answer, Error> {
         let permitted = self.caller.check(Verb::Request, &request.queue);
         let answer = match permitted
@@ -328,10 +328,10 @@ impl Session {
         self.caller.done(Verb::Request, answer)
     }
 
-    /// Takes a reply to wherever it is waited for.
+    /// Delivers a reply to its `reply_to` address.
     ///
     /// # Errors
-    /// An address that is none, nobody who waits any more, or a node that can't be reached.
+    /// The address is invalid, the requester no longer waits, or its node is unreachable.
     pub async fn reply(&self, reply: Reply) -> Result<(), Error> {
         let permitted = self.may_reply(&reply.reply_to);
         let taken =
@@ -348,7 +348,7 @@ impl Session {
         call.admit(self.may_redrive(redrive).await)
     }
 
-    /// An address that a node has given can't be guessed: whoever has it may reply to it.
+    /// Authorizes a reply. Addresses that a node generated are unguessable, so need no permission.
     fn may_reply(&self, reply_to: &str) -> Result<(), Error> {
         self.caller.begin()?;
         match reply_to.strip_prefix("queue:") {

@@ -1,17 +1,17 @@
-//! Addresses that take many replies. They can't be guessed, so using one needs no right.
+//! Reply addresses that accept many replies. They cannot be guessed, so they need no permission.
 
 use kontiki_queues::requests::Mailbox;
 
 use crate::session::Session;
 
 impl Session {
-    /// Opens an address for [`Session::reply`].
+    /// Opens a reply address that receives the replies sent with [`Session::reply`].
     #[must_use]
     pub fn mailbox(&self) -> Mailbox {
         self.rooms.queues.mailbox()
     }
 
-    /// Whether somebody waits for replies at this address.
+    /// Whether a client is waiting for replies at this address.
     pub async fn is_awaited(&self, reply_to: &str) -> bool {
         self.rooms.queues.is_awaited(reply_to).await
     }

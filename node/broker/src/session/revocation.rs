@@ -1,4 +1,4 @@
-//! Calls that wait: they deliver nothing once their client has lost its login or its right.
+//! Revocation for waiting calls: they deliver nothing once the client loses its login or access.
 
 use std::pin::{Pin, pin};
 
@@ -11,12 +11,12 @@ use crate::counts::Verb;
 use crate::session::{Protocol, Session};
 
 impl Session {
-    /// Gives back messages that a gateway holds for this client. No right or limit is checked: a
+    /// Releases messages that a gateway holds for this client. No permission or limit is checked: a
     /// client that has lost access must not keep messages from others. The receipts must therefore
     /// never come from the client.
     ///
     /// # Errors
-    /// No such queue, or a number of receipts out of bounds.
+    /// The queue does not exist, or the number of receipts is out of range.
     pub async fn give_back(
         &self,
         queue: &str,
@@ -26,7 +26,7 @@ impl Session {
         self.caller.all_done(Verb::Settle, done)
     }
 
-    /// Gives back messages that were received and never delivered, without counting an attempt.
+    /// Releases messages that were leased but never delivered, without counting an attempt.
     pub async fn return_undelivered(&self, queue: &str, messages: Vec<Message>) {
         if messages.is_empty() {
             return;
@@ -35,11 +35,11 @@ impl Session {
             |it: Message| Settle { receipt: it.receipt, action: Action::Return, said: None };
         let settlements = messages.into_iter().map(returned).collect();
         if let Err(error) = self.give_back(queue, settlements).await {
-            tracing::debug!(%error, "undelivered messages come back after their lease");
+            tracing::debug!(%error, "release failed; undelivered messages return on lease expiry");
         }
     }
 
-    /// Receives, unless the client loses access first.
+    /// Receives messages, unless the client loses access first.
     pub(super) async fn receive_while_permitted(
         &self,
         receive: Receive,
@@ -75,8 +75,8 @@ impl Session {
         })
     }
 
-    /// The result of `work`, unless the client loses its login first, or its rights change and
-    /// `permits` rejects the new ones. The error is retryable, as the client may have a new token.
+    /// Awaits `work`, unless the client first loses its login, or its permissions change and
+    /// `permits` rejects the new ones. The error is retryable: the client may have a new token.
     pub(super) async fn while_permitted<T>(
         &self,
         permits: impl Fn(&Client) -> bool,
@@ -92,7 +92,7 @@ impl Session {
         }
     }
 
-    /// An AMQP connection replaces its login while its consumers wait, and ends them itself.
+    /// Whether the gateway handles revocation itself. AMQP can renew a login while consumers wait.
     fn is_watched_by_gateway(&self) -> bool {
         self.caller.protocol == Protocol::Amqp
     }

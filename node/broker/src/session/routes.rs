@@ -1,9 +1,9 @@
-//! Rights to indirect routes: every setting that names a destination is checked here.
+//! Authorization of indirect routes: every setting that names a destination is checked here.
 //!
-//! The cluster forwards messages without a client, so rights are checked when a route is made. Its
-//! author needs `write` to the destination, as if they sent there. `write` to an exchange covers
-//! its bindings, but a default exchange is only another way to name queues. A route also exposes
-//! the messages of its source, so no rule may deny its author to `read` the source.
+//! The cluster forwards messages without a client, so permissions are checked when a route is
+//! created. Its creator needs `write` on the destination, as if sending there directly. `write` on
+//! an exchange covers its bindings, but a default exchange is only another way to name queues. A
+//! route also exposes the messages of its source, so no rule may deny its creator `read` on it.
 
 use kontiki_access::{Kind, Pattern, Right};
 use kontiki_queues::{QueueSettings, Redrive};
@@ -15,13 +15,13 @@ use super::caller::Caller;
 use super::{Protocol, Session};
 use crate::counts::Verb;
 
-/// Messages whose origins are read before a redrive, at most.
+/// Maximum number of messages scanned for their original queues before a redrive.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
 
 /// The label in which the AMQP gateway keeps the arguments of a declaration.
 const DECLARATION_LABEL: &str = "amqp.declared";
 
-/// The destination of a route, by native names.
+/// The destination of a route. Names are native: they include any virtual host prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Destination<'a> {
     /// A queue.
@@ -30,9 +30,9 @@ pub enum Destination<'a> {
     Topic(&'a str),
     /// An exchange.
     Exchange {
-        /// Its name.
+        /// Exchange name.
         name: &'a str,
-        /// The routing key that messages get; `None`: they keep their own.
+        /// The routing key to set on the messages; `None` keeps their own key.
         key: Option<&'a str>,
     },
 }
@@ -50,12 +50,12 @@ impl<'a> Destination<'a> {
     }
 }
 
-/// How a right is established.
+/// The condition under which a permission check passes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Need {
-    /// A rule or permission grants it.
+    /// An access rule or a virtual host permission must grant it.
     Granted,
-    /// Another right implies it, unless a rule denies it.
+    /// Another permission implies it, so it is enough that no rule denies it.
     NotDenied,
 }
 
@@ -73,7 +73,7 @@ impl Caller {
         self.permit_to(verb, right, kind, name)
     }
 
-    /// Checks a routing key of a publish to a default exchange; `None` is the native one.
+    /// Authorizes a routing key for the default exchange of `host`, or the native one if `None`.
     pub(super) fn may_publish_by_key(
         &self,
         node: &Node,
@@ -86,14 +86,14 @@ impl Caller {
     }
 }
 
-/// Whether a name is a queue or a topic, if it exists.
+/// Returns whether `name` is a queue or a topic; `None` if it does not exist.
 fn kind_of(node: &Node, name: &str) -> Option<Kind> {
     let is_queue = node.catalog.look(|it| it.topic_named(name).map(|topic| topic.queue.is_some()));
     is_queue.map(|is_queue| if is_queue { Kind::Queue } else { Kind::Topic })
 }
 
 impl Session {
-    /// Checks a route from a queue or exchange; `None` is no route.
+    /// Authorizes a route from a queue or exchange. Without a destination, nothing is checked.
     pub(super) fn may_route(
         &self,
         verb: Verb,
@@ -105,8 +105,8 @@ impl Session {
         self.may_write(verb, Need::Granted, destination)
     }
 
-    /// Checks the names of labels. The cluster derives routes from the label of an AMQP
-    /// declaration, so it is set only by a declaration, whose routes are checked.
+    /// Checks label names. The cluster derives routes from the label of an AMQP declaration, so
+    /// only a declaration, whose routes are authorized, may set that label.
     pub(super) fn may_label<'a>(
         &self,
         mut labels: impl Iterator<Item = &'a str>,
@@ -119,7 +119,7 @@ impl Session {
         Err(self.denied(format_args!("set the label {DECLARATION_LABEL}: declare it over AMQP")))
     }
 
-    /// Checks the routes of a policy. As in RabbitMQ, the right to set policies implies them.
+    /// Authorizes a policy's routes. As in RabbitMQ, permission to set policies implies them.
     pub(super) fn may_route_by_policy(&self, verb: Verb, policy: &Parameter) -> Result<(), Error> {
         if self.client().may_do_everything() {
             return Ok(());
@@ -152,8 +152,8 @@ impl Session {
         Ok(())
     }
 
-    /// Checks the destinations of a redrive. Without a target, each message returns to its origin,
-    /// which the right to read the source implies.
+    /// Authorizes the destinations of a redrive. Without a target, each message returns to its
+    /// original queue, which `read` on the source allows unless a rule denies it.
     pub(super) async fn may_redrive(&self, redrive: &Redrive) -> Result<(), Error> {
         let verb = Verb::Redrive;
         if !redrive.target.is_empty() {
@@ -165,8 +165,8 @@ impl Session {
         let origins = self.rooms.queues.origins(&redrive.queue, ORIGINS_MESSAGES_MAX);
         let Some(origins) = Box::pin(origins).await? else {
             return Err(self.denied(format_args!(
-                "return more than {ORIGINS_MESSAGES_MAX} messages to their origins, because a \
-                 rule denies writing to some queues: name a target"
+                "redrive more than {ORIGINS_MESSAGES_MAX} messages to their original queues, \
+                 because a rule denies writing to some queues: name a target"
             )));
         };
         let may_return = |origin| self.may_write(verb, Need::NotDenied, Destination::Queue(origin));
@@ -190,7 +190,7 @@ impl Session {
             let name = &*host::native(&host, key);
             return match kind_of(&self.rooms.node, name) {
                 Some(kind) => require(need, (kind, name)),
-                // It may still become a stream.
+                // The name does not exist yet, and may be created as a queue or as a stream.
                 None => require(need, (Kind::Queue, name))
                     .and_then(|()| require(Need::NotDenied, (Kind::Topic, name))),
             };
@@ -216,7 +216,7 @@ impl Session {
     }
 }
 
-/// The name of the first queue or exchange that is wanted.
+/// Returns the name of the first queue or exchange that satisfies `is_wanted`.
 fn find(catalog: &Catalog, kind: Kind, is_wanted: impl Fn(&str) -> bool) -> Option<String> {
     let found = if kind == Kind::Queue {
         let queues = catalog.active_topics().filter(|topic| topic.queue.is_some());

@@ -11,14 +11,14 @@ use kontiki_topics::{Create, Description, Listed, Visible};
 use crate::counts::Verb;
 use crate::session::{Session, audit};
 
-/// Settings, as texts.
+/// Setting values as strings, by name.
 type Texts = BTreeMap<String, String>;
 
 impl Session {
-    /// Creates a topic: its id and its number of partitions.
+    /// Creates a topic. Returns its id and partition count.
     ///
     /// # Errors
-    /// A name, number or setting that can't be, a topic that exists, or the catalog can't be asked.
+    /// An invalid name, partition count or setting, an existing topic, or an unavailable catalog.
     pub async fn create_topic(&self, create: Create) -> Result<(u64, u32), Error> {
         let detail = || audit::settings(&create.settings, &[], create.validate_only);
         let call = self.caller.may_with(Verb::CreateTopic, &create.topic, detail)?;
@@ -26,11 +26,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Gives a topic more partitions, or only checks whether that could be done: how many it has
-    /// then.
+    /// Raises a topic's partition count to `total`, or only validates that. Returns the new count.
     ///
     /// # Errors
-    /// No such topic, a number that can't be, or the catalog can't be asked.
+    /// The topic does not exist, `total` is invalid, or the catalog is unavailable.
     pub async fn add_partitions(
         &self,
         topic: &str,
@@ -43,10 +42,10 @@ impl Session {
         call.done(done)
     }
 
-    /// Changes settings of a topic: all that it has then.
+    /// Changes settings of a topic. Returns all of its settings after the change.
     ///
     /// # Errors
-    /// No such topic, a setting that can't be, or the catalog can't be asked.
+    /// The topic does not exist, a setting is invalid, or the catalog is unavailable.
     pub async fn alter_topic(
         &self,
         topic: &str,
@@ -60,40 +59,40 @@ impl Session {
         call.done(done)
     }
 
-    /// Deletes a topic with its records; when it returns, its name is free.
+    /// Deletes a topic with its records. The name can be reused as soon as this returns.
     ///
     /// # Errors
-    /// No such topic, or the catalog can't be asked.
+    /// The topic does not exist, or the catalog is unavailable.
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
         let call = self.caller.may(Verb::DeleteTopic, topic)?;
         let done = self.rooms.topics.delete_topic(topic).await;
         call.done(done)
     }
 
-    /// Settings, and where each partition is and how much is in it.
+    /// Returns a topic's settings, and the placement and size of each partition.
     ///
     /// # Errors
-    /// No such topic, or the catalog can't be asked.
+    /// The topic does not exist, or the catalog is unavailable.
     pub async fn describe_topic(&self, topic: &str) -> Result<Description, Error> {
         let call = self.caller.may(Verb::DescribeTopic, topic)?;
         let done = self.rooms.topics.describe_topic(topic).await;
         call.done(done)
     }
 
-    /// The settings of a topic, with those that somebody has chosen.
+    /// Returns the settings of a topic, marking those that were set explicitly.
     ///
     /// # Errors
-    /// No such topic, or a queue.
+    /// The topic does not exist, or is a queue.
     pub async fn topic_settings(&self, topic: &str) -> Result<Vec<Setting>, Error> {
         let call = self.caller.may(Verb::DescribeTopic, topic)?;
         let done = self.rooms.topics.topic_settings(topic).await;
         call.done(done)
     }
 
-    /// Topics by name, a page; and whether more follow.
+    /// Returns a page of topics sorted by name, and whether more follow.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// `limit` is out of range, or the node has no catalog yet.
     pub fn list_topics(
         &self,
         prefix: &str,
@@ -111,20 +110,20 @@ impl Session {
         Visible { topics: seen(&[Kind::Topic]), queues: seen(&[Kind::Queue]) }
     }
 
-    /// The cluster's id, once there is a cluster.
+    /// Returns the cluster id; `None` until the cluster is bootstrapped.
     #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         self.rooms.topics.cluster_id()
     }
 
-    /// The same, but a restored cluster has the id of the one in which its data began.
+    /// Returns the cluster id or, after a restore, the id of the cluster where the data originated.
     #[must_use]
     pub fn origin_id(&self) -> Option<String> {
         self.rooms.node.catalog.look(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
     }
 
-    /// How its requests are routed best, if it goes on to another node when it is told to: where it
-    /// can't reach each node at an address of its own, they are forwarded.
+    /// Returns the routing mode for a client that follows leader redirects. Requests are forwarded
+    /// instead if the client does not have a distinct address for each node.
     #[must_use]
     pub fn routing(&self) -> Routing {
         match self.rooms.topics.are_apart(|node| self.listener.address(node)) {
@@ -133,16 +132,16 @@ impl Session {
         }
     }
 
-    /// The name of the topic with this id, whatever the client may do with it.
+    /// Returns the name of the topic with this id, without checking permissions.
     #[must_use]
     pub fn topic_name(&self, id: u64) -> Option<String> {
         self.rooms.topics.name_of(id)
     }
 
-    /// Nodes, topics, and who leads which partition.
+    /// Returns nodes, topics and partition leaders.
     ///
     /// # Errors
-    /// No catalog yet.
+    /// The node has no catalog yet.
     pub fn metadata(&self, which: Which) -> Result<Metadata, Error> {
         let call = self.caller.may(Verb::Metadata, "")?;
         let seen = self.visible();

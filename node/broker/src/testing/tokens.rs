@@ -10,7 +10,7 @@ pub const JWKS: &str = r#"{"keys": [{"kty": "OKP", "crv": "Ed25519",
     "x": "pRuTKjXJ-RPDHdguRPXrP7aVw-tfpTUc2nMV0_XsE4k"}]}"#;
 /// Expiry of [`FIRST`], in milliseconds since 1970.
 pub const FIRST_EXPIRES_MS: i64 = 4_102_444_800_000;
-/// A token.
+/// A token that expires at [`FIRST_EXPIRES_MS`].
 pub const FIRST: &str = "eyJhbGciOiJFZERTQSJ9.\
     eyJzdWIiOiJhbm4iLCJhdWQiOiJrb250aWtpIiwiZXhwIjo0MTAyNDQ0ODAwfQ.\
     xoEfvwuax89aw5FesNIz8TSezQgmPCIhNTb6cJ1HDtBj-HnsFGkFuKAI48-heyf0UjXc7zXyz01JnzpZaHFtDw";
@@ -19,14 +19,14 @@ pub const SECOND: &str = "eyJhbGciOiJFZERTQSJ9.\
     eyJzdWIiOiJhbm4iLCJhdWQiOiJrb250aWtpIiwiZXhwIjo0MTAyNDQ4NDAwfQ.\
     tHqneEtGQiy3GlkwlNHaKrsKeEF-RNAP4qdbWFpfGkIdNe6hCC0H6XsmjD5v-J1dn1SHpqPzvK2LkkemuVFvDg";
 
-/// Options of a node that accepts the tokens. Writes the file `jwks` into `folder`.
+/// Returns the options of a node that accepts the tokens. Writes the file `jwks` to `folder`.
 ///
 /// # Panics
-/// The file can't be written.
+/// The file cannot be written.
 #[must_use]
 pub fn options(folder: &Path) -> access::Options {
     let file = folder.join("jwks");
-    std::fs::write(&file, JWKS).expect("the folder is writable");
+    std::fs::write(&file, JWKS).expect("the directory is writable");
     access::Options {
         enabled: true,
         jwks_file: Some(file),

@@ -20,7 +20,7 @@ fn one_gauge_each() -> Options {
 async fn a_group_with_members_comes_before_abandoned_ones() {
     let node = node_with(one_gauge_each()).await;
     node.create("t", 1, Overrides::default()).await;
-    node.produce("t", 0, vec![record(b"a"), record(b"b")]).await.expect("it is written");
+    node.produce("t", 0, vec![record(b"a"), record(b"b")]).await.expect("produce succeeds");
     for (name, offset) in [("active", 1), ("a", 0), ("b", 0)] {
         let (topic, metadata) = ("t".to_owned(), String::new());
         let offsets = vec![Offset { topic, partition: 0, offset, leader_epoch: None, metadata }];
@@ -29,10 +29,10 @@ async fn a_group_with_members_comes_before_abandoned_ones() {
     }
     let subscription = Some(Subscription { topics: vec!["t".to_owned()], pattern: None });
     let join = Ask::Heartbeat(Heartbeat { subscription, ..Heartbeat::default() });
-    node.broker.ask_group("active", join, Routing::Forward).await.expect("it joins");
+    node.broker.ask_group("active", join, Routing::Forward).await.expect("join succeeds");
     let lag = "broker_group_behind_records{group=\"active\"}";
-    eventually("it is shown", || node.shown(lag) == Some(1)).await;
-    eventually("the others are counted", || node.figure("broker_groups_omitted") == 2).await;
+    eventually("the active group's lag is exported", || node.shown(lag) == Some(1)).await;
+    eventually("two groups are omitted", || node.figure("broker_groups_omitted") == 2).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -43,10 +43,10 @@ async fn an_attached_subscription_comes_before_abandoned_ones() {
         node.create_subscription(name, "t").await;
     }
     let subscribe = Subscribe { name: "active".to_owned(), ..Subscribe::default() };
-    let _subscribed = node.broker.subscribe(subscribe).await.expect("it opens");
+    let _subscribed = node.broker.subscribe(subscribe).await.expect("subscribe succeeds");
     let lag = "broker_subscription_behind_records{subscription=\"active\"}";
     let omitted = || node.figure("broker_subscriptions_omitted");
-    eventually("it is shown", || node.shown(lag).is_some() && omitted() == 2).await;
+    eventually("two are omitted", || node.shown(lag).is_some() && omitted() == 2).await;
 }
 
 #[tokio::test(start_paused = true)]

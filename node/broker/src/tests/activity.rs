@@ -1,4 +1,4 @@
-//! What people see who look at the cluster.
+//! Cluster-wide activity statistics.
 
 use kontiki_state::settings::Overrides;
 
@@ -8,11 +8,11 @@ use crate::Options;
 use crate::activity::SeenActivity;
 
 impl TestNode {
-    /// Looks until it is so.
+    /// Polls the activity statistics until they satisfy a condition.
     async fn sees(&self, what: &str, is_so: impl Fn(&SeenActivity) -> bool) -> SeenActivity {
         let looked = async {
             loop {
-                let seen = self.broker.activity().await.expect("anybody may");
+                let seen = self.broker.activity().await.expect("the session is permitted");
                 if is_so(&seen) {
                     return seen;
                 }
@@ -37,9 +37,9 @@ async fn every_node_sees_what_is_in_all_of_them() {
             let known = |queue: &crate::activity::QueueActivity| queue.content.is_some();
             seen.queues().count() == 6 && seen.queues().all(known)
         };
-        let seen = node.sees("what is in all queues", all_known).await;
+        let seen = node.sees("all queues are reported", all_known).await;
         for queue in seen.queues() {
-            let content = queue.content.expect("looked at above");
+            let content = queue.content.expect("checked by `all_known`");
             assert_eq!((content.available, content.leased), (1, 0), "{queue:?}");
             assert!(content.bytes > 1_000 && content.oldest_ms.is_some(), "{queue:?}");
             assert_eq!(queue.has_dead_letters, queue.queue == "jobs.0");
@@ -47,7 +47,7 @@ async fn every_node_sees_what_is_in_all_of_them() {
         assert_eq!(seen.silent(), [0; 0]);
     }
     cluster.cut(3);
-    first.sees("that one is missing", |seen| seen.silent() == [3]).await;
+    first.sees("node 3 is unresponsive", |seen| seen.silent() == [3]).await;
 }
 
 #[tokio::test]
@@ -57,7 +57,7 @@ async fn what_comes_and_goes_is_seen_as_long_as_it_does() {
     node.create_queue("jobs", &[]).await;
     node.sees("both", |seen| seen.topics().count() == 1 && seen.queues().count() == 1).await;
     for _ in 0..5 {
-        node.produce("orders", 0, vec![record(b"x"), record(b"y")]).await.expect("it is written");
+        node.produce("orders", 0, vec![record(b"x"), record(b"y")]).await.expect("write succeeds");
         node.send_one("jobs", b"resize".to_vec()).await;
         node.receive_one("jobs").await;
     }
@@ -67,11 +67,11 @@ async fn what_comes_and_goes_is_seen_as_long_as_it_does() {
         topic.is_some_and(|flow| flow.records_in > 0.0 && flow.bytes_in > flow.records_in)
             && queue.is_some_and(|flow| flow.records_in > 0.0 && flow.bytes_out > 0.0)
     };
-    let seen = node.sees("that something comes and goes", flows).await;
+    let seen = node.sees("throughput is reported", flows).await;
     assert_eq!(seen.topics().next().and_then(|topic| topic.stored).map(|it| it.0), Some(10));
     let rests = |seen: &SeenActivity| {
         let flow = seen.topics().next().and_then(|topic| topic.flow);
         flow.is_some_and(|flow| flow.records_in == 0.0)
     };
-    node.sees("that nothing does any more", rests).await;
+    node.sees("throughput drops to zero", rests).await;
 }

@@ -1,4 +1,4 @@
-//! Every change and every refusal is in the audit log, for all verbs and protocols.
+//! Every change and every denial is in the audit log, for all verbs and protocols.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,7 +28,7 @@ const ROUTING: Routing = Routing::Forward;
 const BACKUP: BackupId = BackupId([0; 16]);
 const PASSWORD: &str = "correct horse";
 
-/// Makes calls, whatever their results are.
+/// Awaits each call and ignores its result.
 macro_rules! call {
     ($($call:expr;)*) => { $(let _ = Box::pin($call).await;)* };
 }
@@ -156,7 +156,7 @@ async fn read_and_write(session: &Session) {
     }
 }
 
-/// The verbs of entries, none of which may be there twice.
+/// Returns the verbs of the entries, and asserts that none occurs twice.
 fn verbs(entries: &[String]) -> BTreeSet<&str> {
     let verbs: BTreeSet<_> = entries.iter().filter_map(|entry| entry.split(' ').nth(2)).collect();
     assert_eq!(verbs.len(), entries.len(), "{entries:#?}");
@@ -185,7 +185,7 @@ async fn every_refusal_is_written_once_in_every_protocol() {
         for entry in entries {
             assert!(entry.starts_with(&actor) && entry.contains(" denied: "), "{entry}");
         }
-        // The limit of refusals is per second.
+        // Audit entries for denials are rate limited per second.
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! What happens by itself: retention, producers that are forgotten, topics that are deleted.
+//! Background tasks: retention, propagation of settings, and cleanup of deleted topics.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,17 +18,17 @@ async fn old_records_leave_when_their_time_has_come() {
     node.create("t", 1, Overrides { retention_ms, ..Overrides::default() }).await;
     let mut old = record(b"old");
     old.timestamp_ms = node.time_ms.load(Ordering::SeqCst) - 3_599_000;
-    node.produce("t", 0, vec![old]).await.expect("it is written");
-    node.produce("t", 0, vec![record(b"new")]).await.expect("it is written");
-    // A record must be old by the wall clock too, which stands still in these tests.
+    node.produce("t", 0, vec![old]).await.expect("write succeeds");
+    node.produce("t", 0, vec![record(b"new")]).await.expect("write succeeds");
+    // Retention also checks the wall clock, which does not advance by itself in these tests.
     node.time_ms.fetch_add(2_000, Ordering::SeqCst);
     let gone = || node.state("t", 0).is_some_and(|state| state.log_start_offset.0 == 1);
-    eventually("the old record is gone", gone).await;
-    assert_eq!(node.state("t", 0).expect("it exists").batches, 1);
-    eventually("it is counted", || node.figure("broker_retained_batches_total") == 1).await;
+    eventually("the old record is deleted", gone).await;
+    assert_eq!(node.state("t", 0).expect("t exists").batches, 1);
+    eventually("counter rises", || node.figure("broker_retained_batches_total") == 1).await;
 }
 
-/// As a former release has left it when a node whose clock was ahead came to lead.
+/// An older release could leave a shard's time ahead, after a leader with a fast clock.
 #[tokio::test(start_paused = true)]
 async fn new_records_stay_where_the_time_of_the_shard_is_ahead() {
     let (hour_ms, ahead_ms) = (3_600_000, 30 * 24 * 3_600_000);
@@ -40,13 +40,13 @@ async fn new_records_stay_where_the_time_of_the_shard_is_ahead() {
     let node = node_at(disk, BEGIN_MS).await;
     for (partition, timestamp_ms) in [(0, 0), (0, 0), (1, BEGIN_MS - 2 * hour_ms), (1, 0)] {
         let written = Record { timestamp_ms, ..record(b"x") };
-        let done = node.produce("t", partition, vec![written]).await.expect("it is written");
-        assert!(done.append_time_ms >= BEGIN_MS + ahead_ms, "its time went back");
+        let done = node.produce("t", partition, vec![written]).await.expect("write succeeds");
+        assert!(done.append_time_ms >= BEGIN_MS + ahead_ms, "the shard's time went back");
     }
     let gone = || node.state("t", 1).is_some_and(|state| state.log_start_offset.0 == 1);
-    eventually("what is too old goes", gone).await;
-    assert_eq!(node.state("t", 1).expect("it exists").batches, 1);
-    assert_eq!(node.state("t", 0).expect("it exists").batches, 2);
+    eventually("the expired record is deleted", gone).await;
+    assert_eq!(node.state("t", 1).expect("t exists").batches, 1);
+    assert_eq!(node.state("t", 0).expect("t exists").batches, 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -54,7 +54,7 @@ async fn changed_settings_reach_the_partitions() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
     let core = node.server.node();
-    let topic = core.catalog.place("t", 0).expect("it exists").topic;
+    let topic = core.catalog.place("t", 0).expect("t exists").topic;
     let set = Overrides { retention_bytes: Some(1 << 30), ..Overrides::default() };
     let command = catalog::Command::AlterTopic(catalog::AlterTopic {
         queue: None,
@@ -64,13 +64,13 @@ async fn changed_settings_reach_the_partitions() {
         settings_version: None,
         validate_only: false,
     });
-    core.ask_catalog(command, core.default_deadline()).await.expect("it is altered");
+    core.ask_catalog(command, core.default_deadline()).await.expect("alter succeeds");
     for number in [0, 1] {
         let told = || {
             let state = node.state("t", number);
             state.is_some_and(|state| state.settings.retention_bytes == 1 << 30)
         };
-        eventually("the settings have come", told).await;
+        eventually("the partition has the new settings", told).await;
     }
 }
 
@@ -78,13 +78,13 @@ async fn changed_settings_reach_the_partitions() {
 async fn a_deleted_topic_is_purged_and_forgotten() {
     let node = node().await;
     node.create("t", 3, Overrides::default()).await;
-    node.produce("t", 1, vec![record(b"x")]).await.expect("it is written");
+    node.produce("t", 1, vec![record(b"x")]).await.expect("write succeeds");
     let core = node.server.node();
-    let place = core.catalog.place("t", 1).expect("it exists");
+    let place = core.catalog.place("t", 1).expect("t exists");
     let command = catalog::Command::DeleteTopic { topic: place.topic };
-    core.ask_catalog(command, core.default_deadline()).await.expect("it is deleted");
+    core.ask_catalog(command, core.default_deadline()).await.expect("delete succeeds");
     let fetched: Result<_, Error> = node.fetch("t", &[(1, 0)], Duration::ZERO).await.remove(0);
-    assert_eq!(fetched.expect_err("it is deleted").code, Code::UNKNOWN_TOPIC);
+    assert_eq!(fetched.expect_err("the topic is deleted").code, Code::UNKNOWN_TOPIC);
     let forgotten = || core.catalog.look(|catalog| catalog.topic(place.topic).is_none());
-    eventually("the topic is forgotten", forgotten).await;
+    eventually("the catalog drops the topic", forgotten).await;
 }

@@ -1,4 +1,4 @@
-//! A cluster in use is copied, and another one becomes what it was.
+//! Backup of a running cluster, and restore into a new one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::groups::offsets::Offset;
 use crate::queues::{Outgoing, Redrive};
 use crate::{Code, Kind, Listener, Options, Protocol, Routing, Session};
 
-/// A backup as somebody has stored it.
+/// A complete backup, as a client would store it.
 pub(super) struct Stored {
     begun: Begun,
     parts: BTreeMap<ShardId, Vec<Part>>,
@@ -29,14 +29,14 @@ pub(super) struct Stored {
 pub(super) async fn store(session: &Session) -> Stored {
     let begun = session.begin_backup().await.expect("all shards have leaders");
     let nodes: Vec<_> = begun.shards.values().copied().collect();
-    session.keep_backup(begun.backup, nodes.clone()).await.expect("it was just begun");
+    session.keep_backup(begun.backup, nodes.clone()).await.expect("the backup just began");
     let mut parts = BTreeMap::new();
     for (shard, node) in &begun.shards {
         let of = (*shard, *node);
-        let mut read = session.read_backup(begun.backup, of, Bytes::new()).await.expect("there");
+        let mut read = session.read_backup(begun.backup, of, Bytes::new()).await.expect("opens");
         let mut all: Vec<Part> = Vec::new();
         loop {
-            let part = read.recv().await.expect("the last part says so").expect("it can be read");
+            let part = read.recv().await.expect("a last part comes").expect("readable");
             if part.last {
                 break;
             }
@@ -44,16 +44,16 @@ pub(super) async fn store(session: &Session) -> Stored {
         }
         if let Some(row) = all.first().and_then(|part| part.rows.first()) {
             let after = session.read_backup(begun.backup, of, row.key.clone()).await;
-            let next = after.expect("there").recv().await.expect("more").expect("it can be read");
-            assert_eq!(next.rows.first(), all[0].rows.get(1), "it goes on after a key");
+            let next = after.expect("opens").recv().await.expect("a part").expect("readable");
+            assert_eq!(next.rows.first(), all[0].rows.get(1), "reading resumes after the key");
         }
         parts.insert(*shard, all);
     }
-    session.end_backup(begun.backup, nodes).await.expect("anybody may");
+    session.end_backup(begun.backup, nodes).await.expect("the session is permitted");
     let of = begun.shards.first_key_value().expect("the catalog");
     let gone = session.read_backup(begun.backup, (*of.0, *of.1), Bytes::new()).await;
     let gone = match gone {
-        Ok(mut read) => read.recv().await.expect("a reason").expect_err("it has ended"),
+        Ok(mut read) => read.recv().await.expect("an error").expect_err("the backup has ended"),
         Err(error) => error,
     };
     assert_eq!((gone.kind, gone.code), (Kind::NotFound, Code::UNKNOWN_BACKUP));
@@ -64,34 +64,34 @@ impl Stored {
     fn contents(&self) -> Contents {
         Contents {
             backup: self.begun.backup,
-            shard_count: u32::try_from(self.parts.len() - 1).expect("few"),
+            shard_count: u32::try_from(self.parts.len() - 1).expect("few shards"),
             feature_level: self.begun.feature_level.0,
         }
     }
 
     pub(super) async fn restore(&self, session: &Session) {
-        let begun = session.begin_restore(self.contents()).await.expect("it is new");
+        let begun = session.begin_restore(self.contents()).await.expect("the cluster is new");
         assert!(begun.values().all(|done| done.parts == 0 && !done.finished), "{begun:?}");
         let backup = self.begun.backup;
         for (shard, parts) in &self.parts {
             for (number, part) in (0..).zip(parts) {
                 let (of, rows) = ((*shard, number), part.rows.clone());
                 let damaged = session.restore_part(backup, of, rows.clone(), part.crc ^ 1).await;
-                assert_eq!(damaged.expect_err("it is damaged").code, Code::INVALID_FIELD);
+                assert_eq!(damaged.expect_err("the checksum is wrong").code, Code::INVALID_FIELD);
                 let done = session.restore_part(backup, of, rows, part.crc).await;
-                assert_eq!(done.expect("it is its turn").parts, number + 1);
+                assert_eq!(done.expect("the part is in order").parts, number + 1);
             }
         }
         let mut parts: BTreeMap<ShardId, u64> =
             self.parts.iter().map(|(shard, parts)| (*shard, parts.len() as u64)).collect();
         let all = parts.clone();
-        *parts.get_mut(&ShardId(1)).expect("it has one") += 1;
-        assert!(session.finish_restore(backup, parts).await.is_err(), "one is missing");
+        *parts.get_mut(&ShardId(1)).expect("shard 1 has parts") += 1;
+        assert!(session.finish_restore(backup, parts).await.is_err(), "a part is missing");
         let mut fewer = all.clone();
         fewer.pop_last();
-        assert!(session.finish_restore(backup, fewer).await.is_err(), "a shard is left out");
+        assert!(session.finish_restore(backup, fewer).await.is_err(), "a shard is missing");
         for _ in 0..2 {
-            session.finish_restore(backup, all.clone()).await.expect("all are there");
+            session.finish_restore(backup, all.clone()).await.expect("all parts are restored");
         }
     }
 }
@@ -100,7 +100,7 @@ async fn bodies(node: &TestNode, queue: &str, count: usize) -> Vec<Bytes> {
     let mut bodies = Vec::new();
     while bodies.len() < count {
         let received = node.receive(queue, 1_000, 10_000).await;
-        assert!(!received.is_empty(), "only {} came", bodies.len());
+        assert!(!received.is_empty(), "received only {}", bodies.len());
         bodies.extend(received.into_iter().map(|message| message.body));
     }
     bodies
@@ -126,7 +126,7 @@ async fn a_cluster_becomes_what_another_one_was() {
     node.produce("letters", 0, vec![record(b"later")]).await.expect("written");
 
     let used = old.nodes[&1].broker.begin_restore(stored.contents()).await;
-    assert_eq!(used.expect_err("it is in use").code, Code(291));
+    assert_eq!(used.expect_err("the cluster is in use").code, Code(291));
     let new = three(Options::default()).await;
     stored.restore(&new.nodes[&3].broker).await;
     for node in new.nodes.values() {
@@ -136,14 +136,14 @@ async fn a_cluster_becomes_what_another_one_was() {
         assert_eq!(sizes, [(0, 10), (1, 9_000)]);
     }
     let node = &new.nodes[&1];
-    let written = node.produce("letters", 0, vec![record(b"new")]).await.expect("it goes on");
+    let written = node.produce("letters", 0, vec![record(b"new")]).await.expect("produce succeeds");
     assert_eq!(written.base_offset, Some(2));
-    let (lag, _) = node.broker.group_lag("billing", None).await.expect("the group is there");
-    assert_eq!(lag[0].records(), Some(2), "it has read one of three");
+    let (lag, _) = node.broker.group_lag("billing", None).await.expect("the group exists");
+    assert_eq!(lag[0].records(), Some(2), "the group has read one of three records");
     let epoch = lag[0].position.committed.as_ref().map(|committed| committed.leader_epoch);
-    assert_eq!(epoch, Some(None), "epochs begin anew");
+    assert_eq!(epoch, Some(None), "a restore resets leader epochs");
     assert_eq!(bodies(node, "jobs", 1).await, [vec![2]]);
-    // It is still leased: whoever had it can say so here.
+    // The lease survives the restore, so its receipt is valid in the new cluster.
     node.reject("jobs", leased.receipt, "late").await;
     node.until("jobs", |jobs| jobs.totals.dropped == 1).await;
 }
@@ -163,7 +163,7 @@ async fn users_roles_and_rules_come_back_without_secrets() {
     let (old, new) = (node().await, node().await);
     let shared = rule(Who::Everybody, access::Kind::Group);
     for (node, role) in [(&old, "reader"), (&new, "administrator")] {
-        // So many that both clusters have rules with the same number.
+        // Enough rules that both clusters use some of the same rule numbers.
         for number in 0..10 {
             let who = Who::User(format!("{role} {number}"));
             node.broker.add_rule(rule(who, access::Kind::Topic)).await.unwrap();
@@ -197,7 +197,7 @@ async fn users_roles_and_rules_come_back_without_secrets() {
     let later = rule(Who::Role("crew".to_owned()), access::Kind::Topic);
     new.broker.add_rule(later).await.unwrap();
     let rules = new.broker.list_rules().unwrap();
-    assert_eq!(rules.len(), 10 + 10 + 1 + 1, "none has replaced another, or is there twice");
+    assert_eq!(rules.len(), 10 + 10 + 1 + 1, "no rule is overwritten or duplicated");
 }
 
 #[tokio::test(start_paused = true)]
@@ -208,13 +208,13 @@ async fn a_restore_is_no_way_to_more_rights() {
     new.broker.add_rule(rule(Who::User("ann".to_owned()), access::Kind::Cluster)).await.unwrap();
     let ann = door(&new).enter(Credentials::Certificate("ann"), None).await.unwrap().client;
     let ann = new.server.session(Listener::own(Protocol::Grpc), ann);
-    ann.begin_restore(stored.contents()).await.expect("she may alter the cluster");
+    ann.begin_restore(stored.contents()).await.expect("ann may alter the cluster");
     let Part { rows, crc, .. } = stored.parts[&ShardId::CATALOG][0].clone();
     let refused = ann.restore_part(stored.begun.backup, (ShardId::CATALOG, 0), rows, crc).await;
     assert_eq!(refused.unwrap_err().code, Code::NOT_PERMITTED);
 }
 
-/// Messages go from queue to queue, all the time.
+/// Moves messages back and forth between two queues until `stop` is set.
 async fn churn(cluster: Arc<TestCluster>, stop: Arc<AtomicBool>) {
     let node = &cluster.nodes[&1];
     while !stop.load(Ordering::Relaxed) {
@@ -234,7 +234,7 @@ async fn messages_on_their_way_between_shards_are_there_once() {
     node.create_queue("dead", &[]).await;
     node.create_queue("jobs", &[("dead_letter", "dead")]).await;
     let core = node.server.node();
-    let shard = |queue| core.catalog.place(queue, 0).expect("it is there").shard;
+    let shard = |queue| core.catalog.place(queue, 0).expect("the queue exists").shard;
     assert_ne!(shard("dead"), shard("jobs"));
     let body = |number: usize| Bytes::from(number.to_string());
     let messages =
@@ -245,7 +245,7 @@ async fn messages_on_their_way_between_shards_are_there_once() {
     node.until("dead", |dead| dead.totals.sent > 40).await;
     let stored = store(&old.nodes[&3].broker).await;
     stop.store(true, Ordering::Relaxed);
-    churning.await.expect("it ends");
+    churning.await.expect("the task does not panic");
 
     let new = three(Options::default()).await;
     stored.restore(&new.nodes[&1].broker).await;
@@ -253,7 +253,7 @@ async fn messages_on_their_way_between_shards_are_there_once() {
     let counts = async || {
         let mut all = 0;
         for queue in ["jobs", "dead"] {
-            let told = node.broker.describe_queue(queue).await.expect("it is there");
+            let told = node.broker.describe_queue(queue).await.expect("the queue exists");
             if told.moving > 0 {
                 return None;
             }
@@ -270,5 +270,5 @@ async fn messages_on_their_way_between_shards_are_there_once() {
         settled = counts().await;
     }
     assert_eq!(settled, Some(MESSAGES as u64));
-    eventually("the cluster is well", || node.server.is_ready().is_ok()).await;
+    eventually("the cluster is ready", || node.server.is_ready().is_ok()).await;
 }

@@ -1,4 +1,4 @@
-//! Filters of bindings that lead from one exchange to another.
+//! Filters on exchange-to-exchange bindings.
 
 use kontiki_state::catalog::{FeatureLevel, FeatureRange};
 use kontiki_storage::memory::{Disk, Keep};
@@ -15,7 +15,7 @@ fn filtered(source: &str, destination: &str, key: &str, text: &str) -> Bound {
 
 async fn join(node: &TestNode, source: &str, destination: &str, key: &str, text: &str) {
     let bound = filtered(source, destination, key, text);
-    assert!(node.broker.bind(bound).await.expect("it is bound"));
+    assert!(node.broker.bind(bound).await.expect("bind succeeds"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -31,29 +31,29 @@ async fn a_filter_between_exchanges_holds_back_what_does_not_match() {
     let sent = [("n.1", 5), ("n.2", 50), ("n.3", 500), ("n.deep", 501), ("m.deep", 502)];
     let sent = sent.map(|(key, n)| publication(key, &format!("{{\"n\":{n}}}")));
     assert_eq!(copies(&publish(&node, "all", sent.to_vec()).await), [1, 2, 2, 3, 1]);
-    // Any of the keys leads on, and all of them are looked at behind the filter.
+    // One matching routing key is enough, and the next exchange routes by all of the keys.
     let sent = Publication { cc: vec!["n.x".to_owned()], ..publication("x.deep", "{\"n\":503}") };
     assert_eq!(copies(&publish(&node, "all", vec![sent]).await), [3]);
     let deep = ["{\"n\":501}", "{\"n\":503}"];
     assert_eq!(bodies(&node, "huge").await, deep);
 
-    // One that fails matches nothing, and keeps nobody else from the message.
+    // A filter that fails does not match, and does not affect other bindings.
     let before = node.figure("broker_binding_filter_errors_total");
     let sent = vec![publication("n.1", "text"), publication("n.1", "{\"n\": 11}")];
     assert_eq!(copies(&publish(&node, "all", sent).await), [1, 2]);
     assert_eq!(node.figure("broker_binding_filter_errors_total") - before, 1);
 
     let other = node.broker.bind(filtered("all", "big", "n.#", "body.n > 11")).await;
-    assert_eq!(other.expect_err("another filter").code, Code(266));
+    assert_eq!(other.expect_err("the filter differs").code, Code(266));
     let wrong = node.broker.bind(filtered("all", "huge", "#", "body.n >")).await;
-    assert!(wrong.expect_err("no expression").detail.contains("line 1, column"));
-    // The exchange in the middle takes both with it.
+    assert!(wrong.expect_err("invalid filter").detail.contains("line 1, column"));
+    // Deleting the middle exchange also deletes its incoming and outgoing bindings.
     assert_eq!(node.broker.delete_exchange("big", false).await, Ok(3));
     let sent = vec![publication("n.deep", "{\"n\": 501}")];
     assert_eq!(copies(&publish(&node, "all", sent).await), [1]);
 }
 
-/// What a node says that is to bind with a filter between exchanges.
+/// Tries to create an exchange-to-exchange binding with a filter.
 async fn try_it(node: &TestNode) -> Result<bool, Error> {
     node.broker.bind(filtered("a", "b", "", "true")).await
 }
@@ -74,11 +74,11 @@ async fn older_nodes_keep_filters_between_exchanges_away() {
     assert_eq!((refused.kind, refused.code), (Kind::Conflict, Code(207)));
     assert!(refused.detail.starts_with("node 1 speaks feature levels 1 to 1"), "{refused}");
 
-    // Upgraded, it says so by itself; an operator says that this will do.
+    // An upgraded node advertises its feature levels, but an operator must raise the level.
     old.disk.faults().crash(Keep::SYNCED);
     let node = node_on(old.disk.clone(), Options::default()).await;
     eventually("the node is ready", || node.server.is_ready().is_ok()).await;
-    assert_eq!(try_it(&node).await.expect_err("still").code, Code(3));
+    assert_eq!(try_it(&node).await.expect_err("still at level 1").code, Code(3));
     let mut tries = 0;
     while node.broker.raise_feature_level(None).await != Ok(FeatureLevel::NEWEST.0) {
         tries += 1;
@@ -87,5 +87,5 @@ async fn older_nodes_keep_filters_between_exchanges_away() {
     }
     assert_eq!(try_it(&node).await, Ok(true));
     let fallen = node.broker.raise_feature_level(Some(1)).await;
-    assert_eq!(fallen.expect_err("it never falls").code, Code(208));
+    assert_eq!(fallen.expect_err("the level cannot be lowered").code, Code(208));
 }

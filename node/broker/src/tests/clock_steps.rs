@@ -1,4 +1,4 @@
-//! The wall clock steps while the monotonic one doesn't, as when a laptop sleeps.
+//! The wall clock jumps while the monotonic clock does not, as when a laptop sleeps.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -24,18 +24,18 @@ async fn timestamps_follow_a_step_ahead_and_retention_does_not() {
     let node = node().await;
     node.create("t", 1, Overrides { retention_ms: Some(HOUR), ..Overrides::default() }).await;
     node.create_queue("jobs", &[]).await;
-    node.produce("t", 0, at(BEGIN_MS)).await.expect("it is current");
+    node.produce("t", 0, at(BEGIN_MS)).await.expect("the timestamp is current");
     let now_ms = BEGIN_MS + 2 * HOUR;
     node.time_ms.store(now_ms, Ordering::SeqCst);
 
-    let produced = node.produce("t", 0, at(now_ms)).await.expect("it is current");
+    let produced = node.produce("t", 0, at(now_ms)).await.expect("the timestamp is current");
     assert_eq!(produced.append_time_ms, now_ms);
-    node.produce("t", 0, at(now_ms + 2 * HOUR)).await.expect_err("it is too far ahead");
+    node.produce("t", 0, at(now_ms + 2 * HOUR)).await.expect_err("too far in the future");
     node.send_one("jobs", b"x".to_vec()).await;
     assert_eq!(node.receive_one("jobs").await.sent_ms, now_ms);
 
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(node.state("t", 0).expect("it exists").records(), 2);
+    assert_eq!(node.state("t", 0).expect("t exists").records(), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,10 +46,10 @@ async fn a_step_back_refuses_no_current_timestamp_and_ages_no_new_record() {
     let now_ms = BEGIN_MS - 2 * HOUR;
     node.time_ms.store(now_ms, Ordering::SeqCst);
 
-    node.produce("t", 0, at(now_ms)).await.expect("it is current");
-    node.produce("t", 0, at(now_ms - 2 * HOUR)).await.expect_err("it is too far behind");
+    node.produce("t", 0, at(now_ms)).await.expect("the timestamp is current");
+    node.produce("t", 0, at(now_ms - 2 * HOUR)).await.expect_err("too far in the past");
     node.produce("t", 0, at(0)).await.expect("the node assigns a timestamp");
-    assert!(node.state("t", 0).expect("it exists").running_max_timestamp >= BEGIN_MS);
+    assert!(node.state("t", 0).expect("t exists").running_max_timestamp >= BEGIN_MS);
 }
 
 #[tokio::test(start_paused = true)]
@@ -60,14 +60,14 @@ async fn readers_get_the_append_time_that_the_producer_got_after_a_step_ahead() 
     let now_ms = BEGIN_MS + 2 * HOUR;
     node.time_ms.store(now_ms, Ordering::SeqCst);
 
-    let produced = node.produce("t", 0, at(0)).await.expect("it is written");
-    let fetched = node.fetch("t", &[(0, 0)], Duration::ZERO).await.remove(0).expect("it is read");
+    let produced = node.produce("t", 0, at(0)).await.expect("write succeeds");
+    let fetched = node.fetch("t", &[(0, 0)], Duration::ZERO).await.remove(0).expect("fetched");
     assert_eq!([produced.append_time_ms, records(&fetched.batches)[0].1], [now_ms; 2]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn tokens_and_open_logins_follow_a_step() {
-    let folder = tempfile::tempdir().expect("there is a temporary directory");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let start = testing::start(&Disk::new(), tokens::FIRST_EXPIRES_MS - HOUR);
     let step_ms = Arc::new(AtomicI64::new(0));
     let (steady, stepped_ms) = (Arc::clone(&start.clock), Arc::clone(&step_ms));
@@ -76,16 +76,16 @@ async fn tokens_and_open_logins_follow_a_step() {
     let broker = testing::run(Start { clock, access, ..start }).await;
     let door = broker.door();
     let [first, second] = [tokens::FIRST, tokens::SECOND].map(Credentials::Token);
-    let entry = door.enter(first, None).await.expect("it is valid");
+    let entry = door.enter(first, None).await.expect("the token is valid");
     let session = broker.session(Listener::own(Protocol::Grpc), entry.client);
     // The wait begins before the step, so its timer is set to the old expiry.
     let mut ended = Box::pin(session.ended());
     assert!(timeout(Duration::from_secs(1), &mut ended).await.is_err());
 
     step_ms.store(3 * HOUR / 2, Ordering::SeqCst);
-    let refused = door.enter(first, None).await.expect_err("it has expired");
+    let refused = door.enter(first, None).await.expect_err("the token has expired");
     assert_eq!(refused.code, Code::NOT_AUTHENTICATED);
-    door.enter(second, None).await.expect("it lasts an hour longer");
+    door.enter(second, None).await.expect("the second token lasts an hour longer");
     let ended = timeout(Duration::from_secs(10), ended).await.expect("the login ends");
     assert_eq!(ended.code, Code::RIGHTS_CHANGED);
 

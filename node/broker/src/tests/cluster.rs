@@ -1,4 +1,4 @@
-//! Three nodes on memory, with real connections between them that can be held up or cut.
+//! Three in-memory nodes, connected through TCP proxies that can stall or cut connections.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use tonic::transport::{Channel, Endpoint, Server};
 use super::node::{BEGIN_MS, TestNode, eventually, spec};
 use crate::{Options, Start, cluster, testing};
 
-/// What others have of a node.
+/// The network state of a node, as its peers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum There {
     Yes,
-    /// As if its process stood still: connections are taken and kept, and nothing comes.
+    /// Like a paused process: connections are accepted and stay open, but carry no data.
     Silent,
-    /// Its connections break, and no new ones are taken.
+    /// Open connections break, and new ones are closed immediately.
     No,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct TestCluster {
     gates: BTreeMap<u32, watch::Sender<There>>,
 }
 
-/// Reaches each of the others over a connection that knows both ends.
+/// Dials each peer through the proxy for that pair of nodes. Maps peer to proxy address.
 struct Through(HashMap<String, String>);
 
 impl Dialer for Through {
@@ -45,7 +45,7 @@ impl Dialer for Through {
     }
 }
 
-/// Three nodes that are ready.
+/// Starts three nodes, and waits until they are ready.
 pub(super) async fn three(options: Options) -> TestCluster {
     let mut gates = BTreeMap::new();
     let mut listeners = BTreeMap::new();
@@ -53,7 +53,7 @@ pub(super) async fn three(options: Options) -> TestCluster {
         gates.insert(node, watch::channel(There::Yes).0);
         listeners.insert(node, TcpListener::bind("127.0.0.1:0").await.expect("a port"));
     }
-    let address = |of: &TcpListener| of.local_addr().expect("it has one").to_string();
+    let address = |of: &TcpListener| of.local_addr().expect("the listener is bound").to_string();
     let members: BTreeMap<u32, String> =
         listeners.iter().map(|(node, listener)| (*node, address(listener))).collect();
     let mut nodes = BTreeMap::new();
@@ -117,7 +117,7 @@ async fn begin(
     TestNode::new(base, disk, time_ms)
 }
 
-/// Takes connections for a node, as far as both ends are there.
+/// Proxies connections to `target` while neither end is down.
 async fn pass_on(listener: TcpListener, target: String, ends: [Gate; 2]) {
     while let Ok((from, _)) = listener.accept().await {
         if ends.iter().any(|end| *end.borrow() == There::No) {
@@ -140,7 +140,7 @@ async fn carry(
     let carried = async {
         while let Ok(count @ 1..) = from.read(&mut bytes).await {
             for end in [&mut first, &mut second] {
-                // Gone with the test.
+                // The sender is dropped when the test ends.
                 let _ = end.wait_for(|there| *there != There::Silent).await;
             }
             if to.write_all(&bytes[..count]).await.is_err() {
@@ -156,29 +156,29 @@ async fn carry(
 }
 
 impl TestCluster {
-    /// A node that says nothing any more, to nobody.
+    /// Stalls all traffic to and from a node, without closing its connections.
     pub(super) fn silence(&self, node: u32) {
         self.gates[&node].send_replace(There::Silent);
     }
 
-    /// A node that can't be reached.
+    /// Makes a node unreachable.
     pub(super) fn cut(&self, node: u32) {
         self.gates[&node].send_replace(There::No);
     }
 
-    /// A node that can be reached again.
+    /// Makes a node reachable again.
     pub(super) fn reach(&self, node: u32) {
         self.gates[&node].send_replace(There::Yes);
     }
 
-    /// The node that leads the shard of a topic's first partition, or of a queue.
+    /// Returns the node that leads the shard of a topic's first partition, or of a queue.
     pub(super) fn leader(&self, topic: &str) -> u32 {
         let core = self.nodes[&1].server.node();
-        let place = core.catalog.place(topic, 0).expect("it is there");
-        core.router.leader(place.shard).expect("it has a leader").0
+        let place = core.catalog.place(topic, 0).expect("the topic exists");
+        core.router.leader(place.shard).expect("the shard has a leader").0
     }
 
-    /// A node that doesn't lead a topic, and neither the catalog.
+    /// Returns a node that leads neither the topic nor the catalog.
     pub(super) fn follower(&self, topic: &str) -> &TestNode {
         let catalog = self.nodes[&1].server.node().router.leader(ShardId::CATALOG);
         let leaders = [Some(self.leader(topic)), catalog.map(|node| node.0)];
@@ -186,7 +186,7 @@ impl TestCluster {
             .nodes
             .iter()
             .find(|(node, _)| !leaders.contains(&Some(**node)))
-            .expect("three are enough");
+            .expect("at most two of three nodes lead");
         node
     }
 }

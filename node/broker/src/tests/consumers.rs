@@ -1,5 +1,5 @@
-//! Consumers of queues, and queues that go by themselves. What depends on long times is tested
-//! beside the code, with times that are given.
+//! Queue consumers, and queues that are deleted automatically. Behavior that depends on long
+//! timeouts has unit tests with explicit times.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,14 +18,14 @@ impl TestNode {
             settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
         let queue = name.to_owned();
         let create = Create { queue, settings, validate_only: false, if_not_exists: true };
-        self.broker.create_queue(create).await.expect("it is created").1
+        self.broker.create_queue(create).await.expect("create succeeds").1
     }
 
     async fn send_text(&self, queue: &str, body: &'static str) {
         let message = Outgoing { body: body.into(), ..Outgoing::default() };
         let (queue, timeout) = (queue.to_owned(), Duration::from_secs(5));
         let sent = self.broker.send(Send { queue, messages: vec![message], timeout });
-        sent.await.expect("it is sent");
+        sent.await.expect("send succeeds");
     }
 
     async fn take(
@@ -51,11 +51,11 @@ impl TestNode {
         let settled = self
             .broker
             .settle(queue, vec![Settle { receipt: message.receipt.clone(), action, said: None }]);
-        settled.await.expect("it is asked").remove(0).expect("it is settled");
+        settled.await.expect("the request is valid").remove(0).expect("settle succeeds");
     }
 
     async fn described(&self, queue: &str) -> Description {
-        self.broker.describe_queue(queue).await.expect("it is described")
+        self.broker.describe_queue(queue).await.expect("the queue exists")
     }
 
     async fn waits(&self, queue: &str, consumers: u32) {
@@ -64,7 +64,7 @@ impl TestNode {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), asked).await.expect("they wait");
+        tokio::time::timeout(Duration::from_secs(20), asked).await.expect("consumers are waiting");
     }
 
     fn is_gone(&self, queue: &str) -> bool {
@@ -74,7 +74,7 @@ impl TestNode {
 
 fn bodies(received: Result<Vec<Message>, Error>) -> Vec<String> {
     let text = |message: Message| String::from_utf8_lossy(&message.body).into_owned();
-    received.expect("it is received").into_iter().map(text).collect()
+    received.expect("receive succeeds").into_iter().map(text).collect()
 }
 
 const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
@@ -125,24 +125,24 @@ async fn another_one_becomes_active_when_the_first_has_gone() {
     let node = node().await;
     let settings = [("single_active_consumer", "true"), ("consumer_timeout_ms", "400")];
     node.open_queue("q", &settings).await;
-    let error = node.take("q", ("", 0), 0).await.expect_err("nobody");
+    let error = node.take("q", ("", 0), 0).await.expect_err("no consumer id");
     assert!(error.detail.contains("single_active_consumer"), "{error}");
     for body in ["1", "2", "3"] {
         node.send_text("q", body).await;
     }
-    let begun = node.take("q", ("a", 0), 1_000).await.expect("it is active");
+    let begun = node.take("q", ("a", 0), 1_000).await.expect("a is the active consumer");
     let active = || async { node.described("q").await.active_consumer };
     assert_eq!(active().await.as_deref(), Some("a"));
-    // It has a lease: however long, it is the active one.
+    // A consumer stays active as long as it holds a lease.
     assert_eq!(bodies(node.take("q", ("b", 0), 1_000).await), [""; 0]);
     node.settle_as("q", &begun[0], Action::Acknowledge).await;
     assert_eq!(bodies(node.take("q", ("b", 0), 5_000).await), ["2"]);
     assert_eq!(active().await.as_deref(), Some("b"));
-    // One that says so goes at once.
+    // A consumer that detaches is replaced immediately.
     let waits = node.take("q", ("a", 0), 5_000);
     let detach = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        node.broker.detach("q", "b").await.expect("it is noted");
+        node.broker.detach("q", "b").await.expect("detach succeeds");
     };
     let begun = Instant::now();
     let (received, ()) = tokio::join!(waits, detach);
@@ -157,13 +157,13 @@ async fn an_exclusive_queue_is_one_consumers_and_goes_with_it() {
     let mine = node.take("q", ("mine", 0), 4_000);
     let yours = async {
         node.waits("q", 1).await;
-        node.take("q", ("yours", 0), 0).await.expect_err("it is another one's")
+        node.take("q", ("yours", 0), 0).await.expect_err("the queue is exclusive")
     };
     let (mine, error) = tokio::join!(mine, yours);
     assert_eq!(bodies(mine), [""; 0]);
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code::QUEUE_EXCLUSIVE));
     assert!(error.detail.contains("queue q") && error.detail.contains("\"mine\""), "{error}");
-    eventually("it is gone", || node.is_gone("q")).await;
+    eventually("the queue is deleted", || node.is_gone("q")).await;
     assert_eq!(node.figure("broker_queues_gone_total"), 1);
 }
 
@@ -173,13 +173,13 @@ async fn a_queue_goes_with_its_last_consumer() {
     node.open_queue("q", &[("auto_delete", "true"), ("consumer_timeout_ms", "300")]).await;
     node.send_text("q", "1").await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
-    assert!(!node.is_gone("q"), "nobody has come yet");
-    let message = node.take("q", ("", 0), 0).await.expect("it is received").remove(0);
+    assert!(!node.is_gone("q"), "the queue has not had a consumer yet");
+    let message = node.take("q", ("", 0), 0).await.expect("receive succeeds").remove(0);
     tokio::time::sleep(Duration::from_millis(1_500)).await;
-    assert!(!node.is_gone("q"), "somebody has a message");
+    assert!(!node.is_gone("q"), "a message is still leased");
     node.settle_as("q", &message, RELEASE).await;
-    eventually("it is gone", || node.is_gone("q")).await;
-    let error = node.take("q", ("", 0), 0).await.expect_err("it is gone");
+    eventually("the queue is deleted", || node.is_gone("q")).await;
+    let error = node.take("q", ("", 0), 0).await.expect_err("the queue is deleted");
     assert_eq!(error.code, Code::UNKNOWN_QUEUE);
 }
 
@@ -190,8 +190,8 @@ async fn what_is_altered_in_time_stays() {
     node.open_queue("q", &[("expires_ms", "3000")]).await;
     node.open_queue("gone", &[("expires_ms", "1000")]).await;
     let reset = vec!["expires_ms".to_owned()];
-    node.broker.alter_queue("q", BTreeMap::new(), reset, false).await.expect("it is altered");
-    eventually("it is gone", || node.is_gone("gone")).await;
+    node.broker.alter_queue("q", BTreeMap::new(), reset, false).await.expect("alter succeeds");
+    eventually("the other queue expires", || node.is_gone("gone")).await;
     tokio::time::sleep_until(begun + Duration::from_secs(5)).await;
     assert!(!node.is_gone("q"));
 }
@@ -207,7 +207,7 @@ async fn a_declaration_keeps_a_queue() {
         assert!(!node.is_gone("q"));
         node.open_queue("q", &settings).await;
     }
-    eventually("it is gone", || node.is_gone("q")).await;
+    eventually("the queue expires", || node.is_gone("q")).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,7 +235,7 @@ async fn a_breaker_opens_and_closes() {
     let probe = one().await;
     assert!(begun.elapsed() >= Duration::from_secs(2), "{:?}", begun.elapsed());
     assert_eq!(node.described("q").await.breaker, BreakerState::HalfOpen);
-    assert_eq!(bodies(node.take("q", ("", 0), 100).await), [""; 0], "one at a time");
+    assert_eq!(bodies(node.take("q", ("", 0), 100).await), [""; 0], "one probe at a time");
     node.settle_as("q", &probe, Action::Acknowledge).await;
     one().await;
     assert_eq!(node.described("q").await.breaker, BreakerState::Closed);
@@ -254,7 +254,7 @@ async fn a_node_makes_names_and_shows_the_longest_queues() {
     let mut registry = prometheus_client::registry::Registry::default();
     node.server.register_metrics(&mut registry);
     let mut page = String::new();
-    prometheus_client::encoding::text::encode(&mut page, &registry).expect("it is shown");
+    prometheus_client::encoding::text::encode(&mut page, &registry).expect("encodable");
     for (name, available) in [(&names[0], 0), (&names[1], 1)] {
         let line = format!("broker_queue_available{{queue=\"{name}\"}} {available}");
         assert!(page.lines().any(|one| one == line), "{line} in {page}");

@@ -20,9 +20,9 @@ const OTHER_PASSWORD: &str = "battery staple";
 const ANN: Credentials<'_> = Credentials::Password { name: "ann", password: PASSWORD };
 const ROOT: Credentials<'_> = Credentials::Password { name: "root", password: PASSWORD };
 const TOKEN: Credentials<'_> = Credentials::Token(tokens::FIRST);
-/// The default limit of connections.
+/// The default connection limit per user.
 const CONNECTIONS: u32 = 2;
-/// Longer than files take to be read again, and shorter than the token lasts.
+/// Longer than the reload interval of the credential files, and shorter than the token's lifetime.
 const PAUSE: Duration = Duration::from_secs(8);
 
 /// A node with the file administrator `root`, the user `ann` and the queue `q`.
@@ -157,8 +157,8 @@ async fn a_login_ends_with_its_own_credential_only() {
     node.write("jwks", &tokens::JWKS.replace("pRuT", "AAAA")).await;
     assert_eq!(ended(), [true; 4]);
     for (session, credentials) in sessions.iter().zip([ANN, key, ROOT, TOKEN]) {
-        assert_eq!(session.who_am_i().unwrap_err().code, Code::RIGHTS_CHANGED, "a late request");
-        assert!(node.broker.door().enter(credentials, None).await.is_err(), "it is not cached");
+        assert_eq!(session.who_am_i().unwrap_err().code, Code::RIGHTS_CHANGED, "a later request");
+        assert!(node.broker.door().enter(credentials, None).await.is_err(), "not cached");
     }
 }
 
@@ -166,7 +166,7 @@ async fn a_login_ends_with_its_own_credential_only() {
 async fn a_login_ends_when_its_token_expires() {
     let node = Fixture::new("reader").await;
     let ann = node.log_in(TOKEN).await;
-    let ended = timeout(Duration::from_secs(300), ann.ended()).await.expect("it ends");
+    let ended = timeout(Duration::from_secs(300), ann.ended()).await.expect("the login ends");
     assert_eq!(ended.code, Code::RIGHTS_CHANGED);
     assert!(ann.time_ms() >= tokens::FIRST_EXPIRES_MS);
     let refused = node.broker.door().enter(TOKEN, None).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Messages that a queue has given up reach their targets once, however the queue ends.
+//! Dead-lettered and redriven messages reach their targets once, even if their queue is deleted.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const BODIES: [&str; 3] = ["1", "2", "3"];
 const DISCARDED: &str = "broker_drain_discarded_messages_total";
 
 impl TestNode {
-    /// Creates a queue that has room for one message, and fills it.
+    /// Creates a queue with a capacity of one message, and fills it.
     async fn full_queue(&self, queue: &str) {
         self.create_queue(queue, &[("length_max", "1")]).await;
         self.send_one(queue, b"occupied".to_vec()).await;
@@ -27,13 +27,13 @@ impl TestNode {
         self.send(queue, BODIES.map(message).into()).await;
     }
 
-    /// Creates a queue, and rejects [`BODIES`] and leaves one more message in it.
+    /// Creates a queue, sends and rejects [`BODIES`], and leaves one more message in it.
     async fn rejecting_queue(&self, queue: &str, settings: &[(&str, &str)]) {
         self.create_queue(queue, settings).await;
         self.send_bodies(queue).await;
         let received = self.receive(queue, 3, 10_000).await;
         let rejected = received.into_iter().map(|message| reject(message.receipt)).collect();
-        self.broker.settle(queue, rejected).await.expect("they are rejected");
+        self.broker.settle(queue, rejected).await.expect("settle succeeds");
         self.send_one(queue, b"waiting".to_vec()).await;
     }
 
@@ -43,26 +43,26 @@ impl TestNode {
     }
 
     async fn drained(&self) {
-        eventually("deleted queues are forgotten", || self.deleted_queues() == 0).await;
+        eventually("deleted queues are cleaned up", || self.deleted_queues() == 0).await;
     }
 
-    /// Empties a [full queue](Self::full_queue), which then gets [`BODIES`] and nothing else.
+    /// Empties a [full queue](Self::full_queue), and asserts that it then gets exactly [`BODIES`].
     async fn expect_bodies(&self, queue: &str) {
         for expected in ["occupied"].into_iter().chain(BODIES) {
             let message = self.receive_one(queue).await;
             assert_eq!(message.body, expected);
             let done = Settle { receipt: message.receipt, action: Action::Acknowledge, said: None };
-            self.broker.settle(queue, vec![done]).await.expect("it is acknowledged");
+            self.broker.settle(queue, vec![done]).await.expect("the ack succeeds");
         }
         self.drained().await;
         self.until(queue, |queue| queue.totals.sent == 4).await;
     }
 
-    /// `jobs` is deleted while its dead letters wait for `dead`.
+    /// Deletes `jobs` while its dead letters are blocked by the full queue `dead`.
     async fn delete_with_dead_letters(&self) {
         self.full_queue("dead").await;
         self.rejecting_queue("jobs", &[("dead_letter", "dead")]).await;
-        self.broker.delete_queue("jobs").await.expect("it is deleted");
+        self.broker.delete_queue("jobs").await.expect("delete succeeds");
     }
 }
 
@@ -75,7 +75,7 @@ async fn the_name_is_free_at_once_and_dead_letters_still_arrive_everywhere() {
     bind(&node, "out", "dead", "").await;
     bind(&node, "out", "free", "").await;
     node.rejecting_queue("jobs", &[("dead_letter_exchange", "out")]).await;
-    node.broker.delete_queue("jobs").await.expect("it is deleted");
+    node.broker.delete_queue("jobs").await.expect("delete succeeds");
     node.create_queue("jobs", &[]).await;
     node.expect_bodies("dead").await;
     node.until("free", |free| free.totals.sent == 3).await;
@@ -87,7 +87,7 @@ async fn a_queue_that_expires_hands_over_its_dead_letters() {
     let node = node().await;
     node.full_queue("dead").await;
     node.rejecting_queue("jobs", &[("dead_letter", "dead"), ("expires_ms", "1000")]).await;
-    eventually("it expires", || node.broker.queue_info("jobs").is_err()).await;
+    eventually("the queue expires", || node.broker.queue_info("jobs").is_err()).await;
     node.expect_bodies("dead").await;
 }
 
@@ -99,11 +99,11 @@ async fn redriven_messages_arrive_unless_their_target_is_deleted_too() {
         node.create_queue(queue, &[]).await;
         node.send_bodies(queue).await;
         let redrive = Redrive { queue: queue.into(), target: target.into(), ..Redrive::default() };
-        let mut running = node.broker.redrive(redrive).await.expect("it begins");
-        while !running.step().await.expect("it goes on").1 {}
-        node.broker.delete_queue(queue).await.expect("it is deleted");
+        let mut running = node.broker.redrive(redrive).await.expect("the redrive starts");
+        while !running.step().await.expect("the redrive continues").1 {}
+        node.broker.delete_queue(queue).await.expect("delete succeeds");
     }
-    node.broker.delete_queue("lost").await.expect("it is deleted");
+    node.broker.delete_queue("lost").await.expect("delete succeeds");
     node.expect_bodies("kept").await;
 }
 
@@ -112,13 +112,13 @@ async fn dead_letters_leave_a_deleted_virtual_host_but_do_not_enter_its_successo
     let node = node().await;
     let key = ParameterKey::new(Component::Host, "shop", "");
     let host = Parameter { key: key.clone(), value: "{}".to_owned() };
-    node.broker.set_parameter(host.clone()).await.expect("it is created");
+    node.broker.set_parameter(host.clone()).await.expect("create succeeds");
     for (queue, dead) in [("vhost:shop:a", "dead"), ("vhost:shop:b", "vhost:shop:dead")] {
         node.full_queue(dead).await;
         node.rejecting_queue(queue, &[("dead_letter", dead)]).await;
     }
-    node.broker.clear_parameter(key).await.expect("it is deleted");
-    node.broker.set_parameter(host).await.expect("it is created again");
+    node.broker.clear_parameter(key).await.expect("delete succeeds");
+    node.broker.set_parameter(host).await.expect("create succeeds");
     node.create_queue("vhost:shop:dead", &[]).await;
     eventually("only one queue drains", || node.deleted_queues() <= 1).await;
     node.expect_bodies("dead").await;
@@ -133,7 +133,7 @@ async fn missing_and_full_targets_are_waited_for_within_their_limits() {
     node.delete_with_dead_letters().await;
     for (queue, dead) in [("a", "later"), ("b", "never")] {
         node.rejecting_queue(queue, &[("dead_letter", dead)]).await;
-        node.broker.delete_queue(queue).await.expect("it is deleted");
+        node.broker.delete_queue(queue).await.expect("delete succeeds");
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
     node.create_queue("later", &[]).await;
@@ -150,20 +150,20 @@ async fn too_many_waiting_queues_are_discarded_and_the_newest_is_kept() {
     options.timers.drain_queues_max = 1;
     let node = node_with(options).await;
     let shards = node.server.node().catalog.look(|it| it.cluster().map(|it| it.shard_count));
-    let shards = shards.expect("it is founded") as usize;
+    let shards = shards.expect("the cluster is bootstrapped") as usize;
     node.full_queue("full").await;
     for _ in 0..2 * shards {
         node.rejecting_queue("worker", &[("dead_letter", "full")]).await;
-        node.broker.delete_queue("worker").await.expect("it is deleted");
+        node.broker.delete_queue("worker").await.expect("delete succeeds");
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
     node.delete_with_dead_letters().await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    eventually("each shard keeps one", || node.deleted_queues() <= shards).await;
+    eventually("at most one drains per shard", || node.deleted_queues() <= shards).await;
     assert!(node.figure(DISCARDED) >= 3);
     let receipt = node.receive_one("dead").await.receipt;
     let done = Settle { receipt, action: Action::Acknowledge, said: None };
-    node.broker.settle("dead", vec![done]).await.expect("it is acknowledged");
+    node.broker.settle("dead", vec![done]).await.expect("the ack succeeds");
     assert_eq!(node.receive_one("dead").await.body, BODIES[0]);
 }
 
@@ -189,10 +189,10 @@ async fn a_new_leader_continues_draining() {
     first.full_queue("dead").await;
     first.rejecting_queue("jobs", &[("dead_letter", "dead")]).await;
     let (leader, node) = (cluster.leader("jobs"), cluster.follower("jobs"));
-    node.broker.delete_queue("jobs").await.expect("it is deleted");
+    node.broker.delete_queue("jobs").await.expect("delete succeeds");
     cluster.cut(leader);
     let others = || cluster.nodes.iter().filter(|(id, _)| **id != leader).map(|(_, node)| node);
     let led = || others().flat_map(|node| node.server.node().led()).collect::<Vec<_>>();
-    eventually("the others lead", || led().iter().filter(|one| one.id().0 > 0).count() == 3).await;
+    eventually("leaders move", || led().iter().filter(|one| one.id().0 > 0).count() == 3).await;
     node.expect_bodies("dead").await;
 }

@@ -1,4 +1,4 @@
-//! A write is acknowledged if and only if it is stored, whatever its durability is.
+//! A write is acknowledged if and only if it is stored, at every durability level.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn a_weaker_durability_reports_every_refusal() {
             let acknowledged = is_acknowledged(&node, acks, sequence, ms).await;
             assert_eq!(acknowledged, is_valid, "{durability:?}, {acks:?}, {sequence:?}, {ms}");
         }
-        assert_eq!(node.state("t", 0).expect("it exists").log_end_offset.0, 2);
+        assert_eq!(node.state("t", 0).expect("t exists").log_end_offset.0, 2);
     }
 }
 

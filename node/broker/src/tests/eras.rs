@@ -10,7 +10,7 @@ use super::node::{BEGIN_MS, TestNode, node, node_at};
 use crate::Code;
 use crate::queues::{Action, Message, Redrive, Settle, sequence_of};
 
-/// A new cluster with this backup, some minutes after the first one was founded.
+/// Restores a backup into a new cluster, `minutes` after the original was bootstrapped.
 async fn restored(backup: &Stored, minutes: i64) -> TestNode {
     let new = node_at(Disk::new(), BEGIN_MS + minutes * 60_000).await;
     backup.restore(&new.broker).await;
@@ -40,7 +40,7 @@ async fn receipts_and_ids_name_one_message_whichever_backups_are_restored() {
     let old = with_jobs().await;
     let early = store(&old.broker).await;
     let mut lost = vec![send_and_receive(&old, "jobs").await];
-    // The same backup twice. Each cluster uses offset 0 for another message.
+    // Restore the same backup twice. Each cluster uses offset 0 for a different message.
     for minutes in [1, 2] {
         let new = restored(&early, minutes).await;
         new.send_one("jobs", vec![2]).await;
@@ -52,7 +52,7 @@ async fn receipts_and_ids_name_one_message_whichever_backups_are_restored() {
     let ids: BTreeSet<_> = lost.iter().map(|message| &message.message_id).collect();
     assert_eq!(ids.len(), 3);
     assert!(lost.is_sorted_by(|a, b| sequence_of(&a.message_id) < sequence_of(&b.message_id)));
-    // A later backup of the first cluster has the first of them, and only that one.
+    // A later backup of the original cluster contains only the first of these messages.
     let new = restored(&store(&old.broker).await, 3).await;
     assert_eq!(settle(&new, "jobs", &lost[2], Action::Delete).await, Err(Code::LEASE_ENDED));
     assert_eq!(settle(&new, "jobs", &lost[0], Action::Acknowledge).await, Ok(()));
@@ -101,7 +101,7 @@ async fn producers_queues_and_redrives_get_ids_that_no_other_cluster_has_issued(
             assert!(producer > *old_producer && redrive > *old_redrive);
             assert!(sequence_of(&message.message_id) > sequence_of(&old_message.message_id));
             let next_epoch = node.broker.init_producer(Some((*old_producer, 0))).await;
-            assert_eq!(next_epoch.unwrap(), (*old_producer, 1), "it can continue");
+            assert_eq!(next_epoch.unwrap(), (*old_producer, 1), "the producer can continue");
             let deleted = settle(&node, "later", old_message, Action::Delete).await;
             assert_eq!(deleted, Err(Code::INVALID_RECEIPT));
             assert!(node.broker.cancel_redrive("dead", *old_redrive).await.is_err());

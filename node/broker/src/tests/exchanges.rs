@@ -1,5 +1,4 @@
-//! Publishing through each kind of exchange, what is led nowhere, and dead letters that go through
-//! an exchange.
+//! Publishing through each exchange type, unroutable messages, and dead-letter exchanges.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +22,7 @@ pub(super) async fn queue(node: &TestNode, name: &str, settings: &[(&str, &str)]
         settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let (validate_only, if_not_exists) = (false, false);
     let create = Create { queue: name.to_owned(), settings, validate_only, if_not_exists };
-    node.broker.create_queue(create).await.expect("the queue is made");
+    node.broker.create_queue(create).await.expect("create succeeds");
 }
 
 pub(super) async fn exchange(node: &TestNode, name: &str, kind: ExchangeKind) {
@@ -37,7 +36,7 @@ pub(super) async fn exchange(node: &TestNode, name: &str, kind: ExchangeKind) {
         delayed: false,
         labels: Default::default(),
     };
-    assert!(node.broker.create_exchange(create).await.expect("the exchange is made"));
+    assert!(node.broker.create_exchange(create).await.expect("create succeeds"));
 }
 
 pub(super) fn bound(source: &str, queue: &str, key: &str) -> Bound {
@@ -53,7 +52,7 @@ pub(super) fn bound(source: &str, queue: &str, key: &str) -> Bound {
 }
 
 pub(super) async fn bind(node: &TestNode, source: &str, queue: &str, key: &str) {
-    assert!(node.broker.bind(bound(source, queue, key)).await.expect("it is bound"));
+    assert!(node.broker.bind(bound(source, queue, key)).await.expect("bind succeeds"));
 }
 
 pub(super) fn publication(key: &str, body: &str) -> Publication {
@@ -69,7 +68,7 @@ pub(super) async fn publish(
 ) -> Vec<Result<Published, Error>> {
     let timeout = Duration::from_secs(30);
     let publish = Publish { exchange: exchange.to_owned(), messages, timeout };
-    node.broker.publish(publish).await.expect("a sound call")
+    node.broker.publish(publish).await.expect("a valid call")
 }
 
 pub(super) fn reject(receipt: String) -> Settle {
@@ -86,7 +85,7 @@ async fn receive(node: &TestNode, queue: &str, max: u32, wait_ms: u32) -> Vec<(S
         priority: 0,
         ..Receive::default()
     };
-    let received = node.broker.receive(receive).await.expect("a sound call");
+    let received = node.broker.receive(receive).await.expect("a valid call");
     let text = |body: &[u8]| String::from_utf8_lossy(body).into_owned();
     received.iter().map(|message| (text(&message.body), message.receipt.clone())).collect()
 }
@@ -125,9 +124,9 @@ async fn each_kind_of_exchange_leads_where_it_should() {
     exchange(&node, "fanout", ExchangeKind::Fanout).await;
     bind(&node, "fanout", "a", "").await;
     let onward = Bound { to: To::Exchange("topic".to_owned()), ..bound("fanout", "", "") };
-    assert!(node.broker.bind(onward).await.expect("it is bound"));
+    assert!(node.broker.bind(onward).await.expect("bind succeeds"));
     let sent = vec![publication("eu.x", "6"), publication("x.paid", "7")];
-    assert_eq!(copies(&publish(&node, "fanout", sent).await), [1, 2], "each queue once");
+    assert_eq!(copies(&publish(&node, "fanout", sent).await), [1, 2], "one copy per queue");
     assert_eq!(bodies(&node, "a").await, ["6", "7"]);
     assert_eq!(bodies(&node, "b").await, ["7"]);
 
@@ -138,7 +137,7 @@ async fn each_kind_of_exchange_leads_where_it_should() {
     };
     let arguments = vec![argument("x-match", "any"), argument("kind", "photo")];
     let asks = Bound { arguments, ..bound("headers", "a", "") };
-    assert!(node.broker.bind(asks).await.expect("it is bound"));
+    assert!(node.broker.bind(asks).await.expect("bind succeeds"));
     let mut photo = publication("", "8");
     photo.message.headers.push(Header::new("kind", "photo"));
     let sent = vec![photo, publication("", "9")];
@@ -168,7 +167,7 @@ async fn what_no_queue_gets_is_returned_where_it_is_mandatory() {
         delayed: false,
         labels: Default::default(),
     };
-    node.broker.create_exchange(create).await.expect("the exchange is made");
+    node.broker.create_exchange(create).await.expect("create succeeds");
     let mandatory = || Publication { mandatory: true, ..publication("none", "m") };
     let results = publish(&node, "direct", vec![publication("none", "x"), mandatory()]).await;
     assert_eq!(results[0], Ok(Published::default()));
@@ -179,8 +178,8 @@ async fn what_no_queue_gets_is_returned_where_it_is_mandatory() {
     bind(&node, "late", "a", "").await;
     assert_eq!(copies(&publish(&node, "direct", vec![mandatory()]).await), [1]);
     assert_eq!(bodies(&node, "a").await, ["m"]);
-    // A queue that is deleted takes its bindings with it.
-    node.broker.delete_queue("a").await.expect("it is deleted");
+    // Deleting a queue also deletes its bindings.
+    node.broker.delete_queue("a").await.expect("delete succeeds");
     let results = publish(&node, "direct", vec![mandatory()]).await;
     assert_eq!(results[0].clone().expect_err("returned").code, Code::RETURNED);
     assert_eq!(node.broker.list_bindings(&Ends::default()).expect("a page").0, []);
@@ -224,7 +223,7 @@ async fn a_batch_that_is_too_large_for_its_queue_is_stored_as_several() {
     let mut sent: Vec<Publication> = (0..10).map(|_| publication("", &large)).collect();
     sent.push(publication("", &"x".repeat(3_000)));
     let mut results = publish(&node, "all", sent).await;
-    let refused = results.pop().expect("eleven").expect_err("too large by itself");
+    let refused = results.pop().expect("11 results").expect_err("one message is too large");
     assert_eq!(refused.code, Code::BATCH_TOO_LARGE);
     assert_eq!(copies(&results), [1; 10]);
     assert_eq!(bodies(&node, "a").await.len(), 10);
@@ -240,9 +239,9 @@ async fn filters_of_bindings_choose_and_are_checked_when_they_are_bound() {
         Bound { filter, ..bound("all", "a", "") }
     };
     let wrong = node.broker.bind(with(Language::Cel, "body.n >")).await;
-    let wrong = wrong.expect_err("no expression");
+    let wrong = wrong.expect_err("invalid filter");
     assert!(wrong.detail.contains("line 1, column"), "{wrong}");
-    assert!(node.broker.bind(with(Language::Cel, "body.n > 1")).await.expect("it is bound"));
+    assert!(node.broker.bind(with(Language::Cel, "body.n > 1")).await.expect("bind succeeds"));
     let sent = ["{\"n\": 1}", "{\"n\": 2}", "text"].map(|body| publication("", body));
     assert_eq!(copies(&publish(&node, "all", sent.to_vec()).await), [0, 1, 0]);
     assert_eq!(bodies(&node, "a").await, ["{\"n\": 2}"]);
@@ -251,7 +250,7 @@ async fn filters_of_bindings_choose_and_are_checked_when_they_are_bound() {
     assert_eq!((listed[0].bound.clone(), more), (with(Language::Cel, "body.n > 1"), false));
 
     exchange(&node, "hash", ExchangeKind::ConsistentHash { header: None }).await;
-    let wrong = node.broker.bind(bound("hash", "a", "much")).await.expect_err("no weight");
+    let wrong = node.broker.bind(bound("hash", "a", "much")).await.expect_err("invalid weight");
     assert!(wrong.detail.contains("is the weight"), "{wrong}");
 }
 
@@ -271,11 +270,11 @@ async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
     bind(&node, "work", "jobs", "").await;
     let keys = ["job.1", "job.2", "mail.3"];
     publish(&node, "work", keys.iter().map(|key| publication(key, key)).collect()).await;
-    // Sent without an exchange: its key is the queue's name.
+    // Published to the default exchange, so its routing key is the queue's name.
     publish(&node, "", vec![publication("jobs", "jobs")]).await;
     for (_, receipt) in receive(&node, "jobs", 10, 1_000).await {
         let settled = node.broker.settle("jobs", vec![reject(receipt)]).await;
-        settled.expect("a sound call")[0].clone().expect("it is rejected");
+        settled.expect("a valid call")[0].clone().expect("reject succeeds");
     }
     let all = async |queue: &str, count: usize| {
         let mut found: Vec<String> = Vec::new();
@@ -287,10 +286,10 @@ async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
     assert_eq!(all("dead", 4).await, ["job.1", "job.2", "mail.3", "jobs"]);
     assert_eq!(all("audit", 2).await, ["job.1", "job.2"]);
     assert_eq!(all("other", 1).await, ["jobs"]);
-    let described = node.broker.describe_queue("jobs").await.expect("it is there");
+    let described = node.broker.describe_queue("jobs").await.expect("the queue exists");
     assert_eq!((described.moving, described.totals.moved), (0, 4));
     for queue in ["dead", "audit", "other", "jobs"] {
-        assert_eq!(bodies(&node, queue).await, [""; 0], "{queue} got something twice");
+        assert_eq!(bodies(&node, queue).await, [""; 0], "{queue} received a duplicate");
     }
 }
 
@@ -301,15 +300,15 @@ async fn dead_letters_that_are_led_nowhere_are_dropped_and_counted() {
     queue(&node, "jobs", &[("dead_letter_exchange", "graveyard"), key]).await;
     publish(&node, "", vec![publication("jobs", "1")]).await;
     let (_, receipt) = receive(&node, "jobs", 1, 1_000).await.remove(0);
-    node.broker.settle("jobs", vec![reject(receipt)]).await.expect("it is rejected");
-    // Kept while there is no such exchange.
+    node.broker.settle("jobs", vec![reject(receipt)]).await.expect("reject succeeds");
+    // The dead letter is kept while its exchange does not exist.
     tokio::time::sleep(Duration::from_millis(50)).await;
-    let described = node.broker.describe_queue("jobs").await.expect("it is there");
+    let described = node.broker.describe_queue("jobs").await.expect("the queue exists");
     assert_eq!(described.moving, 1);
     exchange(&node, "graveyard", ExchangeKind::Direct).await;
     let gone = async {
         loop {
-            let described = node.broker.describe_queue("jobs").await.expect("it is there");
+            let described = node.broker.describe_queue("jobs").await.expect("the queue exists");
             if described.moving == 0 {
                 return described.totals;
             }
@@ -335,12 +334,12 @@ async fn exchanges_are_listed_described_and_deleted() {
     };
     assert_eq!(names("", 1), (vec!["x.1".to_owned()], true));
     assert_eq!(names("x.1", 5), (vec!["x.2".to_owned()], false));
-    let described = node.broker.describe_exchange("x.1").await.expect("it is there");
+    let described = node.broker.describe_exchange("x.1").await.expect("the exchange exists");
     assert_eq!(described.bindings_from, 1);
     let used = node.broker.delete_exchange("x.1", true).await.expect_err("in use");
     assert_eq!((used.kind, used.code), (Kind::Conflict, Code(263)));
     assert_eq!(node.broker.delete_exchange("x.1", false).await, Ok(1));
-    let gone = node.broker.describe_exchange("x.1").await.expect_err("gone");
+    let gone = node.broker.describe_exchange("x.1").await.expect_err("deleted");
     assert_eq!((gone.kind, gone.code), (Kind::NotFound, Code(260)));
     let create = CreateExchange {
         name: "hidden".to_owned(),
@@ -351,7 +350,7 @@ async fn exchanges_are_listed_described_and_deleted() {
         delayed: false,
         labels: Default::default(),
     };
-    node.broker.create_exchange(create).await.expect("the exchange is made");
+    node.broker.create_exchange(create).await.expect("create succeeds");
     let (exchange, timeout) = ("hidden".to_owned(), Duration::from_secs(5));
     let messages = vec![publication("k", "1")];
     let denied = node.broker.publish(Publish { exchange, messages, timeout }).await;
@@ -362,7 +361,7 @@ async fn exchanges_are_listed_described_and_deleted() {
 async fn a_queue_that_is_being_created_is_not_taken_for_one_that_is_gone() {
     let node = node().await;
     let core = node.server.node();
-    // Its partition is made by a timer, which may be faster than whoever publishes.
+    // A timer creates the partition and may win the race with the publish, so try repeatedly.
     let mut met = None;
     for number in 0..100 {
         let name = format!("q{number}");
@@ -374,19 +373,19 @@ async fn a_queue_that_is_being_created_is_not_taken_for_one_that_is_gone() {
             request: None,
             validate_only: false,
         });
-        core.ask_catalog(command, core.default_deadline()).await.expect("it is created");
+        core.ask_catalog(command, core.default_deadline()).await.expect("create succeeds");
         let early = publish(&node, "", vec![publication(&name, "early")]).await.remove(0);
         if let Err(early) = early {
             met = Some((name, early));
             break;
         }
     }
-    let (name, early) = met.expect("one of a hundred is met before it is made");
+    let (name, early) = met.expect("a publish wins the race at least once");
     assert_eq!((early.kind, early.code), (Kind::Unavailable, Code::NOT_READY));
     assert_eq!(early.detail, format!("queue {name} is being created: try again"));
     assert!(early.retry_after_ms > 0);
     node.made(&name, 0).await;
     let published = publish(&node, "", vec![publication(&name, "now")]).await.remove(0);
-    assert_eq!(published.expect("it is stored").copies.len(), 1);
+    assert_eq!(published.expect("publish succeeds").copies.len(), 1);
     assert_eq!(receive(&node, &name, 10, 1_000).await.len(), 1);
 }

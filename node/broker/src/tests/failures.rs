@@ -1,4 +1,4 @@
-//! Messages that can't be delivered: what is told about them, and what becomes of them.
+//! Messages that fail processing: their failure headers, and dead-lettering.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ impl TestNode {
             validate_only: false,
             if_not_exists: false,
         };
-        self.broker.create_queue(create).await.expect("it is created");
+        self.broker.create_queue(create).await.expect("create succeeds");
     }
 
     pub(super) async fn send_one(&self, queue: &str, body: Vec<u8>) {
         let messages = vec![Outgoing { body: Bytes::from(body), ..Outgoing::default() }];
         let timeout = Duration::from_secs(30);
         let send = Send { queue: queue.to_owned(), messages, timeout };
-        self.broker.send(send).await.expect("it is sent");
+        self.broker.send(send).await.expect("send succeeds");
     }
 
     pub(super) async fn receive_one(&self, queue: &str) -> Message {
@@ -35,7 +35,7 @@ impl TestNode {
         let (max, lease_ms, wait_ms, priority) = (1, None, 30_000, 0);
         let receive =
             Receive { queue, max, lease_ms, wait_ms, consumer, priority, ..Receive::default() };
-        self.broker.receive(receive).await.expect("it answers").pop().expect("a message")
+        self.broker.receive(receive).await.expect("receive succeeds").pop().expect("a message")
     }
 
     async fn settle(
@@ -47,8 +47,8 @@ impl TestNode {
     ) {
         let said = Said { class: class.to_owned(), error: error.to_owned() };
         let settle = Settle { receipt, action, said: Some(Arc::new(said)) };
-        let settled = self.broker.settle(queue, vec![settle]).await.expect("it answers");
-        settled[0].as_ref().expect("it is settled");
+        let settled = self.broker.settle(queue, vec![settle]).await.expect("the request is valid");
+        settled[0].as_ref().expect("settle succeeds");
     }
 
     pub(super) async fn reject(&self, queue: &str, receipt: String, error: &str) {
@@ -57,7 +57,7 @@ impl TestNode {
 
     pub(super) async fn until(&self, queue: &str, is_so: impl Fn(&Description) -> bool) {
         for _ in 0..2_000 {
-            if is_so(&self.broker.describe_queue(queue).await.expect("it is there")) {
+            if is_so(&self.broker.describe_queue(queue).await.expect("the queue exists")) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -103,7 +103,7 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
         delayed: false,
         labels: Default::default(),
     };
-    node.broker.create_exchange(graveyard).await.expect("it is created");
+    node.broker.create_exchange(graveyard).await.expect("create succeeds");
     for name in ["dead", "audit"] {
         node.queue(name, &[]).await;
         let bound = Bound {
@@ -115,7 +115,7 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
             filter: None,
             labels: Default::default(),
         };
-        node.broker.bind(bound).await.expect("it is bound");
+        node.broker.bind(bound).await.expect("bind succeeds");
     }
     node.queue("jobs", &[("dead_letter_exchange", "graveyard"), ("attempts_max", "2")]).await;
     node.send_one("jobs", b"poison".to_vec()).await;
@@ -138,14 +138,14 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
     }
 }
 
-/// What is told about a message may make it too large for a node's links.
+/// The failure headers can make a message too large for the links between nodes.
 #[tokio::test(start_paused = true)]
 async fn a_message_is_moved_without_its_story_rather_than_not_at_all() {
     let raft = kontiki_raft::Options { link_message_bytes_max: 4 << 20, ..Default::default() };
     let node = node_linked(raft).await;
     node.queue("dead", &[]).await;
     node.queue("jobs", &[("dead_letter", "dead"), ("message_bytes_max", "4194304")]).await;
-    // A command may have 3 MiB.
+    // With this link limit, a command can be at most 3 MiB.
     let bytes = (3 << 20) - 300;
     node.send_one("jobs", vec![b'x'; bytes]).await;
     let message = node.receive_one("jobs").await;
@@ -166,6 +166,6 @@ async fn what_was_for_a_dead_letter_queue_is_dropped_when_that_is_taken_away() {
     }
     node.until("jobs", |jobs| jobs.moving == 3).await;
     let reset = vec!["dead_letter".to_owned()];
-    node.broker.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("it is altered");
+    node.broker.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.dropped == 3).await;
 }

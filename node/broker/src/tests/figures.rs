@@ -1,4 +1,4 @@
-//! What `/metrics` shows of single topics, subscriptions and queues.
+//! Per-topic, per-subscription and per-queue metrics.
 
 use std::sync::atomic::Ordering;
 
@@ -8,7 +8,7 @@ use super::node::{TestNode, eventually, node, record};
 use crate::subscriptions::Subscribe;
 
 impl TestNode {
-    /// What a subscription lacks, and how old that is.
+    /// Returns a subscription's lag in records and in seconds.
     fn behind(&self, name: &str) -> Option<(u64, u64)> {
         let of = |figure| {
             self.shown(&format!("broker_subscription_behind_{figure}{{subscription=\"{name}\"}}"))
@@ -26,28 +26,28 @@ async fn a_subscription_shows_what_it_lacks_and_a_topic_what_comes_and_goes() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
     node.create_subscription("billing", "t").await;
-    eventually("it is shown", || node.behind("billing") == Some((0, 0))).await;
+    eventually("the lag is exported", || node.behind("billing") == Some((0, 0))).await;
     for partition in [0, 1, 1] {
-        node.produce("t", partition, vec![record(b"x")]).await.expect("it is written");
+        node.produce("t", partition, vec![record(b"x")]).await.expect("write succeeds");
     }
     node.time_ms.fetch_add(90_000, Ordering::SeqCst);
-    eventually("it is behind", || node.behind("billing").is_some_and(|it| it.0 == 3)).await;
+    eventually("the lag grows", || node.behind("billing").is_some_and(|it| it.0 == 3)).await;
     assert_eq!(node.of_topic("produced_records", "t"), Some(3));
     assert_eq!(node.of_topic("fetched_records", "t"), Some(0));
 
     let subscribe = Subscribe { name: "billing".to_owned(), ..Subscribe::default() };
-    let mut subscribed = node.broker.subscribe(subscribe).await.expect("it opens");
-    subscribed.credit(10).expect("less than the limit");
+    let mut subscribed = node.broker.subscribe(subscribe).await.expect("subscribe succeeds");
+    subscribed.credit(10).expect("the credit is within the limit");
     let mut records = 0;
     while records < 3 {
-        let said = subscribed.next().await.expect("it goes on").expect("the node runs");
+        let said = subscribed.next().await.expect("no error").expect("the node runs");
         if let crate::subscriptions::Output::Records { position, records: new } = said {
             records += new.len();
             subscribed.acknowledge(&position);
         }
     }
-    subscribed.close().await.expect("it is committed");
-    eventually("it has caught up", || node.behind("billing") == Some((0, 0))).await;
+    subscribed.close().await.expect("close commits the position");
+    eventually("the lag is zero again", || node.behind("billing") == Some((0, 0))).await;
     assert_eq!(node.of_topic("fetched_records", "t"), Some(3));
 }
 

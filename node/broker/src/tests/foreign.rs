@@ -1,4 +1,4 @@
-//! What queues do for clients that were written for SQS or RabbitMQ.
+//! Queue features for SQS and RabbitMQ clients.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ async fn create(session: &Session, queue: &str, settings: &[(&str, &str)]) {
     let settings = settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
     let create =
         Create { queue: queue.into(), settings, validate_only: false, if_not_exists: false };
-    session.create_queue(create).await.expect("it is created");
+    session.create_queue(create).await.expect("create succeeds");
 }
 
 async fn send(session: &Session, messages: Vec<Outgoing>) -> Result<Vec<Sent>, Error> {
@@ -111,7 +111,7 @@ async fn a_sole_consumer_keeps_others_out_and_takes_its_queue_along() {
     create(session, "q", &[("auto_delete", "true")]).await;
     send(session, text("got")).await.unwrap();
     receive(session, "q").await;
-    assert_eq!(session.describe_queue("q").await.unwrap().consumers, 0, "a get is no consumer");
+    assert_eq!(session.describe_queue("q").await.unwrap().consumers, 0, "a get is not a consumer");
     session.attach("q", "one", true).await.unwrap();
     for sole in [false, true] {
         assert_eq!(session.attach("q", "two", sole).await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);

@@ -7,7 +7,7 @@ use kontiki_state::partition::read;
 use super::exchanges::reject;
 use super::node::{TestNode, eventually, node};
 
-/// Partition rows, markers included, and origin rows of all shards.
+/// Counts the partition rows (including deletion markers) and the origin rows of all shards.
 fn rows(node: &TestNode) -> (usize, usize) {
     let (mut partitions, mut origins) = (0, 0);
     for shard in node.server.node().led() {
@@ -26,12 +26,12 @@ async fn deleted_queues_leave_neither_markers_nor_origin_rows() {
         node.create_queue(queue, &[("dead_letter", "dead")]).await;
         node.send_one(queue, b"x".to_vec()).await;
         let receipt = node.receive_one(queue).await.receipt;
-        node.broker.settle(queue, vec![reject(receipt)]).await.expect("it is rejected");
+        node.broker.settle(queue, vec![reject(receipt)]).await.expect("reject succeeds");
         if queue != "kept" {
-            node.broker.delete_queue(queue).await.expect("it is deleted");
+            node.broker.delete_queue(queue).await.expect("delete succeeds");
         }
     }
-    eventually("markers are removed, and origin rows wait", || rows(&node) == (2, 4)).await;
+    eventually("markers are removed, origin rows remain", || rows(&node) == (2, 4)).await;
     assert_eq!(node.server.node().catalog.look(|catalog| catalog.queues_in_host("/")), 2);
     tokio::time::sleep(Duration::from_secs(590)).await;
     eventually("only the origin row of a live queue stays", || rows(&node) == (2, 1)).await;

@@ -19,21 +19,21 @@ impl TestNode {
 async fn a_full_disk_refuses_records_and_reads_go_on() {
     let node = node().await;
     node.create("t", 1, Overrides::default()).await;
-    node.produce("t", 0, vec![record(b"before")]).await.expect("it is written");
+    node.produce("t", 0, vec![record(b"before")]).await.expect("write succeeds");
     assert_eq!(node.server.warning(), None);
 
     node.fill_disk(true);
     let refused = node.produce("t", 0, vec![record(b"refused")]).await.unwrap_err();
     assert_eq!(refused.code, Code::DISK_FULL);
     assert!(refused.detail.contains("the disk of node 1"), "{refused}");
-    eventually("there is a warning", || node.server.warning().is_some()).await;
+    eventually("a warning appears", || node.server.warning().is_some()).await;
     assert_eq!(node.server.is_ready(), Ok(()));
-    let fetched = node.fetch("t", &[(0, 0)], Duration::ZERO).await.remove(0).expect("it is read");
+    let fetched = node.fetch("t", &[(0, 0)], Duration::ZERO).await.remove(0).expect("fetched");
     assert_eq!(records(&fetched.batches).len(), 1);
 
     node.fill_disk(false);
-    eventually("the warning ends", || node.server.warning().is_none()).await;
-    node.produce("t", 0, vec![record(b"after")]).await.expect("it is written");
+    eventually("the warning clears", || node.server.warning().is_none()).await;
+    node.produce("t", 0, vec![record(b"after")]).await.expect("write succeeds");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Messages with several routing keys, as AMQP's headers CC and BCC give them.
+//! Messages with several routing keys, as set by the AMQP headers CC and BCC.
 
 use kontiki_records::Header;
 
@@ -32,12 +32,12 @@ async fn queues(node: &TestNode, names: &[&str]) {
 
 async fn one(node: &TestNode, queue: &str) -> Message {
     let mut received = node.receive(queue, 10, 20_000).await;
-    let message = received.pop().expect("it has come");
+    let message = received.pop().expect("a message arrives");
     assert_eq!(received, [], "{queue} got more than one");
     message
 }
 
-/// The values of all headers of a name.
+/// Returns the values of all headers with this name.
 fn told(message: &Message, name: &str) -> Vec<String> {
     let named = message.headers.iter().filter(|header| header.name == name.as_bytes());
     let text = |header: &Header| {
@@ -58,14 +58,14 @@ async fn a_message_goes_wherever_one_of_its_keys_leads_once() {
     }
     bind(&node, "topic", "a", "*.all").await;
     let onward = Bound { to: To::Exchange("direct".to_owned()), ..bound("topic", "", "b") };
-    assert!(node.broker.bind(onward).await.expect("it is bound"));
+    assert!(node.broker.bind(onward).await.expect("bind succeeds"));
 
     let sent = with("a", "1", &["x", "a", "c"], &["c", "a"]);
     assert_eq!(copies(&publish(&node, "direct", vec![sent]).await), [2]);
-    // The second exchange has all of the keys, also those that did not lead there.
+    // The second exchange routes by all keys, including those that did not match its binding.
     let sent = with("a.all", "2", &["b"], &["c"]);
     assert_eq!(copies(&publish(&node, "topic", vec![sent]).await), [3]);
-    // Through the default exchange, to the queue of each key.
+    // The default exchange routes to the queue named by each key.
     let sent = with("c", "3", &["a", "nothing"], &["a"]);
     assert_eq!(copies(&publish(&node, "", vec![sent]).await), [2]);
     assert_eq!(bodies(&node, "a").await, ["1", "2", "3"]);
@@ -85,7 +85,7 @@ async fn each_key_has_its_own_place_on_a_ring() {
     let keys: Vec<String> = (0..40).map(|number| number.to_string()).collect();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
     let sent = with(keys[0], "x", &keys[1..20], &keys[20..]);
-    assert_eq!(copies(&publish(&node, "hash", vec![sent]).await), [4], "one for each queue");
+    assert_eq!(copies(&publish(&node, "hash", vec![sent]).await), [4], "one copy per queue");
 }
 
 #[tokio::test(start_paused = true)]
@@ -122,12 +122,12 @@ async fn what_none_of_the_keys_leads_anywhere_goes_to_the_alternate_or_back() {
         delayed: false,
         labels: Default::default(),
     };
-    node.broker.create_exchange(create).await.expect("the exchange is made");
+    node.broker.create_exchange(create).await.expect("create succeeds");
     bind(&node, "direct", "a", "a").await;
     bind(&node, "late", "rest", "r").await;
     let mandatory =
         |cc: &[&str], bcc: &[&str]| Publication { mandatory: true, ..with("x", "m", cc, bcc) };
-    // One of them leads somewhere: the alternate isn't asked for the others.
+    // If any key matches, the alternate exchange is not used for the other keys.
     let sent = vec![mandatory(&["r"], &["a"]), mandatory(&["y", "r"], &[]), mandatory(&[], &["r"])];
     assert_eq!(copies(&publish(&node, "direct", sent).await), [1, 1, 1]);
     assert_eq!(bodies(&node, "a").await.len(), 1);
@@ -174,10 +174,10 @@ async fn a_filter_is_asked_once_however_many_keys_lead_to_it() {
         let filter = Some(FilterText { language: Language::Cel, text: text.to_owned() });
         Bound { filter, ..bound("topic", queue, "#") }
     };
-    // What is blind is not for filters either.
+    // Filters cannot see BCC keys either.
     let seen = "headers['kontiki.cc'] == 'y' && !headers.exists(name, headers[name] == 'z')";
     for bound in [filtered("a", "body.n == 1"), filtered("b", seen)] {
-        assert!(node.broker.bind(bound).await.expect("it is bound"));
+        assert!(node.broker.bind(bound).await.expect("bind succeeds"));
     }
     let sent = with("w", "no json", &["x", "y"], &["z"]);
     assert_eq!(copies(&publish(&node, "topic", vec![sent]).await), [1]);
@@ -190,7 +190,7 @@ async fn a_filter_is_asked_once_however_many_keys_lead_to_it() {
 async fn fail(node: &TestNode, queue: &str) {
     let message = one(node, queue).await;
     let settled = node.broker.settle(queue, vec![reject(message.receipt)]).await;
-    settled.expect("a sound call")[0].clone().expect("it is rejected");
+    settled.expect("a valid call")[0].clone().expect("reject succeeds");
 }
 
 #[tokio::test(start_paused = true)]
@@ -217,7 +217,7 @@ async fn dead_letters_go_by_their_cc_keys_unless_they_get_another_key() {
         assert_eq!(told(&dead, ORIGINAL_CC), [""; 0]);
     }
 
-    node.broker.unbind(bound("work", "plain", "")).await.expect("it is unbound");
+    node.broker.unbind(bound("work", "plain", "")).await.expect("unbind succeeds");
     bind(&node, "work", "other", "").await;
     publish(&node, "work", vec![with("own", "2", &["c1", "c2"], &["b"])]).await;
     fail(&node, "other").await;
@@ -225,11 +225,11 @@ async fn dead_letters_go_by_their_cc_keys_unless_they_get_another_key() {
     assert_eq!(told(&dead, ROUTING_KEY), ["new"]);
     assert_eq!(told(&dead, CC), [""; 0]);
     assert_eq!(told(&dead, ORIGINAL_CC), ["c1", "c2"]);
-    // Both have gone: nothing more comes.
+    // Both dead letters have been transferred, so no more copies can arrive.
     for queue in ["plain", "other"] {
         node.until(queue, |queue| queue.moving == 0 && queue.totals.moved == 1).await;
     }
     for queue in ["by-own", "by-cc", "by-bcc", "by-new"] {
-        assert_eq!(bodies(&node, queue).await, [""; 0], "{queue} got something more");
+        assert_eq!(bodies(&node, queue).await, [""; 0], "{queue} got an extra message");
     }
 }

@@ -1,4 +1,4 @@
-//! Consumer groups: members, offsets, and what is left when everybody has gone.
+//! Consumer groups: membership, committed offsets, and expiry of empty groups.
 
 use std::time::Duration;
 
@@ -44,16 +44,16 @@ async fn a_group_shares_partitions_and_knows_how_far_it_has_come() {
     let node = node().await;
     node.create("orders", 4, Overrides::default()).await;
     let records = vec![record(b"a"), record(b"b"), record(b"c")];
-    node.produce("orders", 1, records).await.expect("it is there");
-    let ann = beat(&node, joins()).await.expect("she joins");
+    node.produce("orders", 1, records).await.expect("the topic exists");
+    let ann = beat(&node, joins()).await.expect("ann joins");
     assert_eq!(ann.assignment.0.len(), 4);
     let committed =
         node.broker.commit_offsets("billing", by(&ann), vec![offset(1, 1), offset(9, 1)], HERE);
-    let committed = committed.await.expect("she may");
+    let committed = committed.await.expect("ann is a member");
     assert_eq!(committed[0], Ok(()));
     assert_eq!(committed[1].as_ref().map_err(|error| error.code), Err(Code::UNKNOWN_PARTITION));
 
-    let (lag, more) = node.broker.group_lag("billing", None).await.expect("it is known");
+    let (lag, more) = node.broker.group_lag("billing", None).await.expect("the group exists");
     assert!(!more);
     let records: Vec<_> = lag.iter().map(|lag| (lag.position.partition, lag.records())).collect();
     assert_eq!(records, [(0, Some(0)), (1, Some(2)), (2, Some(0)), (3, Some(0))]);
@@ -62,29 +62,29 @@ async fn a_group_shares_partitions_and_knows_how_far_it_has_come() {
     let wanted = vec![("orders".to_owned(), 0), ("orders".to_owned(), 1)];
     let positions = node.broker.committed_offsets("billing", Some(wanted), HERE).await;
     let offsets: Vec<Option<u64>> = positions
-        .expect("it is known")
+        .expect("the group exists")
         .into_iter()
         .map(|one| one.committed.map(|committed| committed.offset))
         .collect();
     assert_eq!(offsets, [None, Some(1)]);
 
-    let listed = node.broker.list_groups("", 0).await.expect("there is one");
+    let listed = node.broker.list_groups("", 0).await.expect("list succeeds");
     assert_eq!((listed.groups.len(), listed.groups[0].1.members), (1, 1));
-    let described = node.broker.describe_group("billing", HERE).await.expect("there is one");
+    let described = node.broker.describe_group("billing", HERE).await.expect("a group");
     assert_eq!((described.state, described.members.len()), (State::Stable, 1));
 
-    // Nobody else may set it back meanwhile, nor delete the group.
+    // While the group has members, its offsets cannot be reset and it cannot be deleted.
     let reset = node.broker.reset_offsets("billing", vec![offset(1, 0)]).await;
     assert_eq!(reset.map_err(|error| error.code), Err(Code::GROUP_UNKNOWN_MEMBER));
     let deleted = node.broker.delete_group("billing", HERE).await;
     assert_eq!(deleted.map_err(|error| error.code), Err(Code::GROUP_NOT_EMPTY));
     let leaves = Heartbeat { member: ann.member, epoch: Heartbeat::LEAVES, ..joins() };
-    beat(&node, leaves).await.expect("she may go");
-    node.broker.reset_offsets("billing", vec![offset(1, 0)]).await.expect("it has no members");
-    node.broker.delete_group("billing", HERE).await.expect("it has no members");
+    beat(&node, leaves).await.expect("ann leaves");
+    node.broker.reset_offsets("billing", vec![offset(1, 0)]).await.expect("the group is empty");
+    node.broker.delete_group("billing", HERE).await.expect("the group is empty");
     let gone = node.broker.describe_group("billing", HERE).await;
     assert_eq!(gone.map_err(|error| error.code), Err(Code::UNKNOWN_GROUP));
-    assert!(node.broker.list_groups("", 0).await.expect("there is none").groups.is_empty());
+    assert!(node.broker.list_groups("", 0).await.expect("list succeeds").groups.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,8 +108,8 @@ async fn a_group_that_never_committed_lags_by_all_records() {
 async fn a_member_waits_for_what_others_give_up() {
     let node = node().await;
     node.create("orders", 2, Overrides::default()).await;
-    let ann = beat(&node, joins()).await.expect("she joins");
-    let bob = beat(&node, joins()).await.expect("he joins");
+    let ann = beat(&node, joins()).await.expect("ann joins");
+    let bob = beat(&node, joins()).await.expect("bob joins");
     assert!(bob.assignment.0.is_empty());
     let waits = Heartbeat {
         member: bob.member.clone(),
@@ -125,13 +125,13 @@ async fn a_member_waits_for_what_others_give_up() {
             owned: Some(ann.assignment.clone()),
             ..Heartbeat::default()
         };
-        let told = beat(&node, hears.clone()).await.expect("she is a member");
+        let told = beat(&node, hears.clone()).await.expect("ann is a member");
         assert_eq!(told.assignment.0.len(), 1);
         let done = Heartbeat { epoch: told.epoch, owned: Some(told.assignment), ..hears };
-        beat(&node, done).await.expect("she is a member");
+        beat(&node, done).await.expect("ann is a member");
     };
     let (told, ()) = tokio::join!(beat(&node, waits), gives_up);
-    assert_eq!(told.expect("he is a member").assignment.0.len(), 1);
+    assert_eq!(told.expect("bob is a member").assignment.0.len(), 1);
 }
 
 fn reads(member: &str) -> Join {
@@ -143,13 +143,13 @@ fn reads(member: &str) -> Join {
 
 async fn assigned(member: &mut Membership) -> Assignment {
     loop {
-        if let News::Assigned(assignment) = member.next().await.expect("it is a member") {
+        if let News::Assigned(assignment) = member.next().await.expect("still a member") {
             return assignment;
         }
     }
 }
 
-/// The numbers of partitions, and where the group has come to in those that are new.
+/// Returns the assigned partition numbers, with the committed offsets of newly assigned ones.
 fn numbers(assignment: &Assignment) -> Vec<(u32, Option<u64>)> {
     let number = |one: &Position| (one.partition, one.committed.as_ref().map(|its| its.offset));
     assignment.partitions.iter().map(number).collect()
@@ -159,46 +159,46 @@ fn numbers(assignment: &Assignment) -> Vec<(u32, Option<u64>)> {
 async fn who_is_connected_hears_of_changes_and_may_come_back() {
     let node = node().await;
     node.create("orders", 2, Overrides::default()).await;
-    let mut ann = node.broker.join_group(reads("ann")).expect("she may");
+    let mut ann = node.broker.join_group(reads("ann")).expect("ann joins");
     assert_eq!(numbers(&assigned(&mut ann).await), [(0, None), (1, None)]);
     let commit = |by, at| node.broker.commit_offsets("billing", by, vec![offset(at, 7)], HERE);
     for at in [0, 1] {
-        assert_eq!(commit(ann.committer(), at).await.expect("she may"), [Ok(())]);
+        assert_eq!(commit(ann.committer(), at).await.expect("ann is a member"), [Ok(())]);
     }
-    let mut bob = node.broker.join_group(reads("bob")).expect("he may");
-    assert!(assigned(&mut bob).await.partitions.is_empty(), "she has them all");
+    let mut bob = node.broker.join_group(reads("bob")).expect("bob joins");
+    assert!(assigned(&mut bob).await.partitions.is_empty(), "ann still has all partitions");
     let left = assigned(&mut ann).await;
     let [(kept, None)] = numbers(&left)[..] else { panic!("{left:?}") };
-    ann.check("orders", 1 - kept).expect("she hasn't released it");
+    ann.check("orders", 1 - kept).expect("ann has not released the partition yet");
     ann.release([("orders".to_owned(), 0), ("orders".to_owned(), 1)]);
-    ann.check("orders", kept).expect("nobody has taken it away");
+    ann.check("orders", kept).expect("the partition was not revoked");
     assert_eq!(ann.check("orders", 1 - kept).map_err(|e| e.code), Err(Code::GROUP_NOT_ASSIGNED));
     let (told, _) = tokio::join!(assigned(&mut bob), ann.next());
-    assert_eq!(numbers(&told), [(1 - kept, Some(7))], "he goes on where she was");
+    assert_eq!(numbers(&told), [(1 - kept, Some(7))], "bob resumes at ann's offset");
 
-    // His connection breaks, and he comes back over another one: nobody else hears of it.
+    // Bob's connection breaks and he reconnects. Other members are not notified.
     let Assignment { member, epoch, .. } = told;
     let late = bob.committer();
     bob.linger();
     let owned = vec![("orders".to_owned(), 1 - kept)];
     let back = Join { member, epoch, owned, ..reads("bob") };
-    // His first attempt never reaches the coordinator, and must not end the second one.
-    node.broker.join_group(back.clone()).expect("he may").linger();
-    let mut bob = node.broker.join_group(back).expect("he may");
+    // Bob's first attempt never reaches the coordinator, and must not end the second one.
+    node.broker.join_group(back.clone()).expect("bob rejoins").linger();
+    let mut bob = node.broker.join_group(back).expect("bob rejoins");
     assert_eq!(numbers(&assigned(&mut bob).await), [(1 - kept, None)]);
     let late = commit(late, 1 - kept).await;
     assert_eq!(late.map_err(|error| error.code), Err(Code::GROUP_INSTANCE_FENCED));
     let lingers = Duration::from_millis(3_500);
     let quiet = tokio::time::timeout(lingers, async { tokio::join!(ann.next(), bob.next()) });
-    assert!(quiet.await.is_err(), "nothing has changed");
-    commit(bob.committer(), 1 - kept).await.expect("he is a member");
+    assert!(quiet.await.is_err(), "the assignments did not change");
+    commit(bob.committer(), 1 - kept).await.expect("bob is a member");
 
-    // This time he doesn't come back.
+    // This time Bob does not reconnect.
     bob.linger();
     let all = [0, 1].map(|at| (at, Some(7).filter(|_| at != kept)));
     assert_eq!(numbers(&assigned(&mut ann).await), all);
-    ann.leave().await.expect("she may");
-    let described = node.broker.describe_group("billing", HERE).await.expect("it has offsets");
+    ann.leave().await.expect("ann leaves");
+    let described = node.broker.describe_group("billing", HERE).await.expect("offsets remain");
     assert_eq!(described.state, State::Empty);
 }
 
@@ -210,30 +210,30 @@ async fn who_only_commits_is_forgotten_when_nothing_comes_for_long() {
     node.create("orders", 1, Overrides::default()).await;
     let committed =
         node.broker.commit_offsets("simple", Committer::default(), vec![offset(0, 0)], HERE);
-    committed.await.expect("it has no members");
+    committed.await.expect("the group is empty");
     let count = || node.figure("broker_groups_forgotten_total");
     assert_eq!(count(), 0);
     node.time_ms.fetch_add(1_100, std::sync::atomic::Ordering::SeqCst);
-    eventually("it is forgotten", || count() == 1).await;
-    assert!(node.broker.list_groups("", 0).await.expect("there is none").groups.is_empty());
+    eventually("the group expires", || count() == 1).await;
+    assert!(node.broker.list_groups("", 0).await.expect("list succeeds").groups.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn members_that_died_with_their_coordinator_are_removed() {
     let node = node().await;
     node.create("orders", 1, Overrides::default()).await;
-    beat(&node, Heartbeat { session_ms: Some(2_000), ..joins() }).await.expect("she joins");
+    beat(&node, Heartbeat { session_ms: Some(2_000), ..joins() }).await.expect("ann joins");
     node.disk.faults().crash(Keep::ALL);
     let node = node_on(node.disk.clone(), Options::default()).await;
     eventually("the node is ready", || node.server.is_ready().is_ok()).await;
     for _ in 0..600 {
-        let listed = node.broker.list_groups("", 0).await.expect("there is one");
+        let listed = node.broker.list_groups("", 0).await.expect("list succeeds");
         if listed.groups.first().is_some_and(|(_, head)| head.members == 0) {
             return;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("she is a member for ever");
+    panic!("the member was never removed");
 }
 
 #[tokio::test(start_paused = true)]
@@ -241,17 +241,17 @@ async fn a_member_that_has_given_something_up_still_hears_of_changes_at_once() {
     let node = node().await;
     node.create("orders", 2, Overrides::default()).await;
     let patient = Join { session_ms: Some(1_800_000), ..reads("ann") };
-    let mut ann = node.broker.join_group(patient).expect("she may");
+    let mut ann = node.broker.join_group(patient).expect("ann joins");
     assigned(&mut ann).await;
-    let mut bob = node.broker.join_group(reads("bob")).expect("he may");
+    let mut bob = node.broker.join_group(reads("bob")).expect("bob joins");
     assigned(&mut bob).await;
     assert_eq!(assigned(&mut ann).await.partitions.len(), 1);
     assert!(tokio::time::timeout(Duration::ZERO, ann.next()).await.is_err());
     ann.release([("orders".to_owned(), 0), ("orders".to_owned(), 1)]);
     assigned(&mut ann).await;
-    bob.leave().await.expect("he may");
+    bob.leave().await.expect("bob leaves");
     let told = tokio::time::timeout(Duration::from_secs(60), assigned(&mut ann)).await;
-    assert_eq!(told.expect("not only with her next heartbeat").partitions.len(), 2);
+    assert_eq!(told.expect("notified before the next heartbeat").partitions.len(), 2);
 }
 
 async fn await_partitions(member: &mut Membership, count: usize) {
@@ -267,7 +267,7 @@ async fn a_pattern_follows_new_topics_and_changed_rules() {
     let (text, reader) = ("orders.*".to_owned(), Some(Box::new(reader)));
     let pattern = Some(Pattern { text, syntax: PatternSyntax::Regex, reader });
     let subscription = Subscription { topics: Vec::new(), pattern };
-    let mut ann = node.broker.join_group(Join { subscription, ..reads("ann") }).expect("she may");
+    let mut ann = node.broker.join_group(Join { subscription, ..reads("ann") }).expect("joins");
     await_partitions(&mut ann, 1).await;
 
     node.create_queue("orders.jobs", &[]).await;
@@ -281,6 +281,6 @@ async fn a_pattern_follows_new_topics_and_changed_rules() {
         kind: Some(Kind::Topic),
         names: Names::Prefix("orders.eu".to_owned()),
     };
-    node.server.door().add_rule(rule).await.expect("it is a valid rule");
+    node.server.door().add_rule(rule).await.expect("the rule is valid");
     await_partitions(&mut ann, 2).await;
 }

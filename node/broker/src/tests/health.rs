@@ -1,4 +1,4 @@
-//! What the nodes of a cluster say when some of them can't be reached.
+//! Health reports of a cluster in which some nodes are unreachable.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ fn kinds(seen: &ClusterDescription) -> Vec<ProblemKind> {
     seen.problems.iter().map(|problem| problem.kind).collect()
 }
 
-/// A follower remembers its leader, and a leader its leadership, however long both are alone.
+/// An isolated follower keeps its last known leader, and an isolated leader its role.
 #[tokio::test]
 async fn the_last_of_three_nodes_says_that_it_can_do_nothing() {
     let cluster = three(Options::default()).await;
@@ -29,8 +29,8 @@ async fn the_last_of_three_nodes_says_that_it_can_do_nothing() {
         let broker = cluster.broker(alone);
         let all = "shards 0, 1, 2 and 3 have no quorum";
         let knows = || broker.is_ready().is_err_and(|why| why.contains(all));
-        eventually("it isn't ready, and says why", knows).await;
-        let why = broker.is_ready().expect_err("looked at above");
+        eventually("the node reports the missing quorum", knows).await;
+        let why = broker.is_ready().expect_err("checked above");
         let seen = broker.overview();
         assert!(seen.shards.iter().all(|shard| !shard.has_quorum && shard.leader.is_none()));
         for other in others.clone() {
@@ -43,13 +43,13 @@ async fn the_last_of_three_nodes_says_that_it_can_do_nothing() {
         assert_eq!(node.figure("cluster_nodes_unreachable"), 2);
         assert_eq!(node.figure("node_ready"), 0);
         assert_eq!(
-            kinds(&node.broker.describe_cluster().await.expect("anybody may")),
+            kinds(&node.broker.describe_cluster().await.expect("the session is permitted")),
             kinds(&seen)
         );
         others.for_each(|node| cluster.reach(node));
         let all_ready = || (1..=3).all(|node| cluster.broker(node).is_ready().is_ok());
-        eventually("all are ready again", all_ready).await;
-        eventually("all is well", || broker.overview().is_whole()).await;
+        eventually("all nodes are ready again", all_ready).await;
+        eventually("the cluster is healthy", || broker.overview().is_whole()).await;
     }
 }
 
@@ -64,7 +64,7 @@ async fn two_nodes_stay_ready_without_the_third() {
             let served = seen.shards.iter().all(|shard| shard.leader.is_some());
             served && kinds(&seen) == [ProblemKind::NodeUnreachable, ProblemKind::AtRisk]
         };
-        eventually("the others have taken over", knows).await;
+        eventually("the other nodes take over", knows).await;
         assert_eq!(broker.is_ready(), Ok(()), "node {node}");
         let seen = broker.overview();
         assert!(!seen.is_whole());
@@ -86,8 +86,8 @@ async fn a_node_with_a_stalled_disk_is_reported_and_leads_nothing() {
             let led_by_others = seen.shards.iter().all(|it| it.leader.is_some_and(|id| id.0 != 1));
             led_by_others && !seen.is_whole() && kinds(&seen).contains(&ProblemKind::DiskStalled)
         };
-        eventually("the others have taken over", knows).await;
+        eventually("the other nodes take over", knows).await;
     }
     let says_why = || stalled.is_ready().is_err_and(|why| why.contains("stalled"));
-    eventually("it sends clients elsewhere", says_why).await;
+    eventually("the node reports its stalled disk", says_why).await;
 }

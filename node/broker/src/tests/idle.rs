@@ -1,4 +1,4 @@
-//! Idle consumers and the other clients of their node.
+//! Many idle consumers do not block the other clients of their node.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ fn start_consumers(node: &TestNode, count: usize) -> Consumers {
 async fn send_one(node: &TestNode) {
     let messages = vec![Outgoing { body: Bytes::from_static(b"x"), ..Outgoing::default() }];
     let send = Send { queue: "q".to_owned(), messages, timeout: Duration::from_secs(30) };
-    node.broker.send(send).await.expect("it is sent");
+    node.broker.send(send).await.expect("send succeeds");
 }
 
 #[tokio::test]
@@ -49,11 +49,11 @@ async fn forwarded_waits_at_their_limit_are_refused_and_short_calls_are_served()
     assert!(error.detail.contains("broker.route.forward_reads_max = 5"), "{error}");
     node.broker.describe_queue("q").await.expect("a short read is served");
     send_one(node).await;
-    let first = consumers.join_next().await.expect("there are five").expect("no panic");
-    assert_eq!(first.expect("it is served").len(), 1);
+    let first = consumers.join_next().await.expect("five consumers").expect("no panic");
+    assert_eq!(first.expect("the receive succeeds").len(), 1);
 
     consumers.shutdown().await;
-    assert_eq!(waiting(), 0, "cancelled waits free their streams");
+    assert_eq!(waiting(), 0, "canceled waits free their streams");
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +68,7 @@ async fn a_crowd_at_its_limit_lets_a_poll_through_and_is_answered_in_full() {
     send_one(&node).await;
     let answers = consumers.join_all().await;
     let received: usize = answers.into_iter().map(|answer| answer.expect("answered").len()).sum();
-    // Its lease may end while the others still wait.
+    // The lease may expire while others still wait, so the message may be redelivered.
     assert!(received >= 1);
     assert_eq!(node.figure("broker_fetch_waiting"), 0);
 }

@@ -1,5 +1,5 @@
-//! One node with everything but a network: founds a cluster in memory, writes, reads, forgets. And
-//! three nodes, where it is about the others.
+//! Broker tests. Most use a single in-memory node without a network; tests of behavior between
+//! nodes use a cluster of three.
 //!
 //! Tests of one node run on tokio's paused clock, so their timeouts don't depend on the machine's
 //! speed. That clock advances only while all tasks are idle: a polling loop has to sleep.

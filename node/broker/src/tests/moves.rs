@@ -1,4 +1,4 @@
-//! Messages on their way from queue to queue: none stops the others, and each is what it was.
+//! Transfers between queues: a blocked message does not block others, and properties are kept.
 
 use bytes::Bytes;
 use kontiki_records::Header;
@@ -18,7 +18,7 @@ fn message(body: &str, group: &str, priority: u8) -> Outgoing {
 }
 
 fn bodies(messages: &[Message]) -> Vec<&str> {
-    messages.iter().map(|one| std::str::from_utf8(&one.body).expect("a text")).collect()
+    messages.iter().map(|one| std::str::from_utf8(&one.body).expect("UTF-8")).collect()
 }
 
 impl TestNode {
@@ -34,7 +34,7 @@ async fn what_a_queue_took_its_dead_letter_queue_takes_and_gives_back() {
     let node = node().await;
     node.create_queue("dead", &[("message_bytes_max", "1024")]).await;
     node.create_queue("jobs", &[("dead_letter", "dead")]).await;
-    // The largest that there may be, and the one with the most headers.
+    // One message of the maximum size, and one with the maximum number of headers.
     let large = message(&"x".repeat(1_048_400), "", 0);
     let header = |number: u32| Header {
         name: Bytes::from(format!("h{number}")),
@@ -56,7 +56,7 @@ async fn what_a_queue_took_its_dead_letter_queue_takes_and_gives_back() {
         let release = crate::queues::Action::Release { delay_ms: None, failed: false };
         let receipt = one.receipt;
         let settle = crate::queues::Settle { receipt, action: release, said: None };
-        node.broker.settle("dead", vec![settle]).await.expect("it answers");
+        node.broker.settle("dead", vec![settle]).await.expect("a valid call");
     }
     let progress = Progress { examined: 3, moved: 3, ..Progress::default() };
     assert_eq!(node.run(redrive("")).await.progress, progress);
@@ -77,7 +77,7 @@ async fn what_a_redrive_can_bring_nowhere_comes_back_and_stops_nothing() {
     node.send("dead", three.to_vec()).await;
     let task = node.run(redrive("other")).await;
     assert_eq!((task.status, task.progress.moved), (Status::Completed, 3));
-    // There is room for one of them.
+    // The target has capacity for only one of the messages.
     node.until("dead", |dead| dead.moving == 2).await;
     node.until("other", |other| other.available == 1).await;
     node.send("dead", vec![message("4", "", 0)]).await;
@@ -85,7 +85,7 @@ async fn what_a_redrive_can_bring_nowhere_comes_back_and_stops_nothing() {
     node.reject("dead", fourth.receipt, "").await;
     assert_eq!(bodies(&[node.receive_one("grave").await]), ["4"]);
     node.until("dead", |dead| dead.moving == 2).await;
-    node.broker.delete_queue("other").await.expect("it is there");
+    node.broker.delete_queue("other").await.expect("the queue exists");
     node.until("dead", |dead| dead.moving == 0 && dead.available == 2).await;
     assert_eq!(bodies(&node.receive("dead", 9, 1_000).await), ["2", "3"]);
     assert_eq!(node.figure("broker_queue_came_back_total"), 2);
@@ -107,13 +107,13 @@ async fn groups_keep_their_order_through_a_queue_without_groups() {
     node.until("dead", |dead| dead.available == 3).await;
     assert_eq!(node.run(redrive("")).await.progress.moved, 3);
     node.until("orders", |orders| orders.available == 3).await;
-    // Behind those of its group.
+    // A new message is ordered after the redriven messages of its group.
     node.send("orders", vec![message("a3", "A", 0)]).await;
     let first = node.receive("orders", 1, 10_000).await;
     assert_eq!(bodies(&first), ["a1"]);
     let second = node.receive("orders", 1, 10_000).await;
     assert_eq!(bodies(&second), ["b1"]);
-    // The others wait for the first one of their group.
+    // The remaining messages are blocked by the leased first message of their group.
     assert_eq!(bodies(&node.receive("orders", 9, 50).await), [""; 0]);
     node.reject_all("orders", first).await;
     assert_eq!(bodies(&node.receive("orders", 9, 10_000).await), ["a2", "a3"]);
@@ -147,7 +147,7 @@ async fn dead_letters_dont_go_round_by_themselves() {
     node.until("a", |a| a.available == 0 && a.moving == 0 && a.totals.sent == 2).await;
     assert_eq!(node.figure("broker_queue_went_round_total"), 2);
     assert_eq!(node.figure("broker_unroutable_dead_letters_total"), 0);
-    // A consumer may send its messages round as often as it likes.
+    // A cycle that includes a rejection by a consumer may repeat without limit.
     node.create_queue("jobs", &[("dead_letter", "retry")]).await;
     node.create_queue("retry", &[("time_to_live_ms", "20"), ("dead_letter", "jobs")]).await;
     node.send("jobs", vec![message("again", "", 0)]).await;

@@ -1,4 +1,4 @@
-//! Topics and queues share their names, and nothing else: each call takes what it is for.
+//! Topics and queues share a namespace, but each call accepts only its own kind.
 
 use std::collections::BTreeMap;
 
@@ -19,20 +19,20 @@ async fn calls_for_topics_refuse_queues_and_name_what_does_it() {
     let altered = broker.alter_topic("q", set, Vec::new(), false).await.map(drop);
     for (refused, does_it) in [(deleted, "kontiki queue delete"), (altered, "kontiki queue alter")]
     {
-        let error = refused.expect_err("it is a queue");
+        let error = refused.expect_err("q is a queue");
         assert_eq!((error.kind, error.code), (Kind::Invalid, Code::NOT_A_TOPIC));
         assert!(error.detail.contains(does_it), "{error}");
     }
-    let about = broker.describe_topic("q").await.expect("it is there");
+    let about = broker.describe_topic("q").await.expect("q exists");
     assert_eq!((about.is_queue, about.settings["retention_ms"].as_str()), (true, "60000"));
     assert!(about.settings.contains_key("lease_ms"), "{:?}", about.settings);
-    assert!(!broker.describe_topic("t").await.expect("it is there").is_queue);
+    assert!(!broker.describe_topic("t").await.expect("t exists").is_queue);
 
-    let refused = broker.delete_queue("t").await.expect_err("it is a topic");
+    let refused = broker.delete_queue("t").await.expect_err("t is a topic");
     assert_eq!(refused.code, Code::NOT_A_QUEUE);
-    broker.delete_queue("q").await.expect("it is one");
-    broker.delete_topic("t").await.expect("it is one");
-    assert!(broker.list_topics("", "", 0).expect("the catalog is here").0.is_empty());
+    broker.delete_queue("q").await.expect("q is a queue");
+    broker.delete_topic("t").await.expect("t is a topic");
+    assert!(broker.list_topics("", "", 0).expect("list succeeds").0.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -60,15 +60,15 @@ async fn a_list_says_how_many_messages_are_where() {
     node.send("b", vec![Outgoing::default(), Outgoing::default(), delayed]).await;
     node.receive("b", 1, 10_000).await;
     let list = List { limit: 2, counts: true, ..List::default() };
-    let (queues, more) = node.broker.list_queues(list.clone()).await.expect("it is listed");
+    let (queues, more) = node.broker.list_queues(list.clone()).await.expect("list succeeds");
     let known =
-        |listed: &Listed| (listed.queue.clone(), listed.counts.expect("the leader is here"));
+        |listed: &Listed| (listed.queue.clone(), listed.counts.expect("the leader is local"));
     let counts =
         Counts { available: 1, leased: 1, scheduled: 1, consumers: 1, ..Counts::default() };
     let expected = [("a".to_owned(), Counts::default()), ("b".to_owned(), counts)];
     assert_eq!((queues.iter().map(known).collect::<Vec<_>>(), more), (expected.to_vec(), true));
     let rest = List { after: "b".to_owned(), counts: false, ..list };
-    let (queues, more) = node.broker.list_queues(rest).await.expect("it is listed");
+    let (queues, more) = node.broker.list_queues(rest).await.expect("list succeeds");
     assert_eq!((queues.len(), queues[0].counts, more), (1, None, false));
 }
 

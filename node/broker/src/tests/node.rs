@@ -1,4 +1,4 @@
-//! A node on memory.
+//! An in-memory test node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(super) struct TestNode {
 
 pub(super) const BEGIN_MS: i64 = 1_700_000_000_000;
 
-/// A node that is ready, with timers that don't make a test wait.
+/// Starts a node with short timer intervals, and waits until it is ready.
 pub(super) async fn node() -> TestNode {
     node_with(Options::default()).await
 }
@@ -41,17 +41,17 @@ pub(super) async fn node_with(options: Options) -> TestNode {
     node
 }
 
-/// A node on a disk that may have been in use; it may not be ready yet.
+/// Starts a node on a new or used disk, without waiting until it is ready.
 pub(super) async fn node_on(disk: Disk, options: Options) -> TestNode {
     node_of(FeatureRange::THIS_RELEASE, disk, options).await
 }
 
-/// The same of another release.
+/// Like [`node_on`], for a release that supports the feature levels `features`.
 pub(super) async fn node_of(features: FeatureRange, disk: Disk, options: Options) -> TestNode {
     node_as(features, disk, options, kontiki_raft::Options::default(), BEGIN_MS).await
 }
 
-/// A node that is ready, with a clock that shows this.
+/// Starts a node whose wall clock is at `time_ms`, and waits until it is ready.
 pub(super) async fn node_at(disk: Disk, time_ms: i64) -> TestNode {
     let (features, raft) = (FeatureRange::THIS_RELEASE, kontiki_raft::Options::default());
     let node = node_as(features, disk, Options::default(), raft, time_ms).await;
@@ -59,7 +59,7 @@ pub(super) async fn node_at(disk: Disk, time_ms: i64) -> TestNode {
     node
 }
 
-/// A node with other limits between nodes.
+/// Starts a node with these Raft options, and waits until it is ready.
 pub(super) async fn node_linked(raft: kontiki_raft::Options) -> TestNode {
     let (features, disk) = (FeatureRange::THIS_RELEASE, Disk::new());
     let node = node_as(features, disk, Options::default(), raft, BEGIN_MS).await;
@@ -79,7 +79,7 @@ async fn node_as(
     node
 }
 
-/// A node that has just started, and belongs to no cluster yet.
+/// Returns a node that has not joined a cluster yet.
 pub(super) async fn newcomer() -> TestNode {
     let (features, raft) = (FeatureRange::THIS_RELEASE, kontiki_raft::Options::default());
     prepared(features, Disk::new(), Options::default(), raft, BEGIN_MS).await
@@ -119,7 +119,7 @@ pub(super) fn spec(node: u32, address: &str, features: FeatureRange) -> NodeSpec
     }
 }
 
-/// Looks until it is so.
+/// Polls until a condition holds; panics after a minute.
 pub(super) async fn eventually(what: &str, is_so: impl Fn() -> bool) {
     let looked = async {
         while !is_so() {
@@ -138,22 +138,22 @@ impl TestNode {
         Self { server: base.broker.clone(), broker: base.session(), base, disk, time_ms }
     }
 
-    /// What `/metrics` shows under a name without labels.
+    /// Returns the value of a metric; panics if it is not exported.
     pub(super) fn figure(&self, name: &str) -> u64 {
         self.shown(name).expect(name)
     }
 
-    /// The same of what may not be there, with labels as they are written.
+    /// Returns the value of a metric, if exported. `name` includes any labels, as in `/metrics`.
     pub(super) fn shown(&self, name: &str) -> Option<u64> {
         let mut registry = Registry::default();
         self.server.register_metrics(&mut registry);
         let mut page = String::new();
-        text::encode(&mut page, &registry).expect("it is shown");
+        text::encode(&mut page, &registry).expect("the metrics are encodable");
         let mut values = page.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         values.next().map(|value| value.parse().expect("a number"))
     }
 
-    /// The topic's partitions are made in the background.
+    /// Creates a topic, and waits until its partitions have been created in the background.
     pub(super) async fn create(&self, name: &str, partitions: u32, overrides: Overrides) {
         let command = catalog::Command::CreateTopic(CreateTopic {
             queue: None,
@@ -164,7 +164,7 @@ impl TestNode {
             validate_only: false,
         });
         let core = self.server.node();
-        core.ask_catalog(command, core.default_deadline()).await.expect("it is created");
+        core.ask_catalog(command, core.default_deadline()).await.expect("create succeeds");
         for number in 0..partitions {
             self.made(name, number).await;
         }
@@ -185,14 +185,14 @@ impl TestNode {
 
     pub(super) async fn made(&self, topic: &str, number: u32) {
         let is_made = || self.state(topic, number).is_some_and(|state| state.is_live());
-        eventually("the partition is made", is_made).await;
+        eventually("the partition is created", is_made).await;
     }
 
     pub(super) fn state(&self, topic: &str, number: u32) -> Option<partition::PartitionState> {
         let core = self.server.node();
         let place = core.catalog.place(topic, number).ok()?;
         let (view, space) = core.raft.shard(place.shard)?.view();
-        partition::read::partition(view.as_ref(), space, place.partition).expect("rows are sound")
+        partition::read::partition(view.as_ref(), space, place.partition).expect("a valid row")
     }
 
     pub(super) async fn produce(
@@ -227,7 +227,7 @@ impl TestNode {
             max_wait,
             routing: Routing::Forward,
         };
-        let answer = self.broker.fetch(request).await.expect("a sound request");
+        let answer = self.broker.fetch(request).await.expect("the request is valid");
         answer.into_iter().map(|partition| partition.outcome).collect()
     }
 }
@@ -236,14 +236,14 @@ pub(super) fn at(topic: &str, partition: u32, offset: u64) -> FetchPartition {
     FetchPartition { topic: topic.to_owned(), partition, offset, max_bytes: 0 }
 }
 
-/// Offset, timestamp and value of all records.
+/// Returns the offset, timestamp and value of each record.
 pub(super) fn records(batches: &[Bytes]) -> Vec<(i64, i64, Bytes)> {
     let limits = kontiki_records::Limits { batch_bytes_max: 64 << 20, ..Default::default() };
     let mut all = Vec::new();
     for bytes in batches {
-        let batch = kontiki_records::Batch::parse(bytes.clone(), &limits).expect("a sound batch");
-        for record in batch.records(&limits).expect("sound records") {
-            let record = record.expect("a sound record");
+        let batch = kontiki_records::Batch::parse(bytes.clone(), &limits).expect("a valid batch");
+        for record in batch.records(&limits).expect("valid records") {
+            let record = record.expect("a valid record");
             all.push((record.offset, record.timestamp, record.value.unwrap_or_default()));
         }
     }

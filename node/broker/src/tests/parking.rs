@@ -1,5 +1,5 @@
-//! Messages on their way to several queues, of which some take nothing: those hold up no other, and
-//! get theirs in order as soon as they do.
+//! Transfers to several queues, some of them full or missing. Messages for those are parked: they
+//! block no other target, and arrive in order once their target accepts them.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ fn message(body: &str) -> Outgoing {
 }
 
 fn bodies(messages: &[Message]) -> Vec<&str> {
-    messages.iter().map(|one| std::str::from_utf8(&one.body).expect("a text")).collect()
+    messages.iter().map(|one| std::str::from_utf8(&one.body).expect("UTF-8")).collect()
 }
 
 impl TestNode {
@@ -28,11 +28,11 @@ impl TestNode {
         }
     }
 
-    /// Returns how many were put on their way.
+    /// Runs a redrive until it has examined all messages. Returns the number that it moved.
     async fn redrive(&self, redrive: Redrive) -> u64 {
-        let mut running = self.broker.redrive(redrive).await.expect("it begins");
+        let mut running = self.broker.redrive(redrive).await.expect("the redrive starts");
         loop {
-            if let (progress, true) = running.step().await.expect("it goes on") {
+            if let (progress, true) = running.step().await.expect("the redrive continues") {
                 return progress.moved;
             }
         }
@@ -42,13 +42,13 @@ impl TestNode {
     async fn take_one(&self, queue: &str) -> String {
         let Message { receipt, body, .. } = self.receive_one(queue).await;
         let settle = Settle { receipt, action: Action::Acknowledge, said: None };
-        self.broker.settle(queue, vec![settle]).await.expect("it answers");
-        String::from_utf8(body.to_vec()).expect("a text")
+        self.broker.settle(queue, vec![settle]).await.expect("a valid call");
+        String::from_utf8(body.to_vec()).expect("UTF-8")
     }
 
     async fn set(&self, queue: &str, name: &str, value: &str) {
         let set = BTreeMap::from([(name.to_owned(), value.to_owned())]);
-        self.broker.alter_queue(queue, set, Vec::new(), false).await.expect("it is altered");
+        self.broker.alter_queue(queue, set, Vec::new(), false).await.expect("alter succeeds");
     }
 }
 
@@ -143,11 +143,11 @@ async fn what_waits_for_a_full_queue_goes_elsewhere_when_that_is_wanted() {
     node.until("free", |free| free.available == 4).await;
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.moved == 4).await;
     assert_eq!(bodies(&node.receive("full", 9, 0).await), ["occupied"]);
-    // Where there is nowhere to go any more, it is dropped.
+    // Without a dead-letter queue, the parked message is dropped.
     node.set("jobs", "dead_letter", "full").await;
     node.reject_sent("jobs", &["5"]).await;
     node.until("jobs", |jobs| jobs.moving == 1).await;
     let reset = vec!["dead_letter".to_owned()];
-    node.broker.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("it is altered");
+    node.broker.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.dropped == 1).await;
 }

@@ -1,4 +1,4 @@
-//! Sends and settlements of many callers share commands.
+//! Concurrent sends and settlements are batched into shared Raft commands.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ impl TestNode {
             settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
         let queue = "q".to_owned();
         let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-        self.broker.create_queue(create).await.expect("it is created");
+        self.broker.create_queue(create).await.expect("create succeeds");
     }
 
     fn send_numbered(
@@ -29,8 +29,8 @@ impl TestNode {
     }
 
     fn entries(&self) -> u64 {
-        let (place, _) = self.server.rooms.queues.queue("q").expect("it is there");
-        let shard = self.server.node().raft.shard(place.shard).expect("its shard is here");
+        let (place, _) = self.server.rooms.queues.queue("q").expect("the queue exists");
+        let shard = self.server.node().raft.shard(place.shard).expect("the shard is local");
         shard.status().last.0
     }
 }
@@ -47,7 +47,7 @@ async fn calls_at_the_same_time_are_few_commands_and_keep_their_order() {
     let calls: Vec<_> = (0..CALLS).map(|number| node.send_numbered(numbered(number))).collect();
     let sent = join_all(calls).await;
     let ids: Vec<String> =
-        (sent.into_iter()).map(|sent| sent.expect("it is sent").remove(0).message_id).collect();
+        (sent.into_iter()).map(|sent| sent.expect("send succeeds").remove(0).message_id).collect();
     let after = node.entries();
     assert!(after - before < 10, "{CALLS} calls became {} entries", after - before);
 
@@ -62,9 +62,9 @@ async fn calls_at_the_same_time_are_few_commands_and_keep_their_order() {
         priority: 0,
         ..Receive::default()
     };
-    let received = node.broker.receive(receive).await.expect("they are received");
+    let received = node.broker.receive(receive).await.expect("receive succeeds");
     let received_ids: Vec<&str> = received.iter().map(|one| one.message_id.as_str()).collect();
-    assert_eq!(received_ids, ids, "in the order of the calls, each with its own id");
+    assert_eq!(received_ids, ids, "messages keep call order and have their own ids");
     let bodies: Vec<String> =
         received.iter().map(|one| String::from_utf8_lossy(&one.body).into_owned()).collect();
     assert_eq!(bodies, (0..CALLS).map(|number| number.to_string()).collect::<Vec<_>>());
@@ -75,11 +75,11 @@ async fn calls_at_the_same_time_are_few_commands_and_keep_their_order() {
         let settle = Settle { receipt: receipt.to_owned(), action, said: None };
         node.broker.settle("q", vec![settle])
     };
-    // One of them twice: it is told so, and nobody else.
+    // Settle one receipt twice: only the second call fails.
     let twice = received.iter().chain(received.first());
     let settled = join_all(twice.map(|one| settle(&one.receipt))).await;
     let settled: Vec<_> =
-        settled.into_iter().map(|one| one.expect("it is asked").remove(0)).collect();
+        settled.into_iter().map(|one| one.expect("a valid request").remove(0)).collect();
     let late: Vec<usize> =
         (0..).zip(&settled).filter(|(_, it)| it.is_err()).map(|(at, _)| at).collect();
     assert_eq!(late, [CALLS]);
@@ -94,7 +94,7 @@ async fn a_message_that_is_refused_keeps_no_other_out() {
     node.queue_with(&[("retention_ms", "60000")]).await;
     let calls: Vec<_> = (0..CALLS)
         .map(|number| {
-            // The state machine refuses it: it would be dropped before it is due.
+            // The state machine rejects this delay: retention would drop the message first.
             let delay_ms = (number % 10 == 3).then_some(3_600_000);
             node.send_numbered(Outgoing { delay_ms, ..numbered(number) })
         })
@@ -108,7 +108,7 @@ async fn a_message_that_is_refused_keeps_no_other_out() {
             }
         }
     }
-    let described = node.broker.describe_queue("q").await.expect("it is described");
+    let described = node.broker.describe_queue("q").await.expect("the queue exists");
     assert_eq!(described.available, 45);
 }
 
@@ -120,8 +120,8 @@ async fn a_queue_takes_as_many_as_there_is_room_for() {
     let sent = join_all(calls).await;
     let taken = sent.iter().filter(|sent| sent.is_ok()).count();
     assert_eq!(taken, 20);
-    assert!(sent[..20].iter().all(Result::is_ok), "those that came first");
-    let refused = sent.into_iter().find_map(Result::err).expect("the others are refused");
+    assert!(sent[..20].iter().all(Result::is_ok), "the earliest sends are accepted");
+    let refused = sent.into_iter().find_map(Result::err).expect("the later sends are rejected");
     assert_eq!(refused.kind, Kind::Throttled, "{refused}");
 }
 
@@ -134,10 +134,10 @@ async fn a_byte_limit_keeps_the_same_messages_of_one_call_as_of_many() {
         let all: Vec<Outgoing> = (100..250).map(numbered).collect();
         for messages in all.chunks(call).map(<[Outgoing]>::to_vec) {
             let send = Send { queue: "q".to_owned(), messages, timeout: Duration::from_secs(10) };
-            node.broker.send(send).await.expect("room is made");
+            node.broker.send(send).await.expect("the oldest messages are dropped");
         }
-        kept.push(node.broker.describe_queue("q").await.expect("it is described").available);
+        kept.push(node.broker.describe_queue("q").await.expect("the queue exists").available);
     }
-    // A record with a body of 3 bytes takes 10.
+    // A record with a 3-byte body occupies 10 bytes.
     assert_eq!(kept, [100; 3]);
 }

@@ -1,4 +1,4 @@
-//! A publisher with many calls under way: their order, their failures, and what they hold.
+//! A publisher with many calls in flight: ordering, failures and memory use.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn call(exchange: &str, messages: Vec<Publication>) -> Publish {
     Publish { exchange: exchange.to_owned(), messages, timeout: Duration::from_secs(30) }
 }
 
-/// All of them are begun before the first is waited for.
+/// Starts all calls before awaiting any of them.
 async fn publish_all(
     node: &TestNode,
     calls: Vec<Publish>,
@@ -28,7 +28,7 @@ fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|number| number.to_string()).collect()
 }
 
-/// A filter that lets others have the thread.
+/// A filter that is expensive enough to yield to other tasks.
 const SLOW: &str = "body.l.all(x, body.l.all(y, x + y > 0))";
 
 fn slow_body() -> String {
@@ -46,12 +46,12 @@ async fn messages_of_many_calls_keep_their_order_in_each_queue() {
         bind(&node, name, "b", "both").await;
         bind(&node, name, "a", "one").await;
     }
-    // Routing the even ones takes longer.
+    // Routing is slower for the calls that match this filter.
     let mut slow = bound("x", "b", "both");
     let language = Language::Cel;
     slow.filter = Some(FilterText { language, text: SLOW.to_owned() });
     slow.key = "slow".to_owned();
-    node.broker.bind(slow).await.expect("it is bound");
+    node.broker.bind(slow).await.expect("bind succeeds");
     bind(&node, "x", "a", "slow").await;
     let calls = (0..60).map(|number| {
         let body = number.to_string();
@@ -85,12 +85,12 @@ async fn calls_that_fail_hold_up_no_other() {
         }
     });
     let results = publish_all(&node, calls.collect()).await;
-    assert_eq!(results[2].as_ref().expect_err("there is none").kind, Kind::NotFound);
+    assert_eq!(results[2].as_ref().expect_err("unknown exchange").kind, Kind::NotFound);
     assert_eq!(results[4].as_ref().expect_err("nothing").kind, Kind::Invalid);
-    let returned = results[6].as_ref().expect("one answer for each message");
-    assert_eq!(returned[0].as_ref().expect_err("nobody has it").code, Code::RETURNED);
+    let returned = results[6].as_ref().expect("a result per message");
+    assert_eq!(returned[0].as_ref().expect_err("unroutable").code, Code::RETURNED);
     for number in [0, 1, 3, 5, 7, 8] {
-        assert_eq!(copies(results[number].as_ref().expect("it is taken")), [1]);
+        assert_eq!(copies(results[number].as_ref().expect("publish succeeds")), [1]);
     }
     assert_eq!(bodies(&node, "a").await, ["0", "1", "3", "5", "7", "8"]);
 }
@@ -104,8 +104,8 @@ async fn a_call_that_is_given_up_lets_the_next_one_begin() {
     let (first, second, third) = (call("1"), call("2"), call("3"));
     drop(second);
     drop(first);
-    assert_eq!(copies(&third.await.expect("it is taken")), [1]);
-    // None of the others had begun.
+    assert_eq!(copies(&third.await.expect("publish succeeds")), [1]);
+    // The canceled calls stored nothing.
     assert_eq!(bodies(&node, "a").await, ["3"]);
 }
 
@@ -114,7 +114,7 @@ async fn a_call_whose_turn_does_not_come_in_time_did_nothing() {
     let node = node().await;
     queue(&node, "a", &[]).await;
     let publisher = node.broker.publisher();
-    // It has its turn, and is not polled.
+    // This call is first in order but is not polled, so it blocks the next one.
     let first = publisher.publish(call("", vec![publication("a", "1")]));
     let late =
         Publish { timeout: Duration::from_millis(100), ..call("", vec![publication("a", "2")]) };
@@ -144,7 +144,7 @@ async fn a_call_waits_for_memory_that_earlier_ones_have() {
         || (0..12).map(|number| call("all", vec![publication("", &format!("{number} {large}"))]));
     let results = publish_all(&node, calls().collect()).await;
     for result in &results {
-        assert_eq!(copies(result.as_ref().expect("it is taken")), [2]);
+        assert_eq!(copies(result.as_ref().expect("publish succeeds")), [2]);
     }
     for queue in ["a", "b"] {
         let bodies = bodies(&node, queue).await;
@@ -152,7 +152,7 @@ async fn a_call_waits_for_memory_that_earlier_ones_have() {
             bodies.iter().filter_map(|body| body.split_once(' ')).map(|(begin, _)| begin).collect();
         assert_eq!(begins, numbers(0..bodies.len()));
     }
-    // Calls that have no line to wait in are refused.
+    // Calls without a publisher are rejected instead of waiting for memory.
     let alone = join_all(calls().map(|call| node.broker.publish(call))).await;
     let throttled = alone.iter().filter_map(|result| result.as_ref().err());
     let throttled: Vec<_> = throttled.filter(|error| error.kind == Kind::Throttled).collect();
@@ -167,7 +167,7 @@ async fn filters_that_take_too_long_end_with_the_call() {
     for number in 0..300 {
         let mut slow = bound("x", "a", &number.to_string());
         slow.filter = Some(FilterText { language: Language::Cel, text: SLOW.to_owned() });
-        node.broker.bind(slow).await.expect("it is bound");
+        node.broker.bind(slow).await.expect("bind succeeds");
     }
     let slow = || vec![publication("", &slow_body())];
     let publish = Publish { timeout: Duration::from_millis(5), ..call("x", slow()) };
@@ -179,13 +179,13 @@ async fn filters_that_take_too_long_end_with_the_call() {
     };
     let results = tokio::select! {
         biased;
-        results = node.broker.publish(publish) => results.expect("one answer for each message"),
-        () = clock => unreachable!("the loop has no end"),
+        results = node.broker.publish(publish) => results.expect("a result per message"),
+        () = clock => unreachable!("the loop never ends"),
     };
     let error = results[0].as_ref().expect_err("late");
-    // It was not sent anywhere.
+    // The error names the exchange: the message did not reach any queue.
     assert!(error.detail.starts_with("exchange \"x\""), "{error}");
     assert_eq!(error.kind, Kind::Unavailable);
-    let results = node.broker.publish(call("x", slow())).await.expect("it has its time");
+    let results = node.broker.publish(call("x", slow())).await.expect("the timeout is enough");
     assert_eq!(copies(&results), [1]);
 }

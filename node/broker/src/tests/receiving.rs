@@ -1,4 +1,4 @@
-//! What a receive gets of much, and what becomes of what it doesn't hand on.
+//! Receiving from queues: size limits, release of undelivered messages, dispatch and shutdown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,14 +17,14 @@ impl TestNode {
             settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
         let queue = "q".to_owned();
         let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-        self.broker.create_queue(create).await.expect("it is created");
+        self.broker.create_queue(create).await.expect("create succeeds");
     }
 
     async fn put(&self, messages: Vec<Outgoing>) {
         for some in messages.chunks(1_000) {
             let timeout = Duration::from_secs(20);
             let send = Send { queue: "q".to_owned(), messages: some.to_vec(), timeout };
-            self.broker.send(send).await.expect("it is sent");
+            self.broker.send(send).await.expect("send succeeds");
         }
     }
 
@@ -48,7 +48,7 @@ impl TestNode {
     }
 
     async fn can_be_had(&self) -> u64 {
-        self.broker.describe_queue("q").await.expect("it is there").available
+        self.broker.describe_queue("q").await.expect("the queue exists").available
     }
 
     async fn comes_back(&self, available: u64) {
@@ -57,12 +57,12 @@ impl TestNode {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), asked).await.expect("it comes back");
+        tokio::time::timeout(Duration::from_secs(20), asked).await.expect("messages are released");
     }
 
     fn commands(&self) -> u64 {
-        let (place, _) = self.server.rooms.queues.queue("q").expect("it is there");
-        self.server.node().raft.shard(place.shard).expect("its shard is here").status().last.0
+        let (place, _) = self.server.rooms.queues.queue("q").expect("the queue exists");
+        self.server.node().raft.shard(place.shard).expect("the shard is local").status().last.0
     }
 }
 
@@ -86,7 +86,7 @@ async fn an_answer_has_a_size_and_what_is_beyond_it_is_as_if_it_had_not_been_lea
     node.queue_set(&[("attempts_max", "2"), ("dead_letter", "")]).await;
     let many: Vec<Outgoing> = (0..20).map(|_| sized(1_000)).collect();
     node.put(many[..10].to_vec()).await;
-    // Batches of one message as well.
+    // Also cover batches of a single message.
     for one in &many[10..] {
         node.put(vec![one.clone()]).await;
     }
@@ -125,7 +125,7 @@ async fn a_peek_goes_on_where_its_page_was_full() {
     node.put((0..10).map(|_| sized(1_000)).collect()).await;
     let (mut from, mut seen) = (Some(0), Vec::new());
     while let Some(next) = from {
-        let page = node.broker.peek("q", next, 10).await.expect("it is shown");
+        let page = node.broker.peek("q", next, 10).await.expect("peek succeeds");
         assert!(page.messages.len() <= 3);
         seen.extend(page.messages.into_iter().map(|(message, _)| message.message_id));
         from = page.next;
@@ -142,9 +142,9 @@ async fn a_receive_that_fails_has_leased_nothing() {
     let node = node_with(options).await;
     node.queue_set(&[("attempts_max", "2")]).await;
     node.put(vec![sized(1_000), sized(1_000)]).await;
-    let others = node.server.node().reads.take(1 << 20).expect("nobody else reads");
+    let others = node.server.node().reads.take(1 << 20).expect("no other reads");
     for _ in 0..5 {
-        let error = node.get(2, 1_000).await.expect_err("there is no room");
+        let error = node.get(2, 1_000).await.expect_err("no memory is left");
         assert_eq!(error.code, Code::THROTTLED);
         node.comes_back(2).await;
     }
@@ -163,7 +163,7 @@ async fn what_is_behind_much_that_can_not_be_delivered_is_found_at_once() {
     let first = node.get(1, 1_000).await.expect("received");
     assert_eq!(first[0].group, "a");
     let other = node.get(1, 1_500).await.expect("received");
-    assert_eq!(other.len(), 1, "it was not found in time");
+    assert_eq!(other.len(), 1, "group b was not found in time");
     assert_eq!(other[0].group, "b");
 }
 
@@ -185,13 +185,13 @@ async fn a_desk_that_can_serve_nobody_comes_to_rest() {
         let none = node.get(1, 1_000).await.expect("received");
         assert!(none.is_empty());
         let commands = node.commands() - before;
-        assert!(commands < 8, "{commands} commands for nothing: {settings:?}");
-        // It wakes when there is something.
+        assert!(commands < 8, "{commands} useless commands: {settings:?}");
+        // The dispatcher wakes up when a message becomes deliverable.
         let (next, released) = tokio::join!(node.get(1, 1_500), async {
             tokio::time::sleep(Duration::from_millis(200)).await;
             node.release(&first[0]).await
         });
-        released.expect("it is released");
+        released.expect("release succeeds");
         assert_eq!(next.expect("received").len(), 1, "{settings:?}");
     }
 }
@@ -206,12 +206,12 @@ async fn a_node_that_stops_takes_commands_of_those_that_end_in_order() {
     let stops = node.server.clone();
     let stops = tokio::spawn(async move { stops.shutdown().await });
     node.broker.stopped().await;
-    let error = node.get(1, 0).await.expect_err("it takes no receives");
+    let error = node.get(1, 0).await.expect_err("receives are rejected");
     assert_eq!(error.code, Code::STOPPING);
-    node.release(&message).await.expect("it is released");
+    node.release(&message).await.expect("release succeeds");
     drop(open);
-    stops.await.expect("it stops");
-    let error = node.release(&message).await.expect_err("it has stopped");
+    stops.await.expect("shutdown completes");
+    let error = node.release(&message).await.expect_err("the node has stopped");
     assert_eq!(error.code, Code::STOPPING);
 }
 
@@ -230,20 +230,18 @@ async fn a_consumer_says_that_it_is_there_more_often_than_it_has_to() {
     assert_eq!(node.broker.attend_every("unknown"), Duration::from_secs(5));
     let until = tokio::time::Instant::now() + Duration::from_secs(3);
     while tokio::time::Instant::now() < until {
-        node.broker.attend("q", "c").await.expect("it is noted");
+        node.broker.attend("q", "c").await.expect("heartbeat succeeds");
         tokio::time::sleep(node.broker.attend_every("q")).await;
     }
-    assert!(node.server.rooms.queues.queue("q").is_ok(), "its consumer was there");
+    assert!(node.server.rooms.queues.queue("q").is_ok(), "heartbeats keep the queue");
 }
 
 impl TestNode {
     async fn rests(&self, somebody: bool) {
-        let (place, _) = self.server.rooms.queues.queue("q").expect("it is there");
+        let (place, _) = self.server.rooms.queues.queue("q").expect("the queue exists");
         let queues = &self.server.rooms.queues;
-        eventually("the dispatcher is at rest", || {
-            queues.has_receivers(place.partition) == somebody
-        })
-        .await;
+        eventually("the dispatcher is idle", || queues.has_receivers(place.partition) == somebody)
+            .await;
     }
 }
 
@@ -280,7 +278,7 @@ async fn the_next_of_a_group_comes_with_the_settlement_that_it_waits_for() {
         let before = node.commands();
         let receipt = first.receipt.clone();
         let settle = Settle { receipt, action: Action::Acknowledge, said: None };
-        let settled = node.broker.settle("q", vec![settle]).await.expect("it is settled");
+        let settled = node.broker.settle("q", vec![settle]).await.expect("settle succeeds");
         assert!(settled[0].is_ok());
         before
     });
@@ -293,7 +291,7 @@ async fn whoever_gives_up_waiting_gets_nothing_that_comes_later() {
     let node = node().await;
     node.queue_set(&[]).await;
     tokio::select! {
-        got = node.get(10, 20_000) => panic!("there is nothing: {got:?}"),
+        got = node.get(10, 20_000) => panic!("the queue is empty: {got:?}"),
         () = node.rests(true) => {}
     }
     node.rests(false).await;

@@ -1,4 +1,4 @@
-//! Redrives: tasks of a queue that outlive whoever began them.
+//! Redrives: background tasks of a queue that outlive the client that started them.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ impl TestNode {
     pub(super) async fn send(&self, queue: &str, messages: Vec<Outgoing>) {
         let timeout = Duration::from_secs(30);
         let send = Send { queue: queue.to_owned(), messages, timeout };
-        self.broker.send(send).await.expect("it is sent");
+        self.broker.send(send).await.expect("send succeeds");
     }
 
     async fn ended(&self, number: u64) -> Task {
@@ -38,13 +38,13 @@ impl TestNode {
                 Err(error) => panic!("{error}"),
             }
             tries += 1;
-            assert!(tries < 2_000, "it doesn't end");
+            assert!(tries < 2_000, "the redrive does not finish");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
     pub(super) async fn run(&self, redrive: Redrive) -> Task {
-        let number = self.broker.start_redrive(redrive).await.expect("it begins");
+        let number = self.broker.start_redrive(redrive).await.expect("the redrive starts");
         self.ended(number).await
     }
 
@@ -52,7 +52,7 @@ impl TestNode {
         let mut bodies = Vec::new();
         while bodies.len() < count {
             let received = self.receive(queue, 1_000, 10_000).await;
-            assert!(!received.is_empty(), "only {bodies:?} came");
+            assert!(!received.is_empty(), "received only {bodies:?}");
             bodies
                 .extend(received.iter().map(|one| String::from_utf8_lossy(&one.body).into_owned()));
         }
@@ -60,7 +60,7 @@ impl TestNode {
     }
 
     async fn available(&self, queue: &str) -> u64 {
-        self.broker.describe_queue(queue).await.expect("it is there").available
+        self.broker.describe_queue(queue).await.expect("the queue exists").available
     }
 }
 
@@ -79,7 +79,7 @@ async fn filters_choose_dry_runs_count_and_headers_change() {
     let plain = Outgoing { headers: vec![Header::new("size", "large")], ..message("no JSON") };
     node.send("dead", vec![red, plain]).await;
 
-    // Nobody knows where they came from.
+    // These messages have no original queue to return to.
     let back = Redrive { target: String::new(), dry_run: true, ..redrive() };
     let task = node.run(back).await;
     let progress = Progress { examined: 2, stranded: 2, ..Progress::default() };
@@ -115,7 +115,7 @@ async fn filters_choose_dry_runs_count_and_headers_change() {
     assert_eq!((task.progress.moved, task.target.as_deref()), (1, Some("jobs")));
     let received = node.receive("jobs", 9, 10_000).await;
     assert_eq!(received[0].headers, [Header::new("shape", "round")]);
-    let listed = node.broker.redrives("dead").await.expect("it is there");
+    let listed = node.broker.redrives("dead").await.expect("the queue exists");
     let numbers: Vec<u64> = listed.iter().map(|task| task.number).collect();
     assert_eq!(numbers, [6, 5, 4, 3, 2, 1]);
     assert!(listed[0].changed_ms >= listed[0].started_ms && listed[0].started_ms > 0);
@@ -126,18 +126,18 @@ async fn a_redrive_keeps_its_rate_is_alone_and_can_be_cancelled() {
     let node = two_queues().await;
     node.send("dead", (0..50).map(|number| message(&number.to_string())).collect()).await;
     let slow = Redrive { per_second: 1, ..redrive() };
-    let number = node.broker.start_redrive(slow).await.expect("it begins");
+    let number = node.broker.start_redrive(slow).await.expect("the redrive starts");
     assert_eq!(node.bodies("jobs", 1).await, ["0"]);
     let error = node.broker.start_redrive(redrive()).await.unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code(155)));
     assert!(error.detail.contains("redrive 1 of queue"), "{error}");
-    let status = node.broker.cancel_redrive("dead", number).await.expect("it is there");
+    let status = node.broker.cancel_redrive("dead", number).await.expect("the redrive exists");
     assert_eq!(status, Status::Cancelling);
     let task = node.ended(number).await;
     assert_eq!(task.status, Status::Cancelled);
     assert!((1..5).contains(&task.progress.moved), "{task:?}");
     let left = 50 - task.progress.moved;
-    eventually_async("the moved ones have gone", || async { node.available("dead").await == left })
+    eventually_async("moved messages are gone", || async { node.available("dead").await == left })
         .await;
     assert_eq!(node.broker.cancel_redrive("dead", number).await, Ok(Status::Cancelled));
     let error = node.broker.cancel_redrive("dead", 9).await.unwrap_err();
@@ -151,10 +151,10 @@ async fn a_redrive_keeps_its_rate_is_alone_and_can_be_cancelled() {
 async fn whoever_follows_hears_of_it() {
     let node = two_queues().await;
     node.send("dead", (0..450).map(|number| message(&number.to_string())).collect()).await;
-    let mut redriving = node.broker.redrive(redrive()).await.expect("it begins");
+    let mut redriving = node.broker.redrive(redrive()).await.expect("the redrive starts");
     let mut last = 0;
     loop {
-        let (progress, done) = redriving.step().await.expect("it goes on");
+        let (progress, done) = redriving.step().await.expect("the redrive continues");
         assert!(progress.moved >= last);
         last = progress.moved;
         if done {
@@ -164,9 +164,9 @@ async fn whoever_follows_hears_of_it() {
     assert_eq!(last, 450);
     node.send("dead", vec![message("a"), message("b"), message("c")]).await;
     let slow = Redrive { per_second: 1, ..redrive() };
-    let mut redriving = node.broker.redrive(slow).await.expect("it begins");
-    redriving.step().await.expect("it goes on");
-    redriving.cancel().await.expect("it is there");
+    let mut redriving = node.broker.redrive(slow).await.expect("the redrive starts");
+    redriving.step().await.expect("the redrive continues");
+    redriving.cancel().await.expect("the redrive exists");
     let error = loop {
         match redriving.step().await {
             Ok((progress, done)) => assert!(!done, "{progress:?}"),
@@ -177,18 +177,18 @@ async fn whoever_follows_hears_of_it() {
     assert!(error.detail.starts_with("redrive 2 of queue dead was cancelled"), "{error}");
 }
 
-/// More than fits one batch of the target is moved as several.
+/// Messages that exceed one batch of the target are moved in several batches.
 #[tokio::test(start_paused = true)]
 async fn large_messages_are_moved_too() {
     let node = two_queues().await;
-    // 128 of them are 1 MiB, but for what is around them.
+    // 128 such bodies are just under 1 MiB, and exceed it with their framing.
     let body = "x".repeat(8_190);
     for _ in 0..2 {
         node.send("dead", (0..70).map(|_| message(&body)).collect()).await;
     }
     assert_eq!(node.run(redrive()).await.progress.moved, 140);
     assert_eq!(node.bodies("jobs", 140).await.len(), 140);
-    // Nobody could have sent it there.
+    // A message over the target's size limit is not moved.
     node.create_queue("small", &[("message_bytes_max", "1024")]).await;
     node.send("dead", vec![message(&"y".repeat(1_100)), message(&"z".repeat(1_000))]).await;
     let task = node.run(Redrive { target: "small".to_owned(), ..redrive() }).await;
@@ -200,9 +200,9 @@ async fn a_redrive_goes_on_after_its_node_has_failed() {
     let mut node = two_queues().await;
     node.send("dead", (0..12).map(|number| message(&number.to_string())).collect()).await;
     let slow = Redrive { per_second: 4, ..redrive() };
-    let number = node.broker.start_redrive(slow).await.expect("it begins");
-    eventually_async("it has moved some", || async {
-        let task = node.broker.describe_redrive("dead", number).await.expect("it is there");
+    let number = node.broker.start_redrive(slow).await.expect("the redrive starts");
+    eventually_async("some messages are moved", || async {
+        let task = node.broker.describe_redrive("dead", number).await.expect("a redrive");
         task.progress.moved > 0
     })
     .await;
@@ -225,8 +225,8 @@ async fn a_redrive_whose_target_goes_says_so() {
     node.create_queue("other", &[]).await;
     node.send("dead", (0..50).map(|number| message(&number.to_string())).collect()).await;
     let slow = Redrive { target: "other".to_owned(), per_second: 1, ..redrive() };
-    let number = node.broker.start_redrive(slow).await.expect("it begins");
-    node.broker.delete_queue("other").await.expect("it is there");
+    let number = node.broker.start_redrive(slow).await.expect("the redrive starts");
+    node.broker.delete_queue("other").await.expect("the queue exists");
     let task = node.ended(number).await;
     assert_eq!(task.status, Status::Failed);
     assert!(task.failure.as_deref().is_some_and(|why| why.contains("other")), "{task:?}");
@@ -264,7 +264,7 @@ async fn what_cannot_be_redriven_is_refused() {
     }
     let error = node.broker.describe_redrive("dead", 1).await.unwrap_err();
     assert_eq!(code(error), (Kind::NotFound, Code::UNKNOWN_REDRIVE));
-    // The headers of moves before may go.
+    // The headers that earlier transfers added may be removed.
     let clean = Redrive { remove_headers: vec!["kontiki.dlq.reason".to_owned()], ..redrive() };
     assert_eq!(node.run(clean).await.status, Status::Completed);
 }

@@ -1,4 +1,4 @@
-//! Requests and their replies, with caller and worker on one node.
+//! Request/reply messaging, with requester and worker on one node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ impl TestNode {
             settings.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         let queue = queue.to_owned();
         let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-        self.broker.create_queue(create).await.expect("it is created");
+        self.broker.create_queue(create).await.expect("create succeeds");
     }
 
     pub(super) async fn receive(&self, queue: &str, max: u32, wait_ms: u32) -> Vec<Message> {
@@ -29,7 +29,7 @@ impl TestNode {
         let (lease_ms, priority) = (None, 0);
         let receive =
             Receive { queue, max, lease_ms, wait_ms, consumer, priority, ..Receive::default() };
-        self.broker.receive(receive).await.expect("it can be received")
+        self.broker.receive(receive).await.expect("receive succeeds")
     }
 }
 
@@ -40,8 +40,8 @@ fn request(body: &'static str, timeout: Duration) -> Request {
 
 fn header(message: &Message, name: &str) -> String {
     let found = message.headers.iter().find(|header| header.name == name.as_bytes());
-    let value = found.and_then(|header| header.value.clone()).expect("it has the header");
-    String::from_utf8(value.to_vec()).expect("it is text")
+    let value = found.and_then(|header| header.value.clone()).expect("the header is set");
+    String::from_utf8(value.to_vec()).expect("UTF-8")
 }
 
 fn reply(reply_to: &str) -> Reply {
@@ -53,7 +53,7 @@ const LONG: Duration = Duration::from_secs(60);
 #[tokio::test(start_paused = true)]
 async fn a_reply_reaches_its_caller_and_another_one_nobody() {
     let node = node().await;
-    // Bodies are ids there: the second request is another one nevertheless.
+    // Requests with equal bodies stay distinct despite content-based deduplication.
     node.create_queue(QUEUE, &[("deduplication", "content")]).await;
     for _ in 0..2 {
         let broker = node.broker.clone();
@@ -64,8 +64,8 @@ async fn a_reply_reaches_its_caller_and_another_one_nobody() {
         assert!(back.starts_with("node:1:"), "{back}");
         let color = Header::new("color", "red");
         let answer = Reply { headers: vec![color.clone()], ..reply(&back) };
-        node.broker.reply(answer.clone()).await.expect("somebody waits");
-        let answered = asking.await.expect("no panic").expect("it is answered");
+        node.broker.reply(answer.clone()).await.expect("the requester waits");
+        let answered = asking.await.expect("no panic").expect("a reply arrives");
         assert_eq!((&answered.body[..], answered.headers), (&b"42"[..], vec![color]));
         assert_eq!(answered.error, None);
         assert_eq!(answered.correlation_id, header(&received[0], CORRELATION_ID));
@@ -74,7 +74,7 @@ async fn a_reply_reaches_its_caller_and_another_one_nobody() {
         let receipt = received[0].receipt.clone();
         let settle = Settle { receipt, action: Action::Acknowledge, said: None };
         let settled = node.broker.settle(QUEUE, vec![settle]).await;
-        assert!(settled.expect("it is settled")[0].is_ok());
+        assert!(settled.expect("settle succeeds")[0].is_ok());
     }
     assert_eq!(node.server.rooms.queues.callers(), 0);
 }
@@ -87,13 +87,13 @@ async fn a_request_that_nobody_answers_ends_and_is_worked_on_by_nobody() {
     assert_eq!((error.kind, error.code), (Kind::Unknown, Code::NO_REPLY));
     assert!(error.detail.contains("nobody replied within 300 ms"), "{error}");
     assert_eq!(node.server.rooms.queues.callers(), 0);
-    // The shard's clock is the test's.
+    // The test controls the shard's clock.
     node.time_ms.fetch_add(10_000, std::sync::atomic::Ordering::SeqCst);
     let gone = || async { node.receive(QUEUE, 1, 0).await.is_empty() };
     let mut tries = 0;
     while !gone().await {
         tries += 1;
-        assert!(tries < 1_000, "a request is delivered after its caller has gone");
+        assert!(tries < 1_000, "a request was delivered after its requester timed out");
     }
     let error: Error = node
         .broker
@@ -117,10 +117,10 @@ async fn as_many_wait_as_may() {
     assert!(error.detail.contains("broker.requests.waiting_max = 1"), "{error}");
     let refused =
         Reply { error: Some("no such file".to_owned()), ..reply(&header(&received[0], REPLY_TO)) };
-    node.broker.reply(refused).await.expect("somebody waits");
-    let answered = asking.await.expect("no panic").expect("it is answered");
+    node.broker.reply(refused).await.expect("the requester waits");
+    let answered = asking.await.expect("no panic").expect("a reply arrives");
     assert_eq!(answered.error.as_deref(), Some("no such file"));
-    // The message of the second one was not sent, and there is room again.
+    // The second request was not enqueued, and the slot is free again.
     assert!(node.receive(QUEUE, 1, 0).await.is_empty());
     let error = node.broker.request(request("x", Duration::from_millis(50))).await.unwrap_err();
     assert_eq!(error.code, Code::NO_REPLY);
@@ -137,10 +137,10 @@ async fn a_caller_that_goes_is_not_waited_for() {
     let _ = asking.await;
     let error = node.broker.reply(reply(&header(&received[0], REPLY_TO))).await.unwrap_err();
     assert_eq!(error.code, Code::NOBODY_WAITS);
-    // It is the worker's to settle.
+    // The worker still holds the lease and can settle it.
     let (receipt, action) = (received[0].receipt.clone(), Action::Acknowledge);
     let settled = node.broker.settle(QUEUE, vec![Settle { receipt, action, said: None }]).await;
-    assert!(settled.expect("it is settled")[0].is_ok());
+    assert!(settled.expect("settle succeeds")[0].is_ok());
 }
 
 #[tokio::test(start_paused = true)]
@@ -159,7 +159,7 @@ async fn what_was_asked_by_somebody_who_has_gone_is_delivered_to_nobody() {
     }
 }
 
-/// Its caller still waits, or doesn't any more.
+/// A dead-lettered request is redriven only while its requester can still be waiting.
 #[tokio::test(start_paused = true)]
 async fn a_redrive_brings_no_requests_of_those_who_have_gone() {
     let node = node().await;
@@ -175,7 +175,7 @@ async fn a_redrive_brings_no_requests_of_those_who_have_gone() {
     let received = node.receive_one(QUEUE).await;
     node.reject(QUEUE, received.receipt, "not yet").await;
     node.until("dead", |dead| dead.available == 1).await;
-    // The time of the request is over: a clock that jumps while its node runs doesn't count.
+    // Restart after the request's deadline: a clock jump on a running node would be ignored.
     asking.abort();
     node.disk.faults().crash(Keep::ALL);
     let node = node_at(node.disk.clone(), BEGIN_MS + 61_000).await;
@@ -193,7 +193,7 @@ async fn replies_go_to_queues_as_well_and_nowhere_else() {
         error: Some("no such file".to_owned()),
         ..reply("queue:answers")
     };
-    node.broker.reply(answer).await.expect("it is stored");
+    node.broker.reply(answer).await.expect("the reply is stored");
     let received = node.receive("answers", 1, 10_000).await;
     assert_eq!(&received[0].body[..], b"42");
     assert_eq!(header(&received[0], CORRELATION_ID), "17");
@@ -203,7 +203,7 @@ async fn replies_go_to_queues_as_well_and_nowhere_else() {
     assert_eq!((error.kind, error.code), (Kind::NotFound, Code::UNKNOWN_QUEUE));
     let error = node.broker.reply(reply("answers")).await.unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
-    // A node that isn't in the cluster has nobody who waits.
+    // No requester waits for this token, whether or not the node is a cluster member.
     let token = "000102030405060708090a0b0c0d0e0f";
     for unknown in [NodeId(1), NodeId(9)] {
         let to = format!("node:{}:{token}", unknown.0);

@@ -1,4 +1,4 @@
-//! No indirect route reaches what a rule forbids.
+//! Indirect routes cannot bypass access rules.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ const EXCHANGE: &str = "dead_letter_exchange";
 const KEY: &str = "dead_letter_routing_key";
 const DEFAULT: &str = "vhost:/:";
 
-/// A rule for ann, such as `deny write queue ledger`.
+/// Parses an access rule for the user `ann`, such as `deny write queue ledger`.
 pub(super) fn rule(text: &str) -> Rule {
     let [decision, right, kind, name] = text.split(' ').collect::<Vec<_>>()[..] else {
         panic!("{text} is not a rule")
@@ -36,7 +36,7 @@ pub(super) fn rule(text: &str) -> Rule {
     }
 }
 
-/// Adds rules, and returns a session of ann.
+/// Adds rules, and returns a session of the user `ann`.
 async fn ann(node: &TestNode, rules: &[&str]) -> Session {
     for text in rules {
         node.broker.add_rule(rule(text)).await.expect(text);
@@ -97,7 +97,7 @@ async fn a_deny_rule_without_effect_is_refused() {
     let refused = node.broker.add_rule(rule("deny read queue *.private")).await;
     assert_eq!(refused.unwrap_err().code, Code::INVALID_FIELD);
     queue(&node, "*.private", &[]).await;
-    node.broker.add_rule(rule("deny read queue *.private")).await.expect("it has this name");
+    node.broker.add_rule(rule("deny read queue *.private")).await.expect("the queue exists");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,5 @@
-//! Callers of a leader that has fallen silent, and of a shard without a quorum: each is told as
-//! soon as it is known, and what may be done again is done by the next leader.
+//! Calls to an unresponsive leader or to a shard without a quorum. They fail as soon as that is
+//! detected, and idempotent calls are retried on the next leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::queues::Receive;
 use crate::topics::Create;
 use crate::{Options, Routing};
 
-/// Far longer than an election takes, and far less than the callers would wait by themselves.
+/// Much longer than an election, and much shorter than the timeout of the writes.
 const SOON: Duration = Duration::from_secs(60);
-/// The longest that a write may take.
+/// The timeout of a write.
 const LONG: Duration = Duration::from_secs(300);
 
 async fn soon<T>(what: &str, done: impl Future<Output = T>) -> T {
@@ -26,7 +26,7 @@ async fn soon<T>(what: &str, done: impl Future<Output = T>) -> T {
 }
 
 impl TestNode {
-    /// One record of an idempotent producer, or of nobody. It has its place when this returns.
+    /// Produces one record, idempotently if `sequence` is set. Its order is fixed on return.
     fn write_one(
         &self,
         sequence: Option<i32>,
@@ -38,12 +38,12 @@ impl TestNode {
         let partitions = vec![PartitionRecords { topic: "t".to_owned(), partition: 0, data }];
         let (acks, routing) = (Acks::Quorum, Routing::Forward);
         let written = self.broker.produce(Request { acks, timeout: LONG, routing, partitions });
-        let written = written.expect("a sound request");
+        let written = written.expect("the request is valid");
         async move { written.await.pop().expect("one result") }
     }
 
     async fn values(&self) -> Vec<String> {
-        let read = self.fetch("t", &[(0, 0)], Duration::ZERO).await.remove(0).expect("it is read");
+        let read = self.fetch("t", &[(0, 0)], Duration::ZERO).await.remove(0).expect("fetched");
         let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
         records(&read.batches).iter().map(|(_, _, value)| text(value)).collect()
     }
@@ -64,7 +64,7 @@ impl TestNode {
 }
 
 impl TestCluster {
-    /// A topic `t` that all nodes know.
+    /// Creates the topic `t`, and waits until all nodes have it.
     async fn create(&self) {
         self.nodes[&1].create("t", 1, Overrides::default()).await;
         for node in self.nodes.values() {
@@ -73,11 +73,11 @@ impl TestCluster {
     }
 }
 
-/// With a topic `t` that is written to through a node that doesn't lead it.
+/// Starts a cluster with a topic `t`, and writes one record through a follower.
 async fn written() -> TestCluster {
     let cluster = three(Options::default()).await;
     cluster.create().await;
-    soon("it is written", cluster.follower("t").write_one(Some(0))).await.expect("it is stored");
+    soon("first write", cluster.follower("t").write_one(Some(0))).await.expect("stored");
     cluster
 }
 
@@ -87,8 +87,8 @@ async fn what_a_silent_leader_has_is_stored_once_and_in_order_by_the_next_one() 
     let node = cluster.follower("t");
     cluster.silence(cluster.leader("t"));
     let writes: Vec<_> = (1..=5).map(|sequence| node.write_one(Some(sequence))).collect();
-    let stored = soon("another leader has them", futures_util::future::join_all(writes)).await;
-    let offsets = stored.into_iter().map(|stored| stored.expect("it is stored").base_offset);
+    let stored = soon("writes fail over", futures_util::future::join_all(writes)).await;
+    let offsets = stored.into_iter().map(|stored| stored.expect("stored").base_offset);
     assert_eq!(offsets.collect::<Vec<_>>(), (1..=5).map(Some).collect::<Vec<_>>());
     assert_eq!(node.values().await, ["0", "1", "2", "3", "4", "5"]);
 }
@@ -98,9 +98,9 @@ async fn what_may_not_be_done_twice_is_unknown_when_another_one_leads() {
     let cluster = written().await;
     let node = cluster.follower("t");
     cluster.silence(cluster.leader("t"));
-    let error = soon("another one leads", node.write_one(None)).await.expect_err("nobody knows");
+    let error = soon("failover", node.write_one(None)).await.expect_err("unknown outcome");
     assert_eq!((error.kind, error.code), (Kind::Unknown, Code::OUTCOME_UNKNOWN));
-    soon("the next one leads", node.write_one(None)).await.expect("it is stored");
+    soon("the new leader responds", node.write_one(None)).await.expect("stored");
     assert_eq!(node.values().await, ["0", "plain"]);
 }
 
@@ -111,10 +111,10 @@ async fn who_waits_for_records_at_a_silent_leader_gets_them_from_the_next_one() 
     let fetched = node.fetch("t", &[(0, 1)], SOON);
     let written = async {
         cluster.silence(cluster.leader("t"));
-        soon("another one leads", node.write_one(Some(1))).await.expect("it is stored");
+        soon("failover", node.write_one(Some(1))).await.expect("stored");
     };
-    let (mut fetched, ()) = soon("it is read", async { tokio::join!(fetched, written) }).await;
-    let fetched = fetched.remove(0).expect("the next leader answers");
+    let (mut fetched, ()) = soon("the fetch ends", async { tokio::join!(fetched, written) }).await;
+    let fetched = fetched.remove(0).expect("the new leader responds");
     assert_eq!(records(&fetched.batches).len(), 1);
 }
 
@@ -123,11 +123,11 @@ async fn who_waits_for_messages_at_a_silent_leader_is_told() {
     let cluster = three(Options::default()).await;
     cluster.nodes[&1].create_queue("q", &[]).await;
     let node = cluster.follower("q");
-    assert_eq!(soon("it answers", node.wait_for_message(0)).await, Ok(0));
+    assert_eq!(soon("the leader responds", node.wait_for_message(0)).await, Ok(0));
     cluster.silence(cluster.leader("q"));
-    let error = soon("another one leads", node.wait_for_message(20_000)).await;
-    assert_eq!(error.expect_err("it may have leased some").kind, Kind::Unknown);
-    assert_eq!(soon("the next one answers", node.wait_for_message(0)).await, Ok(0));
+    let error = soon("failover", node.wait_for_message(20_000)).await;
+    assert_eq!(error.expect_err("messages may have been leased").kind, Kind::Unknown);
+    assert_eq!(soon("the new leader responds", node.wait_for_message(0)).await, Ok(0));
 }
 
 #[tokio::test]
@@ -138,18 +138,18 @@ async fn without_a_quorum_every_call_says_so() {
     cluster.create().await;
     cluster.nodes[&1].create_queue("q", &[]).await;
     let node = &cluster.nodes[&3];
-    soon("it is written", node.write_one(Some(0))).await.expect("it is stored");
+    soon("first write", node.write_one(Some(0))).await.expect("stored");
     cluster.cut(1);
     cluster.cut(2);
     let core = node.server.node();
-    let places = ["t", "q"].map(|name| core.catalog.place(name, 0).expect("it is there").shard);
-    // A leader may answer reads for as long as its lease lasts.
+    let places = ["t", "q"].map(|name| core.catalog.place(name, 0).expect("created above").shard);
+    // A leader may serve reads until its lease expires.
     let leads = |shard| core.raft.shard(shard).is_some_and(|replica| replica.lease_holds());
     let known = || {
         let mut shards = places.into_iter().chain([ShardId::CATALOG]);
         shards.all(|shard| core.router.missing(shard).is_some() && !leads(shard))
     };
-    eventually("it is known", known).await;
+    eventually("the loss of quorum is detected", known).await;
     let fetched = async {
         let fetched = node.fetch("t", &[(0, 1)], Duration::from_millis(50)).await.remove(0);
         fetched.map(drop)
@@ -174,7 +174,7 @@ async fn without_a_quorum_every_call_says_so() {
             async { node.broker.init_producer(None).await.map(drop) },
         )
     };
-    let (fetched, created, received, described, begun) = soon("they end", Box::pin(calls)).await;
+    let (fetched, created, received, described, begun) = soon("calls fail", Box::pin(calls)).await;
     for (call, ended) in [
         ("fetch", fetched),
         ("create topic", created),

@@ -1,4 +1,4 @@
-//! A node that is cut off answers nothing that rests on the absence of something in its catalog.
+//! An isolated node sends no response that depends on an object being absent from its catalog.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::node::{TestNode, eventually};
 use crate::exchanges::{CreateExchange, Ends, ExchangeKind, Publish};
 use crate::{Kind, Options, Routing};
 
-/// The catalog's leader, and another node with its number.
+/// Returns the catalog's leader, and the id of another node with that node.
 fn roles(cluster: &TestCluster) -> (&TestNode, u32, &TestNode) {
     let leader = cluster.nodes[&1].server.node().router.leader(ShardId::CATALOG).unwrap().0;
     let other = leader % 3 + 1;
@@ -31,7 +31,7 @@ async fn a_publish_sees_every_acknowledged_binding_or_is_refused() {
 
     let messages = vec![publication("", "m")];
     let request = Publish { exchange: "x".to_owned(), messages, timeout: Duration::from_secs(1) };
-    let refused = isolated.broker.publish(request).await.expect_err("its bindings may be old");
+    let refused = isolated.broker.publish(request).await.expect_err("stale bindings");
     assert_eq!(refused.kind, Kind::Unavailable, "{refused}");
 
     cluster.reach(number);
@@ -80,11 +80,11 @@ async fn an_isolated_node_permits_only_a_look_at_the_cluster() {
     let user = NewUser { name: "ann".to_owned(), roles, ..NewUser::default() };
     leader.broker.create_user(user).await.unwrap();
     let ann = door(isolated).enter(Credentials::Certificate("ann"), None).await.unwrap().client;
-    ann.may(Right::Write, Thing::Queue, "q").expect("she is an administrator");
+    ann.may(Right::Write, Thing::Queue, "q").expect("ann is an administrator");
 
     cluster.cut(number);
     leader.broker.delete_user("ann".to_owned()).await.unwrap();
-    let refused = ann.may(Right::Write, Thing::Queue, "q").expect_err("she may be deleted");
+    let refused = ann.may(Right::Write, Thing::Queue, "q").expect_err("the catalog may be stale");
     assert_eq!(refused.kind, Kind::Unavailable);
     ann.may(Right::Describe, Thing::Cluster, "").expect("operators need it in an outage");
 }

@@ -1,4 +1,4 @@
-//! Subscriptions: what matches comes, once for each; durable ones go on where they were.
+//! Subscriptions: each gets every matching record once, and durable ones resume at their position.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ fn colored(value: &str, color: &'static str) -> Record {
     Record { headers: vec![Header::new("color", color)], ..record(value.as_bytes()) }
 }
 
-/// Something that is said, and where: `t/0 2: a b`.
+/// A subscriber that tracks its position in each partition.
 struct Listener {
     subscribed: Subscribed,
     positions: BTreeMap<(Arc<str>, u32), u64>,
@@ -60,12 +60,12 @@ struct Listener {
 
 impl Listener {
     async fn open(node: &TestNode, subscribe: Subscribe) -> Self {
-        Self::try_open(node, subscribe).await.expect("it opens")
+        Self::try_open(node, subscribe).await.expect("subscribe succeeds")
     }
 
     async fn try_open(node: &TestNode, subscribe: Subscribe) -> Result<Self, Error> {
         let mut subscribed = node.broker.subscribe(subscribe).await?;
-        subscribed.credit(1_000).expect("less than the limit");
+        subscribed.credit(1_000).expect("the credit is within the limit");
         let mut listener = Self { subscribed, positions: BTreeMap::new() };
         let first = listener.subscribed.next().await?.expect("the node runs");
         let Output::Positions(positions) = first else { panic!("{first:?}") };
@@ -98,11 +98,11 @@ impl Listener {
         }
     }
 
-    /// So many records, as `topic@offset=value`, sorted.
+    /// Reads at least `count` records, and returns them sorted as `topic@offset=value`.
     async fn take(&mut self, count: usize) -> Vec<String> {
         let mut taken = Vec::new();
         while taken.len() < count {
-            let records = self.step().await.expect("it goes on");
+            let records = self.step().await.expect("no error");
             taken.extend(records.into_iter().map(|(topic, offset, value)| {
                 format!("{topic}@{offset}={}", String::from_utf8_lossy(&value))
             }));
@@ -115,10 +115,10 @@ impl Listener {
         self.positions.get(&(topic.into(), partition)).copied()
     }
 
-    /// Until a partition is known to have come so far.
+    /// Waits until the position in partition 0 reaches `offset`, and expects no records.
     async fn reach(&mut self, topic: &str, offset: u64) {
         while self.at(topic, 0) < Some(offset) {
-            let records = self.step().await.expect("it goes on");
+            let records = self.step().await.expect("no error");
             assert!(records.is_empty(), "{records:?}");
         }
     }
@@ -129,14 +129,14 @@ impl Listener {
     }
 
     async fn close(self) {
-        self.subscribed.close().await.expect("it is committed");
+        self.subscribed.close().await.expect("close commits the position");
     }
 }
 
 impl TestNode {
     async fn write(&self, topic: &str, values: &[&str]) {
         let records = values.iter().map(|value| record(value.as_bytes())).collect();
-        self.produce(topic, 0, records).await.expect("it is written");
+        self.produce(topic, 0, records).await.expect("write succeeds");
     }
 
     async fn topic(&self, name: &str) {
@@ -152,15 +152,15 @@ impl TestNode {
             start,
             if_not_exists: false,
         };
-        self.broker.create_subscription(create).await.expect("it is created");
+        self.broker.create_subscription(create).await.expect("create succeeds");
     }
 
-    /// Position and end of a durable subscription in each partition.
+    /// Returns a durable subscription's position and the end offset, by partition.
     async fn lag(&self, name: &str) -> BTreeMap<String, (u64, u64)> {
         let listed = self.broker.list_subscriptions(name, "", 0, true).await.expect("a list");
-        let one = listed.durable.into_iter().find(|one| one.name == name).expect("it exists");
+        let one = listed.durable.into_iter().find(|one| one.name == name).expect("listed");
         let lag = |lag: crate::subscriptions::Lag| {
-            (format!("{}/{}", lag.topic, lag.partition), lag.outcome.expect("it is known"))
+            (format!("{}/{}", lag.topic, lag.partition), lag.outcome.expect("a leader"))
         };
         one.lag.into_iter().map(lag).collect()
     }
@@ -178,7 +178,7 @@ async fn topics_that_match_are_merged_and_others_are_not() {
     let mut all = Listener::open(&node, pattern("orders.>")).await;
     let amqp = Subscribe { syntax: PatternSyntax::Amqp, ..pattern("#.eu") };
     let mut amqp = Listener::open(&node, amqp).await;
-    assert_eq!(amqp.at("payments.eu", 0), Some(1), "the latest by default");
+    assert_eq!(amqp.at("payments.eu", 0), Some(1), "the default start is the latest offset");
     for topic in ["orders.eu", "orders.us", "orders.eu.late", "payments.eu"] {
         node.write(topic, &["new"]).await;
     }
@@ -197,11 +197,11 @@ async fn topics_join_from_their_first_record_and_leave() {
     for partition in 0..3 {
         let value = partition.to_string();
         let written = node.produce("a.2", partition, vec![record(value.as_bytes())]).await;
-        written.expect("it is written");
+        written.expect("write succeeds");
     }
     node.write("a.1", &["x"]).await;
     assert_eq!(listener.take(4).await, ["a.1@0=x", "a.2@0=0", "a.2@0=1", "a.2@0=2"]);
-    node.broker.delete_topic("a.2").await.expect("it is deleted");
+    node.broker.delete_topic("a.2").await.expect("delete succeeds");
     node.topic("a.2").await;
     node.write("a.2", &["again"]).await;
     assert_eq!(listener.take(1).await, ["a.2@0=again"]);
@@ -215,14 +215,14 @@ async fn only_what_matches_comes_and_the_position_goes_on_over_the_rest() {
     let subscribe = Subscribe { filter, ..pattern("t") };
     let mut listener = Listener::open(&node, subscribe).await;
     let mixed = vec![colored("a", "red"), colored("b", "blue"), colored("c", "red")];
-    node.produce("t", 0, mixed).await.expect("it is written");
+    node.produce("t", 0, mixed).await.expect("write succeeds");
     assert_eq!(listener.take(2).await, ["t@0=a", "t@2=c"]);
     let blue = (0..50).map(|_| colored("x", "blue")).collect();
-    node.produce("t", 0, blue).await.expect("it is written");
+    node.produce("t", 0, blue).await.expect("write succeeds");
     listener.reach("t", 53).await;
-    // No such header: the filter has no answer, and nobody else is the worse for it.
+    // A missing header makes the filter fail for that record only.
     node.write("t", &["plain"]).await;
-    node.produce("t", 0, vec![colored("d", "red")]).await.expect("it is written");
+    node.produce("t", 0, vec![colored("d", "red")]).await.expect("write succeeds");
     assert_eq!(listener.take(1).await, ["t@54=d"]);
     let open = node.broker.list_subscriptions("", "", 0, false).await.expect("a list").ephemeral;
     assert_eq!(open[0].counts, Counts { matched: 3, unmatched: 51, failed: 1 });
@@ -247,7 +247,7 @@ async fn policies_and_bodies_are_understood() {
         listeners.push(Listener::open(&node, Subscribe { filter, ..pattern("t") }).await);
     }
     let keyed = Record { key: Some(Bytes::from_static(b"k")), ..record(br#"{"price": 101}"#) };
-    node.produce("t", 0, vec![colored("{}", "red"), keyed]).await.expect("it is written");
+    node.produce("t", 0, vec![colored("{}", "red"), keyed]).await.expect("write succeeds");
     let mut taken = Vec::new();
     for listener in &mut listeners {
         taken.extend(listener.take(1).await);
@@ -262,7 +262,7 @@ async fn a_request_looks_at_so_many_records_and_the_next_one_goes_on_in_the_batc
     let node = node_of(options).await;
     node.topic("t").await;
     let values: Vec<Record> = (0..100).map(|n| record(n.to_string().as_bytes())).collect();
-    node.produce("t", 0, values).await.expect("it is written");
+    node.produce("t", 0, values).await.expect("write succeeds");
     let filter = cel("int(meta.offset) % 10 == 3");
     let mut listener = Listener::open(&node, earliest(Subscribe { filter, ..pattern("t") })).await;
     let wanted: Vec<String> = (0..10).map(|n| format!("t@{}={}", n * 10 + 3, n * 10 + 3)).collect();
@@ -277,19 +277,19 @@ async fn without_credit_nothing_comes_and_with_a_little_no_more() {
     let node = node().await;
     node.topic("t").await;
     node.write("t", &["a", "b", "c"]).await;
-    let mut subscribed = node.broker.subscribe(earliest(pattern("t"))).await.expect("it opens");
-    let first = subscribed.next().await.expect("it goes on").expect("the node runs");
+    let mut subscribed = node.broker.subscribe(earliest(pattern("t"))).await.expect("opens");
+    let first = subscribed.next().await.expect("no error").expect("the node runs");
     assert!(matches!(&first, Output::Positions(at) if at[0].offset == 0), "{first:?}");
     let nothing = tokio::time::timeout(Duration::from_millis(300), subscribed.next()).await;
     assert!(nothing.is_err(), "{nothing:?}");
     for (credit, offsets, after) in [(2, vec![0, 1], 2), (1, vec![2], 3)] {
-        subscribed.credit(credit).expect("less than the limit");
-        let said = subscribed.next().await.expect("it goes on").expect("the node runs");
+        subscribed.credit(credit).expect("the credit is within the limit");
+        let said = subscribed.next().await.expect("no error").expect("the node runs");
         let Output::Records { position, records } = said else { panic!("{said:?}") };
         let found: Vec<u64> = records.iter().map(|(offset, _)| *offset).collect();
         assert_eq!((found, position.offset), (offsets, after));
     }
-    let error = subscribed.credit(10_001).expect_err("more than the limit");
+    let error = subscribed.credit(10_001).expect_err("the credit exceeds the limit");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
 }
 
@@ -303,18 +303,18 @@ async fn an_ephemeral_one_goes_on_where_its_client_says() {
     let positions = vec![PositionAt { topic: "t".into(), partition: 0, offset: 1 }];
     let mut listener = Listener::open(&node, Subscribe { positions, ..pattern("*") }).await;
     assert_eq!(listener.take(3).await, ["new@0=x", "t@1=b", "t@2=c"]);
-    // A position of a former topic of the name, which had more: the new one has nothing of it.
+    // A position past the end, as from an earlier topic of this name, falls back to the end.
     let positions = vec![PositionAt { topic: "t".into(), partition: 0, offset: 100 }];
     let mut beyond = Listener::open(&node, Subscribe { positions, ..pattern("t") }).await;
     assert_eq!(beyond.at("t", 0), Some(100));
     while beyond.at("t", 0) != Some(3) {
-        assert_eq!(beyond.step().await.expect("it goes on"), []);
+        assert_eq!(beyond.step().await.expect("no error"), []);
     }
     node.write("t", &["d"]).await;
     assert_eq!(beyond.take(1).await, ["t@3=d"]);
     let start = Some(Start::Timestamp(BEGIN_MS * 2));
     let late = Listener::open(&node, Subscribe { start, ..pattern("t") }).await;
-    assert_eq!(late.at("t", 0), Some(4), "nothing is that new");
+    assert_eq!(late.at("t", 0), Some(4), "no record has such a late timestamp");
 }
 
 #[tokio::test(start_paused = true)]
@@ -323,7 +323,7 @@ async fn a_durable_one_begins_when_it_is_created_and_goes_on_where_it_was() {
     node.topic("t").await;
     node.write("t", &["before"]).await;
     node.durable("d", "*", Start::Latest).await;
-    // Nobody is attached: it is for it nevertheless.
+    // Records written while no consumer is attached are delivered later.
     node.write("t", &["a", "b", "c"]).await;
     node.topic("later").await;
     node.write("later", &["x"]).await;
@@ -332,10 +332,10 @@ async fn a_durable_one_begins_when_it_is_created_and_goes_on_where_it_was() {
     listener.acknowledge("t", 3);
     listener.close().await;
     let mut listener = Listener::open(&node, durable("d")).await;
-    assert_eq!(listener.take(2).await, ["later@0=x", "t@3=c"], "what was not acknowledged");
+    assert_eq!(listener.take(2).await, ["later@0=x", "t@3=c"], "unacknowledged records");
     listener.acknowledge("t", 4);
     listener.acknowledge("later", 1);
-    // Committed while it goes on, too.
+    // Positions are also committed while the subscription is open.
     let committed = async {
         loop {
             let lag = node.lag("d").await;
@@ -369,9 +369,9 @@ async fn positions_go_on_over_what_does_not_match_and_over_what_was_deleted() {
         start: Start::Earliest,
         if_not_exists: false,
     };
-    node.broker.create_subscription(create.clone()).await.expect("it is created");
+    node.broker.create_subscription(create.clone()).await.expect("create succeeds");
     let again = Create { if_not_exists: true, ..create.clone() };
-    node.broker.create_subscription(again.clone()).await.expect("it is the same");
+    node.broker.create_subscription(again.clone()).await.expect("an identical create succeeds");
     let other = Create { pattern: "u".to_owned(), ..again };
     let error = node.broker.create_subscription(other).await.expect_err("another pattern");
     let exists = Code(Rejection::SubscriptionExists("d".to_owned()).code().into());
@@ -385,9 +385,9 @@ async fn positions_go_on_over_what_does_not_match_and_over_what_was_deleted() {
 
     node.write("t", &["c", "d", "e"]).await;
     let target = Target { topic: "t".to_owned(), partition: 0, before: Some(4) };
-    node.broker.delete_records(vec![target]).await.expect("asked")[0].clone().expect("deleted");
-    assert_eq!(node.lag("d").await["t/0"], (4, 5), "it can't be below the log start");
-    node.produce("t", 0, vec![colored("f", "red")]).await.expect("it is written");
+    node.broker.delete_records(vec![target]).await.expect("valid")[0].clone().expect("deleted");
+    assert_eq!(node.lag("d").await["t/0"], (4, 5), "clamped to the log start");
+    node.produce("t", 0, vec![colored("f", "red")]).await.expect("write succeeds");
     let mut listener = Listener::open(&node, durable("d")).await;
     assert_eq!(listener.take(1).await, ["t@5=f"]);
 }
@@ -400,7 +400,7 @@ async fn one_consumer_at_a_time_unless_it_is_taken_over() {
     let mut first = Listener::open(&node, durable("d")).await;
     let listed = node.broker.list_subscriptions("", "", 0, false).await.expect("a list");
     assert_eq!(listed.durable[0].attached.as_ref().map(|open| open.node), Some(1));
-    let refused = Listener::try_open(&node, durable("d")).await.err().expect("it has a consumer");
+    let refused = Listener::try_open(&node, durable("d")).await.err().expect("in use");
     assert_eq!((refused.kind, refused.code), (Kind::Conflict, Code::SUBSCRIPTION_ATTACHED));
     assert!(refused.detail.contains("has a consumer on node 1"), "{refused}");
     let takeover = Subscribe { takeover: true, ..durable("d") };
@@ -411,7 +411,7 @@ async fn one_consumer_at_a_time_unless_it_is_taken_over() {
         }
     };
     assert_eq!((ended.kind, ended.code), (Kind::Conflict, Code::SUBSCRIPTION_ATTACHED));
-    // The end of the first one is none of the second.
+    // Closing the first consumer does not detach the second.
     first.close().await;
     assert!(Listener::try_open(&node, durable("d")).await.is_err());
     second.close().await;
@@ -428,14 +428,14 @@ async fn a_deleted_one_ends_and_nothing_of_it_stays() {
     node.topic("t").await;
     node.write("t", &["a"]).await;
     node.durable("d", "t", Start::Latest).await;
-    let place = node.server.node().catalog.place("t", 0).expect("it exists");
+    let place = node.server.node().catalog.place("t", 0).expect("t exists");
     let positions = || {
-        let (view, space) = node.server.node().raft.shard(place.shard).expect("it is here").view();
-        partition::read::positions(view.as_ref(), space, None, 10).expect("rows are sound").len()
+        let (view, space) = node.server.node().raft.shard(place.shard).expect("a replica").view();
+        partition::read::positions(view.as_ref(), space, None, 10).expect("readable rows").len()
     };
     assert_eq!(positions(), 1);
     let mut listener = Listener::open(&node, durable("d")).await;
-    node.broker.delete_subscription("d").await.expect("it is deleted");
+    node.broker.delete_subscription("d").await.expect("delete succeeds");
     let ended = loop {
         if let Err(error) = listener.step().await {
             break error;
@@ -443,10 +443,10 @@ async fn a_deleted_one_ends_and_nothing_of_it_stays() {
     };
     assert_eq!(ended.kind, Kind::NotFound);
     listener.close().await;
-    eventually("the position is forgotten", || positions() == 0).await;
-    let unknown = node.broker.delete_subscription("d").await.expect_err("it is gone");
+    eventually("the position is deleted", || positions() == 0).await;
+    let unknown = node.broker.delete_subscription("d").await.expect_err("deleted");
     assert_eq!(unknown.kind, Kind::NotFound);
-    let unknown = node.broker.subscribe(durable("d")).await.err().expect("it is gone");
+    let unknown = node.broker.subscribe(durable("d")).await.err().expect("deleted");
     assert_eq!(unknown.kind, Kind::NotFound);
 }
 
@@ -458,7 +458,7 @@ async fn what_makes_no_sense_is_refused_with_its_place() {
     let node = node_of(options).await;
     node.topic("t").await;
     let refused = async |subscribe: Subscribe| {
-        let refused = node.broker.subscribe(subscribe).await.err().expect("it is refused");
+        let refused = node.broker.subscribe(subscribe).await.err().expect("invalid request");
         assert_eq!((refused.kind, refused.code), (Kind::Invalid, Code::INVALID_FIELD));
         refused.detail
     };
