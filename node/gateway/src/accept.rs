@@ -1,10 +1,11 @@
-//! Takes connections, up to a number of them.
+//! Accepts connections, up to a limit.
 //!
-//! A connection that would be one too many is closed at once: who is let wait in the system's
-//! queue can't tell it from a node that hangs. One that says nothing is closed after a while.
+//! A connection over the limit is closed immediately, because a client left in the kernel's backlog
+//! cannot distinguish that from a hung node. A connection that sends nothing is closed after a
+//! timeout.
 //!
-//! [`Acceptor`] takes them; an [`Arrival`] is one whose other side has yet to prove who it is;
-//! a [`Connection`](crate::connection::Connection) is ready for its protocol.
+//! [`Acceptor`] accepts sockets. An [`Arrival`] has not completed its handshake yet. A
+//! [`Connection`](crate::connection::Connection) is ready for its protocol.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,31 +26,31 @@ use crate::line::Line;
 use crate::secret::{self, Secret};
 use crate::tls::{PlainText, Purpose, Tls};
 
-/// How long to wait when the system has no more files or memory for a connection.
+/// Backoff after a failed accept, such as when file descriptors or memory are exhausted.
 const BREATHER: Duration = Duration::from_millis(100);
 
-/// A listener warns at most this often.
+/// Minimum interval between two warnings of one listener.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a connection takes in memory before it has any calls.
+/// Memory reserved for each connection, excluding its requests.
 const CONNECTION_BYTES: usize = 16 << 10;
 
-/// The first byte of a connection with TLS: its record is a handshake.
+/// The first byte of a TLS connection: the handshake record type.
 const HANDSHAKE: u8 = 0x16;
 
-/// Connections that are ready, and wait for the server to take them.
+/// Maximum number of established connections that wait for the server to take them.
 const READY: usize = 16;
 
 /// Limits of an acceptor.
 #[derive(Debug, Clone, Copy)]
 pub struct AcceptOptions {
-    /// Connections at a time.
+    /// Maximum number of concurrent connections.
     pub connections_max: usize,
-    /// How long a new connection may say nothing.
+    /// Timeout for the first byte of a new connection.
     pub first_byte: Duration,
 }
 
-/// A listener with limits.
+/// A TCP listener with connection limits.
 #[derive(Debug)]
 pub struct Acceptor {
     listener: ClosableListener,
@@ -63,17 +64,17 @@ pub struct Acceptor {
     guard: Guard,
 }
 
-/// What the other side has to prove, and how it is talked to.
+/// The encryption and peer authentication that a listener requires.
 #[derive(Debug, Clone, Default)]
 pub struct Guard {
-    /// Encryption, where there is any.
+    /// The TLS configuration and the kind of listener; `None` for plain text.
     pub tls: Option<(Arc<Tls>, Purpose)>,
-    /// The secret of the cluster, which other nodes have to know.
+    /// The cluster secret, which connecting nodes must prove that they know.
     pub secret: Option<Secret>,
 }
 
 impl Guard {
-    /// Whether a cluster is being changed over to encryption.
+    /// Whether plain text is accepted alongside TLS, as during a migration to TLS.
     fn takes_plain_text(&self) -> bool {
         let plain = self.tls.as_ref().map(|(tls, _)| tls.plain_text());
         plain.is_some_and(|plain| plain != PlainText::Refused)
@@ -81,7 +82,7 @@ impl Guard {
 }
 
 impl AcceptOptions {
-    /// So many connections, which may be silent for so many milliseconds at first.
+    /// Creates options from a connection limit and a first-byte timeout in milliseconds.
     #[must_use]
     pub fn new(connections_max: usize, first_byte_ms: u64) -> Self {
         Self { connections_max, first_byte: Duration::from_millis(first_byte_ms) }
@@ -89,10 +90,10 @@ impl AcceptOptions {
 }
 
 impl Acceptor {
-    /// Listens at `host:port`; `name` is what its metrics are labelled with.
+    /// Listens on `host:port`. `name` is the `listener` label of the metrics.
     ///
     /// # Errors
-    /// The address can't be resolved or is taken.
+    /// The address cannot be resolved or is in use.
     pub async fn bind(
         name: &str,
         address: &str,
@@ -115,13 +116,13 @@ impl Acceptor {
         })
     }
 
-    /// Its connections count against the memory for clients, and are closed at once where that is
-    /// short.
+    /// Counts connections against the client memory budget, and rejects new ones when memory is
+    /// low.
     pub fn counted(self, memory: Arc<Memory>) -> Self {
         Self { memory: Some(memory), ..self }
     }
 
-    /// Its connections count against `budget` from the moment that they are accepted.
+    /// Counts connections against `budget` from the moment they are accepted.
     #[must_use]
     pub fn within(self, budget: ConnectionBudget) -> Self {
         Self { budget, ..self }
@@ -134,44 +135,44 @@ impl Acceptor {
         }
     }
 
-    /// Whoever connects has to prove this.
+    /// Sets the TLS and cluster secret handshakes that connections must complete.
     #[must_use]
     pub fn guarded(self, guard: Guard) -> Self {
         Self { guard, ..self }
     }
 
-    /// The port and all of its connections are closed while `closed` is true.
+    /// Keeps the port and all its connections closed while `closed` is true.
     #[must_use]
     pub fn closed_while(mut self, closed: watch::Receiver<bool>) -> Self {
         self.listener.close_while(closed);
         self
     }
 
-    /// What a new connection takes.
+    /// Reserves memory for a new connection.
     ///
     /// # Errors
-    /// There is no room.
+    /// The memory budget is exhausted.
     fn memory(&self) -> Result<Option<Share>, kontiki_broker::Error> {
         let Some(memory) = &self.memory else { return Ok(None) };
         let share = memory.take(CONNECTION_BYTES, Held::Open);
         share.map(Some).ok_or_else(|| memory.refusal(CONNECTION_BYTES, Held::Open))
     }
 
-    /// Where it listens: the port that the system has chosen, where 0 was asked for.
+    /// Returns the local address, including the port that the system chose if port 0 was requested.
     ///
     /// # Errors
-    /// The system has lost the socket.
+    /// Never fails: the address is stored when the listener is bound.
     pub fn address(&self) -> io::Result<SocketAddr> {
         Ok(self.listener.address())
     }
 
-    /// Its certificates, if it speaks TLS.
+    /// Returns the TLS configuration, if the listener uses TLS.
     #[must_use]
     pub fn tls(&self) -> Option<Arc<Tls>> {
         self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls))
     }
 
-    /// The next connection, about which nothing is known yet.
+    /// Accepts the next connection that is within the limits, without performing its handshake.
     pub async fn accept(&mut self) -> Arrival {
         loop {
             let (stream, from, close) = match self.listener.accept().await {
@@ -185,29 +186,29 @@ impl Acceptor {
             let Ok(room) = Arc::clone(&self.room).try_acquire_owned() else {
                 self.connections.refused(&self.name);
                 let limit = self.options.connections_max;
-                self.warn(&format!("refusing connections: connections_max is {limit}"));
+                self.warn(&format!("rejecting connections: connections_max ({limit}) reached"));
                 continue;
             };
             let Some(descriptor) = self.budget.take() else {
                 self.connections.refused(&self.name);
                 let limit = self.budget.connections_max();
                 self.warn(&format!(
-                    "refusing connections: the limit of open files (RLIMIT_NOFILE) allows {limit}; \
-                     raise it with `ulimit -n` or LimitNOFILE"
+                    "rejecting connections: the open file limit (RLIMIT_NOFILE) allows only \
+                     {limit}; raise it with `ulimit -n` or LimitNOFILE"
                 ));
                 continue;
             };
             let memory = match self.memory() {
                 Ok(memory) => memory,
                 Err(error) => {
-                    tracing::debug!(listener = &*self.name, %error, "a connection was refused");
+                    tracing::debug!(listener = &*self.name, %error, "connection rejected");
                     self.connections.refused(&self.name);
                     continue;
                 }
             };
             if let Err(error) = stream.set_nodelay(true) {
-                // The other side is gone already.
-                tracing::debug!(listener = &*self.name, %error, "a connection ended at once");
+                // The peer has already disconnected.
+                tracing::debug!(listener = &*self.name, %error, "connection closed during accept");
                 continue;
             }
             return Arrival {
@@ -227,7 +228,7 @@ impl Acceptor {
         }
     }
 
-    /// All connections that have proved what they had to. It never ends, and has no errors.
+    /// Returns the connections that complete their handshake, as an endless stream without errors.
     pub fn into_stream(mut self) -> impl Stream<Item = io::Result<Connection>> + Send {
         if self.guard.tls.is_none() && self.guard.secret.is_none() {
             let next = async |mut acceptor: Self| {
@@ -236,7 +237,7 @@ impl Acceptor {
             };
             return stream::unfold(self, next).left_stream();
         }
-        // Whoever takes its time holds up nobody else.
+        // Each handshake runs in its own task, so that a slow peer does not block others.
         let (ready, connections) = mpsc::channel(READY);
         tokio::spawn(async move {
             loop {
@@ -247,7 +248,7 @@ impl Acceptor {
                 let ready = ready.clone();
                 tokio::spawn(async move {
                     if let Some(connection) = arrival.prove().await {
-                        // The server may have ended meanwhile.
+                        // The server may have stopped in the meantime.
                         let _ = ready.send(Ok(connection)).await;
                     }
                 });
@@ -261,18 +262,19 @@ impl Acceptor {
     }
 }
 
-/// What a connection takes until it has ended.
+/// The resources that a connection holds until it is closed.
 #[derive(Debug)]
 pub(crate) struct Place {
     _counted: Counted,
     _room: OwnedSemaphorePermit,
     _descriptor: OwnedSemaphorePermit,
     _memory: Option<Share>,
-    /// `None` once the listener has ended without closing its connections.
+    /// `None` once the signal has fired, or the listener was dropped without closing its
+    /// connections.
     pub(crate) close: Option<CloseSignal>,
 }
 
-/// A connection whose other side has yet to prove what it has to.
+/// An accepted connection that has not completed its TLS or cluster secret handshake.
 #[derive(Debug)]
 pub struct Arrival {
     stream: TcpStream,
@@ -284,24 +286,25 @@ pub struct Arrival {
 }
 
 impl Arrival {
-    /// Nothing has to be proved.
+    /// Returns the connection without any handshake.
     fn plain(self) -> Connection {
         let line = Line::new(Some(self.from), None);
         Connection::new(Wire::Plain(self.stream), line, self.first_byte, self.place)
     }
 
-    /// Encrypts, and checks certificate and secret. `None`: it was refused, and the log says why.
+    /// Performs the TLS handshake and verifies the certificate and the cluster secret. On failure,
+    /// logs the reason and returns `None`.
     pub async fn prove(self) -> Option<Connection> {
         let (from, name, within) = (self.from, Arc::clone(&self.name), self.first_byte);
         let why = match tokio::time::timeout(within, self.proved()).await {
             Ok(Ok(connection)) => return Some(connection),
             Ok(Err(error)) => error,
-            Err(_) => io::Error::new(io::ErrorKind::TimedOut, "it took too long to say who it is"),
+            Err(_) => io::Error::new(io::ErrorKind::TimedOut, "handshake timed out"),
         };
         if why.kind() == io::ErrorKind::PermissionDenied {
-            tracing::warn!(listener = &*name, %from, %why, "a connection was refused");
+            tracing::warn!(listener = &*name, %from, %why, "connection rejected");
         } else {
-            tracing::debug!(listener = &*name, %from, %why, "a connection was refused");
+            tracing::debug!(listener = &*name, %from, %why, "connection rejected");
         }
         None
     }
@@ -325,7 +328,7 @@ impl Arrival {
             Some(_) | None => Wire::Plain(stream),
         };
         if let Some(secret) = &guard.secret {
-            // While a cluster is changed over, some nodes have none yet.
+            // During a migration to TLS, some nodes have no secret yet.
             if !is_changing || secret::begins(wire.first_byte().await?) {
                 secret.accept(&mut wire).await?;
             }
@@ -335,7 +338,7 @@ impl Arrival {
     }
 }
 
-/// Whether a connection begins with a handshake; only asked where it may be without.
+/// Whether to treat a connection as TLS. Peeks at its first byte only if plain text is allowed.
 async fn is_encrypted(stream: &TcpStream, plain: PlainText) -> io::Result<bool> {
     match plain {
         PlainText::Refused => Ok(true),

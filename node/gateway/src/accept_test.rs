@@ -1,4 +1,4 @@
-//! Limits of an acceptor, on loopback.
+//! Tests of an acceptor's limits, over loopback.
 
 use kontiki_broker::access::{Quota, Usage};
 use prometheus_client::encoding::text;
@@ -34,7 +34,7 @@ async fn one_too_many_is_closed_and_the_next_is_taken_when_there_is_room() {
     let mut second = TcpStream::connect(address).await.unwrap();
     let mut byte = [0];
     let refused = tokio::select! {
-        _ = acceptor.accept() => panic!("there is no room"),
+        _ = acceptor.accept() => panic!("the limit is reached"),
         read = second.read(&mut byte) => read,
     };
     assert!(matches!(refused, Ok(0) | Err(_)), "{refused:?}");
@@ -55,18 +55,18 @@ async fn who_says_nothing_is_closed_and_who_has_spoken_is_not() {
     let _silent = TcpStream::connect(address).await.unwrap();
     let mut taken = acceptor.accept().await.plain();
     let mut byte = [0];
-    let error = taken.read(&mut byte).await.expect_err("nothing comes");
+    let error = taken.read(&mut byte).await.expect_err("the first byte times out");
     assert_eq!(error.kind(), io::ErrorKind::TimedOut);
 
     let mut speaker = TcpStream::connect(address).await.unwrap();
     let arrival = acceptor.accept().await;
     speaker.write_all(b"k").await.unwrap();
-    // The clock stands still while the socket is polled: a read may need its readiness first.
+    // Wait for readiness first: the paused clock could otherwise skip to the timeout.
     arrival.stream.readable().await.unwrap();
     let mut taken = arrival.plain();
     assert_eq!(taken.read(&mut byte).await.unwrap(), 1);
     let more = tokio::time::timeout(Duration::from_secs(60), taken.read(&mut byte)).await;
-    assert!(more.is_err(), "it may be silent now: {more:?}");
+    assert!(more.is_err(), "no timeout after the first byte: {more:?}");
 }
 
 #[tokio::test]
@@ -75,7 +75,7 @@ async fn connections_of_one_user_take_turns_with_small_portions() {
     let mut client = TcpStream::connect(acceptor.address().unwrap()).await.unwrap();
     let mut taken = acceptor.accept().await.plain();
     let quota = Quota { bytes_per_s: 1 << 20, ..Quota::default() };
-    taken.line().owned_by(Arc::new(Usage::new("ann".into(), quota))).expect("there is room");
+    taken.line().owned_by(Arc::new(Usage::new("ann".into(), quota))).expect("within the quota");
     let much = [7; 64 << 10];
     assert_eq!(taken.write(&much).await.unwrap(), 4 << 10);
     let slices = [io::IoSlice::new(&[]), io::IoSlice::new(&much), io::IoSlice::new(&much)];
@@ -84,7 +84,7 @@ async fn connections_of_one_user_take_turns_with_small_portions() {
     let mut read = vec![0; 64 << 10];
     assert_eq!(taken.read(&mut read).await.unwrap(), 4 << 10);
     taken.read_exact(&mut read[4 << 10..]).await.expect("the rest follows");
-    assert!(read == much, "it is what was sent");
+    assert!(read == much, "the data is unchanged");
 }
 
 #[tokio::test]
@@ -129,7 +129,7 @@ async fn listeners_share_a_budget_from_before_the_handshake() {
     let mut excess = TcpStream::connect(address).await.unwrap();
     let mut byte = [0];
     let refused = tokio::select! {
-        _ = second.accept() => panic!("the budget is used up"),
+        _ = second.accept() => panic!("the budget is exhausted"),
         read = excess.read(&mut byte) => read,
     };
     assert!(matches!(refused, Ok(0) | Err(_)), "{refused:?}");

@@ -1,9 +1,9 @@
-//! Streams of requests: they are started in the order in which they come, and answered as they
-//! finish, or in order.
+//! Pipelines a stream of requests: they start in arrival order, and responses are sent in
+//! completion order or in request order.
 //!
-//! One task for each stream. What it holds is bounded: it reads no further request while too many
-//! are unanswered, whether they are under way or their answers wait for a client that doesn't
-//! read. Answers that wait keep nothing of the node's budget for writes.
+//! Each stream has one task with bounded memory. It stops reading while too many requests are in
+//! flight, counting those whose responses wait for a slow client. A buffered response holds none of
+//! the node's memory budget for writes.
 
 use std::collections::VecDeque;
 
@@ -13,50 +13,50 @@ use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use kontiki_broker::memory::Share;
 use tokio::sync::mpsc;
 
-/// Answers between a task and its connection.
+/// Capacity of the response channel between a stream's task and its connection.
 pub const ANSWERS: usize = 16;
 
-/// What may be unanswered.
+/// Limits on the in-flight requests of one stream.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// Requests.
+    /// Maximum number of requests.
     pub requests: usize,
-    /// Partitions or messages, in all of these requests; one request is always read.
+    /// Maximum total number of partitions or messages. One request is always allowed.
     pub parts: usize,
-    /// Bytes of these requests; one is always read.
+    /// Maximum total size in bytes. One request is always allowed.
     pub bytes: usize,
 }
 
-/// When a request is answered.
+/// The order in which responses are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// When it has finished.
+    /// As soon as the request completes.
     AsFinished,
-    /// When it and all requests before it have finished.
+    /// Once the request and all earlier requests have completed.
     AsAsked,
 }
 
-/// What a stream does with its requests.
+/// Handles the requests (`Q`) of one stream and produces their responses (`A`).
 pub trait Serve<Q, A> {
-    /// How many partitions or messages a request is about.
+    /// Returns the number of partitions or messages in a request.
     fn parts(&self, request: &Q) -> usize;
 
-    /// How many bytes it has, where nothing else bounds what waits.
+    /// Returns the size of a request in bytes. Needed only if no other limit bounds memory use.
     fn bytes(&self, _: &Q) -> usize {
         0
     }
 
-    /// What the request that was read last takes in memory: it is kept until that is answered.
-    /// Called once for each, in their order.
+    /// Takes the memory reservation of the request that was read last, which is held until that
+    /// request completes. Called once per request, in order.
     fn charge(&self) -> Option<Share> {
         None
     }
 
-    /// Gives a request its place in the order; the answer comes when it has finished.
+    /// Starts a request, which fixes its order, and returns the future of its response.
     fn start(&self, request: Q) -> BoxFuture<'static, A>;
 }
 
-/// Requests that have begun.
+/// Requests that have started.
 enum UnderWay<F: Future> {
     AsFinished(FuturesUnordered<F>),
     AsAsked(FuturesOrdered<F>),
@@ -70,7 +70,7 @@ impl<F: Future> UnderWay<F> {
         }
     }
 
-    /// Those that nobody has taken from here yet.
+    /// Returns the number of requests that `next` has not returned yet.
     fn len(&self) -> usize {
         match self {
             Self::AsFinished(all) => all.len(),
@@ -93,22 +93,23 @@ impl<F: Future> UnderWay<F> {
     }
 }
 
-/// What unanswered requests have.
+/// The size of one or more in-flight requests.
 #[derive(Debug, Clone, Copy, Default)]
 struct Size {
     parts: usize,
     bytes: usize,
 }
 
-/// Why no further request is read.
+/// The reason why the stream reads no further requests.
 enum Closed<E> {
-    /// The client said so.
+    /// The client half-closed the stream.
     ByClient,
-    /// The stream can't go on.
+    /// Reading failed, or the node is stopping.
     Because(E),
 }
 
-/// Until the client closes its side, or the node stops: then `stopped` says what it is told.
+/// Serves requests until the client half-closes the stream or `stopped` resolves. In-flight
+/// requests are completed first; the output of `stopped` is then sent as the final error.
 pub async fn serve<Q, A, E>(
     requests: impl Stream<Item = Result<Q, E>>,
     service: impl Serve<Q, A>,
@@ -152,7 +153,8 @@ pub async fn serve<Q, A, E>(
             }
             permit = answers.reserve(), if !finished.is_empty() => {
                 let Ok(permit) = permit else { return };
-                let (own, answer) = finished.pop_front().expect("one was there");
+                let (own, answer) = finished.pop_front().expect("the branch requires a finished \
+                     request");
                 size.parts -= own.parts;
                 size.bytes -= own.bytes;
                 permit.send(Ok(answer));
@@ -160,7 +162,7 @@ pub async fn serve<Q, A, E>(
         }
     }
     if let Some(Closed::Because(error)) = closed {
-        // Nobody to tell is no failure.
+        // The client may have disconnected.
         let _ = answers.send(Err(error)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Order, bounds and ends of a stream, without a broker.
+//! Tests of a pipeline's ordering, limits and shutdown, without a broker.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -9,10 +9,10 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::*;
 
-/// A request: its number, and how many parts it has; each part has ten bytes.
+/// A request: its ID and its number of parts. Each part counts as ten bytes.
 type Request = (u64, usize);
 
-/// A stream whose requests end when the test says so.
+/// A pipeline whose requests complete when the test calls `end`.
 struct Stage {
     requests: mpsc::Sender<Result<Request, Ended>>,
     answers: mpsc::Receiver<Result<u64, Ended>>,
@@ -22,7 +22,7 @@ struct Stage {
     task: JoinHandle<()>,
 }
 
-/// Why a stream ends.
+/// The errors that end a stream.
 #[derive(Debug, PartialEq, Eq)]
 enum Ended {
     TooLarge,
@@ -33,7 +33,7 @@ type Ends = Arc<Mutex<HashMap<u64, oneshot::Sender<()>>>>;
 
 const MANY: Bounds = Bounds { requests: 1_024, parts: 16_384, bytes: usize::MAX };
 
-/// Its side of the node.
+/// A fake request handler.
 struct Node {
     ends: Ends,
     starting: mpsc::Sender<u64>,
@@ -51,9 +51,9 @@ impl Serve<Request, u64> for Node {
     fn start(&self, (id, _): Request) -> BoxFuture<'static, u64> {
         let (end, ended) = oneshot::channel();
         self.ends.lock().expect("unpoisoned").insert(id, end);
-        self.starting.try_send(id).expect("room for all");
+        self.starting.try_send(id).expect("the channel has capacity");
         async move {
-            ended.await.expect("the test ends it");
+            ended.await.expect("the test completes the request");
             id
         }
         .boxed()
@@ -73,7 +73,7 @@ fn stage_of(order: Order, bounds: Bounds, room: usize) -> Stage {
     let node = Node { ends: Arc::clone(&ends), starting };
     let task = tokio::spawn(async move {
         let stopped = async {
-            stopped.await.expect("the stage is there");
+            stopped.await.expect("the fixture is alive");
             Ended::Stopping
         };
         serve(ReceiverStream::new(received), node, stopped, bounds, order, sender).await;
@@ -83,20 +83,21 @@ fn stage_of(order: Order, bounds: Bounds, room: usize) -> Stage {
 
 impl Stage {
     async fn ask(&self, id: u64, parts: usize) {
-        self.requests.send(Ok((id, parts))).await.expect("the stream is read");
+        self.requests.send(Ok((id, parts))).await.expect("the stream is open");
     }
 
     fn end(&self, id: u64) {
-        let end = self.ends.lock().expect("unpoisoned").remove(&id).expect("it was started");
-        end.send(()).expect("somebody waits");
+        let end =
+            self.ends.lock().expect("unpoisoned").remove(&id).expect("the request has started");
+        end.send(()).expect("the request is pending");
     }
 
     async fn answered(&mut self) -> u64 {
-        self.answers.recv().await.expect("an answer").expect("no status")
+        self.answers.recv().await.expect("a response").expect("not an error")
     }
 
-    /// What has been started once everything has come to rest (time is paused: it passes only when
-    /// nothing else can be done).
+    /// Waits until all tasks are idle (paused time advances only then), and returns the IDs of the
+    /// newly started requests.
     async fn at_rest(&mut self) -> Vec<u64> {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         std::iter::from_fn(|| self.started.try_recv().ok()).collect()
@@ -123,7 +124,7 @@ async fn reading_stops_at_the_number_of_unanswered_requests() {
         stage.ask(id, 1).await;
     }
     assert_eq!(stage.at_rest().await, [0, 1, 2]);
-    // Answers that nobody reads are unanswered still, but for the one in the channel.
+    // Unread responses still count as in flight, except for the one in the channel.
     for id in 0..3 {
         stage.end(id);
     }
@@ -150,12 +151,16 @@ async fn reading_stops_at_the_bytes_of_unanswered_requests() {
     for (id, parts) in [(0, 5_000), (1, 900), (2, 100), (3, 1)] {
         stage.ask(id, parts).await;
     }
-    assert_eq!(stage.at_rest().await, [0], "one of any size");
+    assert_eq!(stage.at_rest().await, [0], "one request of any size is allowed");
     stage.end(0);
     assert_eq!(stage.at_rest().await, [1, 2], "up to the limit");
     stage.end(2);
     assert_eq!(stage.answered().await, 0);
-    assert_eq!(stage.at_rest().await, [0; 0], "the second has finished, and is not answered");
+    assert_eq!(
+        stage.at_rest().await,
+        [0; 0],
+        "request 2 is complete but still waits for request 1"
+    );
     stage.end(1);
     assert_eq!(stage.answered().await, 1);
     assert_eq!(stage.at_rest().await, [3]);
@@ -167,7 +172,7 @@ async fn requests_are_answered_in_order_where_that_is_promised() {
     for id in 0..100 {
         stage.ask(id, 1).await;
     }
-    assert_eq!(stage.at_rest().await, (0..100).collect::<Vec<_>>(), "all are under way");
+    assert_eq!(stage.at_rest().await, (0..100).collect::<Vec<_>>(), "all are in flight");
     for id in (1..100).rev() {
         stage.end(id);
     }
@@ -199,12 +204,12 @@ async fn what_is_under_way_is_answered_after_the_client_has_closed_its_side() {
 async fn a_message_that_cannot_be_read_ends_the_stream_after_the_answers() {
     let mut stage = stage(MANY, 16);
     stage.ask(1, 1).await;
-    stage.requests.send(Err(Ended::TooLarge)).await.expect("read");
+    stage.requests.send(Err(Ended::TooLarge)).await.expect("the stream is open");
     stage.ask(2, 1).await;
     assert_eq!(stage.at_rest().await, [1]);
     stage.end(1);
     assert_eq!(stage.answered().await, 1);
-    assert_eq!(stage.answers.recv().await.expect("an end"), Err(Ended::TooLarge));
+    assert_eq!(stage.answers.recv().await.expect("the stream ends"), Err(Ended::TooLarge));
     assert!(stage.answers.recv().await.is_none());
 }
 
@@ -214,13 +219,13 @@ async fn a_node_that_stops_finishes_what_it_has_begun() {
     stage.ask(1, 1).await;
     assert_eq!(stage.at_rest().await, [1]);
     let (other, _) = oneshot::channel();
-    std::mem::replace(&mut stage.stop, other).send(()).expect("it listens");
+    std::mem::replace(&mut stage.stop, other).send(()).expect("the receiver is alive");
     assert_eq!(stage.at_rest().await, [0; 0]);
     stage.ask(2, 1).await;
     stage.end(1);
     assert_eq!(stage.answered().await, 1);
-    assert_eq!(stage.answers.recv().await.expect("an end"), Err(Ended::Stopping));
-    assert_eq!(stage.at_rest().await, [0; 0], "the second is not begun");
+    assert_eq!(stage.answers.recv().await.expect("the stream ends"), Err(Ended::Stopping));
+    assert_eq!(stage.at_rest().await, [0; 0], "request 2 is not started");
 }
 
 #[tokio::test(start_paused = true)]

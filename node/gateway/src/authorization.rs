@@ -1,4 +1,4 @@
-//! What a request says of who makes it, in its header `authorization` (RFC 7617, RFC 6750).
+//! Parses the credentials in a request's `authorization` header (RFC 7617, RFC 6750).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,26 +8,27 @@ use kontiki_broker::{Code, Error, Kind};
 
 use crate::line::Line;
 
-/// See the module.
+/// The credentials in an `authorization` header.
 pub enum Authorization {
-    /// Nothing.
+    /// The request has no such header.
     Nothing,
-    /// A name and a password.
+    /// A user name and a password, from the `Basic` scheme.
     Password(String, String),
     /// A bearer token.
     Token(String),
 }
 
 impl Authorization {
-    /// Reads the header.
+    /// Parses the `authorization` header.
     ///
     /// # Errors
-    /// It is neither of these. The header itself is not repeated: it may be a secret.
+    /// The header is not valid `Basic` or `Bearer`. The error omits its value, which may be a
+    /// secret.
     pub fn of(headers: &http::HeaderMap) -> Result<Self, Error> {
         let Some(header) = headers.get(AUTHORIZATION) else { return Ok(Self::Nothing) };
         let wrong = || {
-            let expected = "Basic with a name and password in Base64, or Bearer with a token";
-            let detail = format!("the header \"authorization\" can't be read, expected {expected}");
+            let expected = "Basic with Base64-encoded user:password, or Bearer with a token";
+            let detail = format!("invalid authorization header: expected {expected}");
             Error::new(Kind::Denied, Code::NOT_AUTHENTICATED, detail)
         };
         let text = header.to_str().map_err(|_| wrong())?;
@@ -44,8 +45,8 @@ impl Authorization {
         Ok(Self::Password(name.to_owned(), password.to_owned()))
     }
 
-    /// What the client proves itself by: the certificate of the connection only where the request
-    /// says nothing.
+    /// Returns the credentials to authenticate with. The connection's client certificate is used
+    /// only if the request has no header.
     #[must_use]
     pub fn credentials<'a>(&'a self, line: &'a Line) -> Credentials<'a> {
         match (self, line.certificate()) {
@@ -63,7 +64,9 @@ mod tests {
 
     fn said(header: Option<&str>) -> Result<Authorization, Error> {
         let mut headers = http::HeaderMap::new();
-        header.map(|header| headers.insert(AUTHORIZATION, header.parse().expect("it is a value")));
+        header.map(|header| {
+            headers.insert(AUTHORIZATION, header.parse().expect("a valid header value"))
+        });
         Authorization::of(&headers)
     }
 
@@ -80,7 +83,7 @@ mod tests {
     #[test]
     fn what_cannot_be_read_is_refused_and_not_repeated() {
         for header in ["Basic secret", "secret", "Digest secret", "Basic c2VjcmV0"] {
-            let error = said(Some(header)).err().expect("it is none");
+            let error = said(Some(header)).err().expect("the header is invalid");
             assert_eq!(error.code, Code::NOT_AUTHENTICATED);
             assert!(!error.detail.contains("secret"), "{error}");
         }

@@ -12,7 +12,7 @@ pub struct ConnectionBudget {
 }
 
 impl ConnectionBudget {
-    /// Allows so many connections at a time.
+    /// Creates a budget of `connections_max` concurrent connections.
     #[must_use]
     pub fn new(connections_max: usize) -> Self {
         let connections_max = connections_max.min(Semaphore::MAX_PERMITS);

@@ -7,16 +7,16 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 
-/// The pause between attempts to listen again.
+/// The interval between attempts to bind the port again.
 const BIND_RETRY: Duration = Duration::from_secs(1);
 
-/// Completes with `Ok` when its connection has to end.
+/// Resolves to `Ok` when the connection must close.
 pub(crate) type CloseSignal = oneshot::Receiver<()>;
 
 /// A listening socket that can be closed and opened again.
 #[derive(Debug)]
 pub(crate) struct ClosableListener {
-    /// `None` while it is closed.
+    /// `None` while the listener is closed.
     socket: Option<TcpListener>,
     address: SocketAddr,
     closed: watch::Receiver<bool>,
@@ -38,7 +38,7 @@ impl ClosableListener {
         self.closed = closed;
     }
 
-    /// The next connection. Cancellation loses none.
+    /// Accepts the next connection. Cancel safe.
     pub(crate) async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr, CloseSignal)> {
         loop {
             let Some(socket) = &self.socket else {
@@ -55,7 +55,7 @@ impl ClosableListener {
             }
             self.socket = None;
             for connection in self.connections.drain(..) {
-                // It may have ended already.
+                // The connection may have closed already.
                 let _ = connection.send(());
             }
         }
@@ -76,7 +76,7 @@ impl ClosableListener {
     }
 
     fn register(&mut self) -> CloseSignal {
-        // Before the list grows, so that the cost is constant on average.
+        // Prune closed connections only when the list is full, for amortized constant cost.
         if self.connections.len() == self.connections.capacity() {
             self.connections.retain(|connection| !connection.is_closed());
             self.connections.reserve(self.connections.len());

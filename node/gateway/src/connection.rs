@@ -1,4 +1,4 @@
-//! A connection that was taken, plain or encrypted.
+//! An accepted connection, in plain text or with TLS.
 
 use std::io;
 use std::pin::Pin;
@@ -14,17 +14,17 @@ use tonic::transport::server::Connected;
 use crate::accept::Place;
 use crate::line::Line;
 
-/// What bytes go over.
+/// The byte stream of a connection.
 #[derive(Debug)]
 pub(crate) enum Wire {
-    /// As they are.
+    /// Plain TCP.
     Plain(TcpStream),
-    /// Encrypted.
+    /// TLS over TCP.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Wire {
-    /// The first byte that comes; it stays to be read. `None`: the other side has gone.
+    /// Peeks at the first byte. Returns `None` if the peer has closed the connection.
     pub(crate) async fn first_byte(&mut self) -> io::Result<Option<u8>> {
         match self {
             Self::Plain(stream) => {
@@ -37,16 +37,16 @@ impl Wire {
     }
 }
 
-/// See the module. Gives its place back when it is dropped.
+/// An accepted connection with timeouts and rate limiting. Dropping it frees its listener slot.
 #[derive(Debug)]
 pub struct Connection {
     wire: Wire,
     line: Line,
-    /// Runs until the first bytes come.
+    /// The first-byte timeout; `None` once data has arrived.
     silence: Option<Pin<Box<Sleep>>>,
-    /// Its owner has taken too much: nothing is read or written until then.
+    /// Set while the principal exceeds its byte rate quota: reads and writes wait for this timer.
     pause: Option<Pin<Box<Sleep>>>,
-    /// Runs until the client's certificate expires.
+    /// Fires when the client certificate expires.
     expiry: Option<Pin<Box<Sleep>>>,
     place: Place,
     is_closed: bool,
@@ -58,24 +58,24 @@ impl Connection {
         Self { wire, line, silence, pause: None, expiry: None, place, is_closed: false }
     }
 
-    /// Reading fails after this time: TLS checks a certificate only in the handshake.
+    /// Makes reads fail after the given time, because TLS checks expiry only during the handshake.
     pub(crate) fn expiring(self, after: Option<Duration>) -> Self {
         Self { expiry: after.map(|after| Box::pin(tokio::time::sleep(after))), ..self }
     }
 
-    /// What is known of it.
+    /// Returns the peer's address, certificate and quota.
     #[must_use]
     pub fn line(&self) -> &Line {
         &self.line
     }
 
-    /// Whether it has TLS.
+    /// Whether the connection uses TLS.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
         matches!(self.wire, Wire::Tls(_))
     }
 
-    /// Waits until it may go on. Fails once its listener has closed it.
+    /// Waits while the connection is throttled. Fails once the listener has closed the connection.
     fn poll_pause(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(close) = &mut self.place.close
             && let Poll::Ready(signal) = Pin::new(close).poll(context)
@@ -138,7 +138,7 @@ impl AsyncRead for Connection {
             && let Some(silence) = &mut self.silence
             && silence.as_mut().poll(context).is_ready()
         {
-            let why = "nothing came on a new connection";
+            let why = "no data received on a new connection before the timeout";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)));
         }
         read
@@ -173,7 +173,8 @@ impl AsyncWrite for Connection {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         if self.line.portion().is_some() {
-            // The first of them is enough for a portion, or the next one follows at once.
+            // A rate-limited write is small, so write only the first slice; the caller retries the
+            // rest.
             let first = slices.iter().find(|slice| !slice.is_empty());
             return self.poll_write(context, first.map_or(&[][..], |slice| &**slice));
         }
@@ -188,7 +189,7 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// The stream itself, whichever it is.
+/// Evaluates an expression on the inner stream, whether plain or TLS.
 macro_rules! over {
     ($wire:expr, $stream:ident => $call:expr) => {
         match $wire {

@@ -1,4 +1,4 @@
-//! Counts the connections of all listeners.
+//! Connection metrics of all listeners.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// Counts the connections of the listeners.
+/// Counters of open, accepted and rejected connections, by listener.
 #[derive(Debug, Clone, Default)]
 pub struct Connections {
     open: Family<[(&'static str, String); 1], Gauge>,
@@ -20,13 +20,14 @@ impl Connections {
     pub fn register(&self, registry: &mut Registry) {
         let help = "Open connections of a listener";
         registry.register("connections", help, self.open.clone());
-        let help = "Connections that a listener has taken";
+        let help = "Connections accepted by a listener";
         registry.register("connections_accepted", help, self.accepted.clone());
-        let help = "Connections closed at once: at connections_max, or short of files or memory";
+        let help =
+            "Connections rejected at connections_max, or for lack of file descriptors or memory";
         registry.register("connections_refused", help, self.refused.clone());
     }
 
-    /// One was taken. It counts until what is returned is dropped.
+    /// Records an accepted connection, which counts as open until the returned guard is dropped.
     #[must_use]
     pub fn opened(&self, listener: &Arc<str>) -> Counted {
         self.open.get_or_create(&[("listener", listener.to_string())]).inc();
@@ -38,13 +39,13 @@ impl Connections {
         self.open.get_or_create(&[("listener", listener.to_owned())]).dec();
     }
 
-    /// One was too much.
+    /// Records a connection that was rejected at a limit.
     pub fn refused(&self, listener: &str) {
         self.refused.get_or_create(&[("listener", listener.to_owned())]).inc();
     }
 }
 
-/// A connection that is open.
+/// A guard that counts a connection as open until it is dropped.
 #[derive(Debug)]
 pub struct Counted {
     name: Arc<str>,

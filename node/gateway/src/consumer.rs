@@ -1,11 +1,12 @@
-//! A consumer of a queue, for one client: what it may still get, what it has and hasn't settled,
-//! and what becomes of that when its connection ends.
+//! One client's consumer of a queue: tracks its credit and unsettled messages, and releases those
+//! messages when the connection ends.
 //!
-//! Deliveries don't wait for settlements, nor these for one another; their results come in order.
-//! What a client leaves behind is for others at once, not after its leases.
+//! Deliveries and settlements run concurrently, and settlement results are returned in order.
+//! Messages that a client leaves unsettled become available immediately, without waiting for their
+//! leases to expire.
 //!
-//! Memory: the receipts of what the client has and hasn't settled, at most [`CREDIT_MAX`], the
-//! settlements of some [`SETTLING_MAX`] calls, and what one receive has brought.
+//! Memory is bounded by at most [`CREDIT_MAX`] receipts of unsettled messages, about
+//! [`SETTLING_MAX`] in-flight settle calls, and the messages of one receive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,31 +18,31 @@ use kontiki_broker::queues::{Action, MESSAGES_MAX, Message, Receive, Settle, Set
 use kontiki_broker::{Code, Error, Kind, Session};
 use tokio::time::Instant;
 
-/// Messages that may be with one consumer, or be allowed to it.
+/// Maximum credit of a consumer, and maximum number of its unsettled messages.
 pub const CREDIT_MAX: u32 = 10_000;
-/// Messages of one receive.
+/// Maximum number of messages per receive.
 pub const AT_ONCE: u32 = 256;
-/// Settlement calls that may be under way.
+/// Maximum number of in-flight settle calls.
 pub const SETTLING_MAX: usize = 256;
-/// Answers to receives that may be lost, one after the other; each time messages may come back
-/// only after their lease.
+/// Maximum number of consecutive receives with an unknown outcome that are retried. Each may leave
+/// messages leased until their leases expire.
 pub const LOST_MAX: u32 = 3;
-/// The longest that one receive waits, and so the longest until a consumer on a node without a
-/// quorum is told to go elsewhere.
+/// Maximum long-poll time of one receive. Also bounds how long a consumer on a node without a
+/// quorum waits for the error that makes it switch nodes.
 const WAIT_MS_MAX: u32 = 30_000;
-/// The pause after an answer that was lost.
+/// Backoff after a receive that was throttled or had an unknown outcome.
 const LOST_PAUSE: Duration = Duration::from_millis(500);
 
-/// Messages that are being received.
+/// The future of a receive call.
 pub type Receiving = BoxFuture<'static, Result<Vec<Message>, Error>>;
-/// Leases that are being settled.
+/// The future of a settle call, with one result per receipt.
 pub type Settling = BoxFuture<'static, Result<Vec<Result<Settled, Error>>, Error>>;
-/// Something that a queue is being told.
+/// The future of a heartbeat or detach call.
 pub type Telling = BoxFuture<'static, Result<(), Error>>;
-/// A receipt, and what became of it.
+/// A receipt and the result of settling it.
 pub type Outcome = (String, Result<Settled, Error>);
 
-/// What a consumer asks of its queue, by name.
+/// The queue operations that a consumer needs. Queues are identified by name.
 pub trait Queues: Send + Sync + 'static {
     /// See [`Session::receive`].
     fn receive(&self, receive: Receive) -> Receiving;
@@ -102,48 +103,49 @@ impl Queues for Session {
     }
 }
 
-/// What a client wants to consume.
+/// The parameters of a consumer.
 #[derive(Debug, Clone, Default)]
 pub struct Consume {
     /// The queue's name.
     pub queue: String,
-    /// How long to lease messages; `None`: as long as the queue says.
+    /// Lease duration; `None` uses the queue's default.
     pub lease_ms: Option<i64>,
-    /// Who it is; empty: it gets a name.
+    /// The consumer ID; generated if empty.
     pub consumer: String,
     /// Consumers of a higher priority are served first.
     pub priority: i32,
 }
 
-/// What has happened.
+/// An event that the gateway passes on to the client.
 #[derive(Debug)]
 pub enum Event {
-    /// Messages for the client, leased to it.
+    /// Messages that are now leased to the client.
     Received(Vec<Message>),
-    /// What became of settlements, in their order.
+    /// Settlement results, in request order.
     Settled(Vec<Outcome>),
 }
 
-/// Settlements of one call.
+/// A completed settle call.
 struct Done {
-    /// The receipts, and whether what was asked ends their leases.
+    /// Each receipt, and whether its action ends the lease.
     asked: Vec<(String, bool)>,
     outcomes: Vec<Result<Settled, Error>>,
 }
 
-/// See the module.
+/// One client's consumer of a queue, with its credit and unsettled messages.
 pub struct Consumer<Q: Queues = Session> {
     queues: Q,
     consume: Consume,
     credit: u32,
-    /// Receipts of what the client has and hasn't settled here, and until when the leases last, in
-    /// milliseconds since 1970.
+    /// Receipts of messages not yet settled through this consumer, with their lease expiry in
+    /// milliseconds since the Unix epoch.
     held: BTreeMap<String, i64>,
-    /// Receives whose answers are lost, since the last one that was not.
+    /// Number of consecutive receives with an unknown outcome.
     lost: u32,
-    /// The node was at a limit when it was asked last.
+    /// Whether a receive was throttled since the last successful one.
     throttled: bool,
-    /// Kept over other events: who drops it may drop messages that are on their way.
+    /// The in-flight receive. It is kept across other events, because dropping it could lose
+    /// messages that are already leased.
     receiving: Option<Receiving>,
     attending: Option<Telling>,
     settling: FuturesOrdered<BoxFuture<'static, Done>>,
@@ -151,7 +153,7 @@ pub struct Consumer<Q: Queues = Session> {
 }
 
 impl<Q: Queues> Consumer<Q> {
-    /// One that has no credit yet.
+    /// Creates a consumer without credit.
     pub fn new(queues: Q, mut consume: Consume) -> Self {
         if consume.consumer.is_empty() {
             consume.consumer = queues.consumer_id();
@@ -170,27 +172,27 @@ impl<Q: Queues> Consumer<Q> {
         }
     }
 
-    /// Allows it more messages.
+    /// Adds credit for `more` messages.
     ///
     /// # Errors
-    /// More than [`CREDIT_MAX`] in all.
+    /// The total credit would exceed [`CREDIT_MAX`].
     pub fn credit(&mut self, more: u32) -> Result<(), Error> {
         let all = self.credit.saturating_add(more);
         if all > CREDIT_MAX {
-            let expected = format!("at most {CREDIT_MAX} in all");
+            let expected = format!("at most {CREDIT_MAX} in total");
             return Err(Error::invalid("credit", all, &expected));
         }
         self.credit = all;
         Ok(())
     }
 
-    /// Whether so few settlements are under way that more may be asked for.
+    /// Whether fewer than [`SETTLING_MAX`] settle calls are in flight, so that another may start.
     #[must_use]
     pub fn may_settle(&self) -> bool {
         self.settling.len() < SETTLING_MAX
     }
 
-    /// Settles leases, in as many calls as it takes.
+    /// Starts settling messages, split into as many calls as the per-call limit requires.
     pub fn settle(&mut self, mut settlements: Vec<Settle>) {
         while !settlements.is_empty() {
             let rest = settlements.split_off(settlements.len().min(MESSAGES_MAX));
@@ -204,23 +206,23 @@ impl<Q: Queues> Consumer<Q> {
             settlements.iter().map(|one| (one.receipt.clone(), ends(one))).collect();
         let settled = self.queues.settle(&self.consume.queue, settlements);
         self.settling.push_back(Box::pin(async move {
-            // A call that fails has failed for each of them.
+            // If the whole call fails, every receipt gets its error.
             let outcomes = settled.await.unwrap_or_else(|error| vec![Err(error); asked.len()]);
             Done { asked, outcomes }
         }));
     }
 
-    /// The next thing that happens; nothing more is received unless the client can take it. To drop
-    /// this future loses nothing.
+    /// Waits for the next event. Starts a new receive only if `can_take` is true. Cancel safe.
     ///
     /// # Errors
-    /// The queue is gone or isn't for this consumer, or its node can't serve it.
+    /// The queue does not exist, is exclusive to another consumer, or cannot be served by this
+    /// node.
     pub async fn next(&mut self, can_take: bool) -> Result<Event, Error> {
         loop {
             if self.receiving.is_none() && can_take {
                 self.receiving = self.receive();
             }
-            // A waiting receive shows that the consumer is there, so an idle one needs no timer.
+            // A pending receive doubles as a heartbeat, so an idle consumer needs no timer.
             let must_look = self.receiving.is_none() || self.room() < AT_ONCE;
             tokio::select! {
                 Some(done) = self.settling.next(), if !self.settling.is_empty() => {
@@ -240,28 +242,28 @@ impl<Q: Queues> Consumer<Q> {
                     self.attending = None;
                     refused(attended)?;
                 }
-                // Other events don't put it off.
+                // A fixed deadline, so that other events do not delay the heartbeat.
                 () = tokio::time::sleep_until(self.next_look), if must_look => self.look(),
             }
         }
     }
 
-    /// Says that it is there, where no receive does.
+    /// Sends a heartbeat unless a receive is pending, and prunes expired receipts.
     fn look(&mut self) {
         let Consume { queue, consumer, .. } = &self.consume;
         self.next_look = Instant::now() + self.queues.attend_every(queue);
         if self.receiving.is_none() && self.attending.is_none() {
             self.attending = Some(self.queues.attend(queue, consumer));
         }
-        // Where room is short: what has been settled elsewhere, or was not settled in time, is not
-        // with the client any more. By the time of the cluster.
+        // Near the limit, drop receipts whose leases have expired by cluster time: those messages
+        // were settled elsewhere or not in time.
         if self.room() < AT_ONCE {
             let now_ms = self.queues.time_ms();
             self.held.retain(|_, until_ms| *until_ms > now_ms);
         }
     }
 
-    /// Receives messages, if there is credit and room for some.
+    /// Starts a receive, if the consumer has credit and is below its limit of unsettled messages.
     fn receive(&self) -> Option<Receiving> {
         let max = self.credit.min(AT_ONCE).min(self.room());
         if max == 0 {
@@ -310,13 +312,13 @@ impl<Q: Queues> Consumer<Q> {
         } else {
             return Err(error);
         }
-        tracing::debug!(%error, "a consumer receives again");
+        tracing::debug!(%error, "retrying receive");
         Ok(None)
     }
 
     fn settled(&mut self, done: Done) -> Vec<Outcome> {
         let Done { asked, outcomes } = done;
-        assert_eq!(asked.len(), outcomes.len(), "one outcome for each receipt");
+        assert_eq!(asked.len(), outcomes.len(), "one outcome per receipt");
         let mut results = Vec::with_capacity(asked.len());
         for ((receipt, ends), outcome) in asked.into_iter().zip(outcomes) {
             match &outcome {
@@ -329,7 +331,7 @@ impl<Q: Queues> Consumer<Q> {
                     }
                 }
                 Err(error) if error.code == Code::LEASE_ENDED => drop(self.held.remove(&receipt)),
-                // It may be settled again, and is given back with the others in the end.
+                // Keep the receipt: the client may retry, or the message is released at the end.
                 Err(_) => {}
             }
             results.push((receipt, outcome));
@@ -337,15 +339,15 @@ impl<Q: Queues> Consumer<Q> {
         results
     }
 
-    /// What became of settlements that are still under way, for a client that asks for nothing
-    /// more; `None` when there are none.
+    /// Waits for the next in-flight settle call, after the client's last request. Returns `None` if
+    /// none is left.
     pub async fn rest(&mut self) -> Option<Vec<Outcome>> {
         let done = self.settling.next().await?;
         Some(self.settled(done))
     }
 
-    /// What the client has and hasn't settled is for others. Unless the client has failed, it is as
-    /// if it had not been delivered: nodes that stop use up no attempts.
+    /// Releases all unsettled messages to other consumers. Unless `failed` is set, the delivery
+    /// does not count as an attempt, so a node shutdown uses up no attempts.
     pub async fn give_back(&mut self, failed: bool) {
         let action =
             if failed { Action::Release { delay_ms: None, failed } } else { Action::Return };
@@ -354,30 +356,31 @@ impl<Q: Queues> Consumer<Q> {
         for some in held.chunks(MESSAGES_MAX) {
             let done = self.queues.give_back(&self.consume.queue, some.to_vec()).await;
             if let Err(error) = done {
-                tracing::debug!(%error, "messages come back after their lease");
+                tracing::debug!(%error, "failed to release messages; they become available when \
+                     their leases expire");
             }
         }
     }
 
-    /// Another consumer may take its place.
+    /// Detaches the consumer from its queue, so that another consumer can take over.
     pub async fn leave(self) {
         let Consume { queue, consumer, .. } = &self.consume;
         if let Err(error) = self.queues.detach(queue, consumer).await {
-            tracing::debug!(%error, "a consumer that has gone is noticed later");
+            tracing::debug!(%error, "failed to detach consumer; it will time out instead");
         }
     }
 }
 
-/// How long the receives of a consumer wait: from half of `most_ms` to all of it, depending on its
-/// id, so that consumers that started together do not renew their receives in one burst.
+/// Returns a consumer's long-poll time: between half of `most_ms` and `most_ms`, derived from its
+/// ID so that consumers that started together do not renew their receives in one burst.
 #[must_use]
 pub fn staggered_wait_ms(consumer: &str, most_ms: u32) -> u32 {
-    // FNV-1a: the same in every run of the simulation.
+    // FNV-1a, which is deterministic across simulation runs.
     let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     most_ms - consumer.bytes().fold(0x811c_9dc5, mix) % (most_ms / 2 + 1)
 }
 
-/// What is under way, if anything is.
+/// Awaits the future, or waits forever if there is none.
 async fn under_way<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
     match future.as_mut() {
         Some(future) => future.await,
@@ -385,14 +388,15 @@ async fn under_way<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
     }
 }
 
-/// A consumer that isn't wanted here, or whose queue is gone. What may pass is said again later.
+/// Returns a heartbeat's error if the consumer is rejected or the queue does not exist. Other
+/// errors are transient and ignored, because the next heartbeat is a retry.
 fn refused(attended: Result<(), Error>) -> Result<(), Error> {
     match attended {
         Err(error) if matches!(error.kind, Kind::Invalid | Kind::NotFound | Kind::Conflict) => {
             Err(error)
         }
         Err(error) => {
-            tracing::debug!(%error, "a consumer that is there can't say so");
+            tracing::debug!(%error, "consumer heartbeat failed");
             Ok(())
         }
         Ok(()) => Ok(()),

@@ -1,16 +1,16 @@
-//! What the gateways of all protocols share. A gateway decodes what a client sends, names the field
-//! that can't be, calls a use case on the client's session, and encodes the answer or the error. It
-//! decides nothing: it routes nothing, retries nothing and touches no storage.
+//! Code shared by the gateways of all protocols. A gateway decodes and validates a client's
+//! request, calls the broker through the client's session, and encodes the response or error. It
+//! does no routing, no retries and no storage access.
 //!
-//! * [`accept`]: a listener with limits, whose [`connections`] are counted
+//! * [`accept`]: a listener with limits, and [`connections`], its metrics
 //! * [`budget`]: the file descriptors that listeners share
-//! * [`tls`], [`secret`]: what the other side of a [`connection`] has to prove
-//! * [`line`]: what is known of a connection
+//! * [`tls`], [`secret`]: encryption and peer authentication of a [`connection`]
+//! * [`line`]: the address, certificate and quota of a connection's peer
 //! * [`http`](mod@crate::http): the HTTP/1.1 server
-//! * [`authorization`]: what a request says of who makes it
-//! * [`answers`]: a stream of requests, answered in order or as they finish
-//! * [`consumer`]: credit and leases of a client that consumes a queue, and their return
-//! * [`options`]: checks of settings
+//! * [`authorization`]: credentials in the `authorization` header
+//! * [`answers`]: pipelined requests, with responses in request or completion order
+//! * [`consumer`]: credit and unsettled messages of a queue consumer
+//! * [`options`]: validation of settings
 
 pub mod accept;
 pub mod answers;

@@ -1,5 +1,4 @@
-//! What is known of a connection: where it comes from, whose certificate it has, and what its owner
-//! may take.
+//! Information about a connection's peer: its address, client certificate and quota.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -8,7 +7,8 @@ use std::time::Duration;
 use kontiki_broker::Error;
 use kontiki_broker::access::{Client, Occupied, Usage};
 
-/// See the module. Cheap to clone: all calls of a connection have it among their extensions.
+/// The address, certificate and quota of a connection's peer. Cheap to clone: every call on the
+/// connection carries it in its extensions.
 #[derive(Debug, Clone, Default)]
 pub struct Line(Arc<Known>);
 
@@ -16,14 +16,14 @@ pub struct Line(Arc<Known>);
 struct Known {
     from: Option<SocketAddr>,
     certificate: Option<String>,
-    /// The first one who has proved to be somebody on it.
+    /// The first principal that authenticated on the connection.
     owner: OnceLock<Owner>,
 }
 
 #[derive(Debug)]
 struct Owner {
     usage: Arc<Usage>,
-    /// It counts among their connections.
+    /// Counts the connection against the principal's connection quota.
     _occupied: Occupied,
 }
 
@@ -32,23 +32,23 @@ impl Line {
         Self(Arc::new(Known { from, certificate, owner: OnceLock::new() }))
     }
 
-    /// Where it comes from.
+    /// Returns the peer's address.
     #[must_use]
     pub fn from(&self) -> Option<SocketAddr> {
         self.0.from
     }
 
-    /// Whose certificate the client has shown.
+    /// Returns the subject name of the client certificate, if one was presented.
     #[must_use]
     pub fn certificate(&self) -> Option<&str> {
         self.0.certificate.as_deref()
     }
 
-    /// Somebody has proved to be somebody on it: it counts among their connections, and what it
-    /// carries among their bytes.
+    /// Charges the connection and its traffic to the quota of an authenticated client. Only the
+    /// first client on a connection is charged.
     ///
     /// # Errors
-    /// They have as many connections as they may.
+    /// The client has reached its connection limit.
     pub fn belongs_to(&self, client: &Client) -> Result<(), Error> {
         match client.usage().filter(|_| self.0.owner.get().is_none()) {
             Some(usage) => self.owned_by(Arc::clone(usage)),
@@ -58,17 +58,17 @@ impl Line {
 
     pub(crate) fn owned_by(&self, usage: Arc<Usage>) -> Result<(), Error> {
         let occupied = usage.connect()?;
-        // Where two calls come first at a time, one of them counts.
+        // If two first calls race, only one of them is charged.
         let _ = self.0.owner.set(Owner { usage, _occupied: occupied });
         Ok(())
     }
 
-    /// Bytes that may be read or written at a time; none: any number.
+    /// Returns the maximum number of bytes per read or write; `None` if there is no rate limit.
     pub(crate) fn portion(&self) -> Option<usize> {
         self.0.owner.get()?.usage.portion()
     }
 
-    /// These bytes were read or written: how long to pause.
+    /// Records transferred bytes, and returns how long to pause if the rate limit is exceeded.
     pub(crate) fn transferred(&self, bytes: usize) -> Option<Duration> {
         self.0.owner.get()?.usage.transferred(bytes)
     }

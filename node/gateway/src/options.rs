@@ -1,6 +1,6 @@
-//! Checks the settings of a gateway.
+//! Validates the settings of a gateway.
 
-/// A setting that can't work.
+/// An invalid setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{section}.{field} = {value}: must be {expected}")]
 pub struct InvalidOption {
@@ -8,16 +8,16 @@ pub struct InvalidOption {
     pub section: &'static str,
     /// Name of the setting.
     pub field: &'static str,
-    /// What it is set to.
+    /// The configured value.
     pub value: String,
-    /// What it may be.
+    /// A description of the valid values.
     pub expected: String,
 }
 
-/// Checks rows of name, value, smallest value and largest value.
+/// Checks settings against their ranges. Each row is name, value, minimum and maximum.
 ///
 /// # Errors
-/// The first one that is out of its range.
+/// Names the first setting that is out of range.
 pub fn check_ranges(
     section: &'static str,
     rows: &[(&'static str, u64, u64, u64)],

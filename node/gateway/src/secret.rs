@@ -1,5 +1,5 @@
-//! Two nodes prove to each other that they know the secret of their cluster, before they say
-//! anything else. The secret itself never travels, and what did can't be used again.
+//! Mutual challenge-response authentication of two nodes with the cluster secret, before any other
+//! traffic. The secret is never transmitted, and a recorded handshake cannot be replayed.
 
 use std::io;
 
@@ -7,14 +7,14 @@ use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// What each side says first, before its nonce. It is the beginning of no other protocol.
+/// The magic bytes that each side sends before its nonce. No other protocol starts with them.
 const HELLO: &[u8; 8] = b"KONTIKI1";
 const NONCE_BYTES: usize = 16;
 const PROOF_BYTES: usize = 32;
-/// The shortest secret.
+/// Minimum length of a secret.
 const SECRET_BYTES_MIN: usize = 16;
 
-/// Whether somebody who begins like this is about to prove the secret.
+/// Whether a connection with this first byte starts the cluster secret handshake.
 pub(crate) fn begins(first: Option<u8>) -> bool {
     first == Some(HELLO[0])
 }
@@ -32,15 +32,15 @@ impl std::fmt::Debug for Secret {
 type Nonce = [u8; NONCE_BYTES];
 
 impl Secret {
-    /// From what a file says. White space around it doesn't count.
+    /// Creates a secret from the contents of a file, ignoring leading and trailing whitespace.
     ///
     /// # Errors
-    /// It is too short.
+    /// The secret is shorter than 16 bytes.
     pub fn new(file: &[u8]) -> Result<Self, String> {
         let secret = file.trim_ascii();
         if secret.len() < SECRET_BYTES_MIN {
             return Err(format!(
-                "it has {} bytes, and must have {SECRET_BYTES_MIN} or more",
+                "secret of {} bytes is too short: the minimum is {SECRET_BYTES_MIN}",
                 secret.len()
             ));
         }
@@ -53,13 +53,13 @@ impl Secret {
 
     fn check(&self, side: &[u8], dialer: &Nonce, listener: &Nonce, proof: &[u8]) -> io::Result<()> {
         let right = hmac::verify(&self.0, &message(side, dialer, listener), proof);
-        right.map_err(|_| refused("it has another access.peer_secret_file"))
+        right.map_err(|_| refused("peer has a different secret (access.peer_secret_file)"))
     }
 
-    /// Proves it to whoever listens, who proves it first.
+    /// Performs the connecting side of the handshake. The listener proves the secret first.
     ///
     /// # Errors
-    /// The other side doesn't know the secret, or is gone.
+    /// The peer does not know the secret, or the connection fails.
     pub async fn dial(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
         let dialer = nonce();
         stream.write_all(&hello(&dialer)).await?;
@@ -71,10 +71,10 @@ impl Secret {
         stream.flush().await
     }
 
-    /// Proves it to whoever has connected, who proves it too.
+    /// Performs the listening side of the handshake: proves the secret, then verifies the peer.
     ///
     /// # Errors
-    /// The other side doesn't know the secret, or is gone.
+    /// The peer does not know the secret, or the connection fails.
     pub async fn accept(
         &self,
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -97,7 +97,7 @@ fn message(side: &[u8], dialer: &Nonce, listener: &Nonce) -> Vec<u8> {
 
 fn nonce() -> Nonce {
     let mut nonce = [0; NONCE_BYTES];
-    SystemRandom::new().fill(&mut nonce).expect("the system has random bytes");
+    SystemRandom::new().fill(&mut nonce).expect("the system random number generator is available");
     nonce
 }
 
@@ -113,7 +113,7 @@ async fn heard(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Nonce> {
     let mut head = [0; HELLO.len()];
     stream.read_exact(&mut head).await?;
     if head != *HELLO {
-        return Err(refused("it doesn't know of access.peer_secret_file, or is no node"));
+        return Err(refused("peer is not a Kontiki node, or has no access.peer_secret_file"));
     }
     let mut nonce = [0; NONCE_BYTES];
     stream.read_exact(&mut nonce).await?;
@@ -131,7 +131,7 @@ mod tests {
     async fn meet(one: &str, other: &str) -> (io::Result<()>, io::Result<()>) {
         let (mut here, mut there) = tokio::io::duplex(256);
         let (one, other) = (Secret::new(one.as_bytes()), Secret::new(other.as_bytes()));
-        let (one, other) = (one.expect("it is long enough"), other.expect("it is long enough"));
+        let (one, other) = (one.expect("a valid secret"), other.expect("a valid secret"));
         let dial = async move { one.dial(&mut here).await };
         let accept = async move { other.accept(&mut there).await };
         tokio::join!(dial, accept)
@@ -146,7 +146,7 @@ mod tests {
     #[tokio::test]
     async fn another_secret_is_noticed_by_both() {
         let (dialed, accepted) = meet("correct horse battery", "correct horse staples").await;
-        assert_eq!(dialed.expect_err("another one").kind(), io::ErrorKind::PermissionDenied);
+        assert_eq!(dialed.expect_err("the secrets differ").kind(), io::ErrorKind::PermissionDenied);
         assert!(accepted.is_err());
     }
 
@@ -155,7 +155,7 @@ mod tests {
         let (mut here, mut there) = tokio::io::duplex(256);
         here.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
         let secret = Secret::new(b"correct horse battery").unwrap();
-        let error = secret.accept(&mut there).await.expect_err("it is no node");
+        let error = secret.accept(&mut there).await.expect_err("the peer is not a node");
         assert_eq!(error.kind(), io::ErrorKind::PermissionDenied);
         assert!(Secret::new(b"short \n").is_err());
     }

@@ -15,7 +15,7 @@ use super::deadline::Deadline;
 type Answer<T> = Result<Response<T>, Status>;
 
 impl Service {
-    /// Waits for what changes the catalog, and has its failure as a status.
+    /// Awaits a catalog change until the deadline, and converts its error to a gRPC status.
     async fn changed<T>(
         &self,
         (deadline, call): (Deadline, &'static str),
@@ -183,7 +183,7 @@ fn shown_user(user: &User) -> v1::UserDescription {
     }
 }
 
-/// Rights as in the contract, and as in rules.
+/// Maps each permission in the API to the permission in a stored rule.
 const RIGHTS: [(v1::Right, Right); 6] = [
     (v1::Right::Read, Right::Read),
     (v1::Right::Write, Right::Write),
@@ -193,7 +193,7 @@ const RIGHTS: [(v1::Right, Right); 6] = [
     (v1::Right::Describe, Right::Describe),
 ];
 
-/// The same for kinds of things.
+/// Maps each resource kind in the API to the kind in a stored rule.
 const KINDS: [(v1::ThingKind, Kind); 7] = [
     (v1::ThingKind::Topic, Kind::Topic),
     (v1::ThingKind::Queue, Kind::Queue),
@@ -213,13 +213,17 @@ fn understood_rule(rule: v1::Rule) -> Result<Rule, Error> {
         rights = match known {
             Some((_, right)) => rights.with(*right),
             None if right == v1::Right::All => Rights::ALL,
-            None => return Err(Error::invalid("rule.rights", "unspecified", "rights by name")),
+            None => {
+                return Err(Error::invalid("rule.rights", "unspecified", "a known permission"));
+            }
         };
     }
     let kind = match v1::ThingKind::try_from(kind) {
         Ok(v1::ThingKind::Unspecified) => None,
         Ok(wire) => KINDS.iter().find(|(known, _)| *known == wire).map(|(_, kind)| *kind),
-        Err(_) => return Err(Error::invalid("rule.kind", kind, "a kind of this release")),
+        Err(_) => {
+            return Err(Error::invalid("rule.kind", kind, "a known resource kind"));
+        }
     };
     let who = match who {
         Some(v1::rule::Who::User(name)) => Who::User(name),
@@ -282,7 +286,7 @@ mod tests {
             prefix: false,
         };
         for rule in [all, some] {
-            let understood = understood_rule(rule.clone()).expect("it is one");
+            let understood = understood_rule(rule.clone()).expect("a valid rule");
             let row = RuleRow { number: 7, rule: understood, created_ms: 5 };
             assert_eq!(shown_rule(&row).rule, Some(rule));
         }

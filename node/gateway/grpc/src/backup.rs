@@ -1,4 +1,4 @@
-//! `kontiki.v1.Backup`.
+//! `kontiki.v1.Backup`: backup and restore.
 
 use std::collections::BTreeMap;
 
@@ -137,7 +137,7 @@ fn backup(id: &Bytes) -> Result<BackupId, Error> {
     let known = <[u8; 16]>::try_from(id.as_ref());
     known.map(BackupId).map_err(|_| {
         let value = format!("{} bytes long", id.len());
-        Error::invalid("backup_id", value, "the 16 bytes that BeginBackup returned")
+        Error::invalid("backup_id", value, "the 16-byte ID returned by BeginBackup")
     })
 }
 

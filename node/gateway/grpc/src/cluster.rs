@@ -1,4 +1,4 @@
-//! `kontiki.v1.Cluster`.
+//! `kontiki.v1.Cluster`: membership, shard placement, health and feature level.
 
 use kontiki_broker::Error;
 use kontiki_broker::cluster::{
@@ -35,7 +35,7 @@ impl Cluster for Service {
         let added = async {
             let node = fields::node("node_id", request.node_id)?;
             fields::address("peer_address", &request.peer_address)?;
-            // Where clients reach it, the node says itself when it joins.
+            // The node reports its client address itself when it joins.
             let added = self.session.add_node(node, &request.peer_address);
             deadline.within("AddNode", added).await
         };
@@ -123,16 +123,16 @@ impl Cluster for Service {
     }
 }
 
-/// The nodes that a shard shall be on: some, and each once.
+/// Validates the target nodes of a shard move: at least one, and no duplicates.
 fn replicas(nodes: Vec<u32>) -> Result<Vec<NodeId>, Error> {
     if nodes.is_empty() {
-        return Err(Error::invalid("nodes", "empty", "the number of at least one node"));
+        return Err(Error::invalid("nodes", "empty", "at least one node ID"));
     }
     let mut sorted = nodes.clone();
     sorted.sort_unstable();
     if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-        let expected = "nodes that differ: a node has one replica of a shard at most";
-        return Err(Error::invalid("nodes", format_args!("{} twice", twice[0]), expected));
+        let expected = "distinct node IDs (a node holds at most one replica of a shard)";
+        return Err(Error::invalid("nodes", format_args!("{} (listed twice)", twice[0]), expected));
     }
     nodes.into_iter().map(|node| fields::node("nodes", node)).collect()
 }
@@ -250,8 +250,8 @@ mod tests {
         assert_eq!(replicas(vec![3, 1]), Ok(vec![NodeId(3), NodeId(1)]));
         assert!(replicas(vec![]).is_err());
         assert!(replicas(vec![1, 0]).is_err());
-        let twice = replicas(vec![2, 1, 2]).expect_err("2 is there twice");
-        assert!(twice.detail.starts_with("nodes is 2 twice"), "{twice}");
+        let twice = replicas(vec![2, 1, 2]).expect_err("node 2 is listed twice");
+        assert!(twice.detail.starts_with("nodes is 2 (listed twice)"), "{twice}");
     }
 
     #[test]
@@ -307,10 +307,10 @@ mod tests {
         assert_eq!(answer.nodes[0].state(), v1::NodeState::Draining);
         assert_eq!(answer.nodes[0].clock_offset_ms, Some(-7));
         assert_eq!(answer.version, env!("CARGO_PKG_VERSION"));
-        let health = answer.health.expect("it is said");
+        let health = answer.health.expect("health is set");
         assert!(!health.whole);
         assert_eq!(health.problems[0].severity(), v1::Severity::Critical);
-        let of_shard = answer.shards[0].health.as_ref().expect("it is said");
+        let of_shard = answer.shards[0].health.as_ref().expect("health is set");
         assert_eq!(of_shard.replicas[0].state(), v1::ReplicaState::Behind);
         assert_eq!(of_shard.replicas[0].behind_entries, 5_000);
     }

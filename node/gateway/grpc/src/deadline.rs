@@ -1,7 +1,7 @@
-//! How long a caller waits: the `grpc-timeout` of its call.
+//! The deadline of a call, from its `grpc-timeout` header.
 //!
-//! The node answers a little earlier, so that the caller learns what became of its request
-//! instead of hearing its own clock ring.
+//! The node responds slightly before the deadline, so that the client receives the outcome of its
+//! request instead of timing out locally.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use kontiki_broker::Error;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
-/// The longest that an answer has for its way back, and the part of the time that it gets at most.
+/// Time reserved for the response to reach the client: a tenth of the timeout, at most 50 ms.
 const MARGIN_MAX: Duration = Duration::from_millis(50);
 const MARGIN_PART: u32 = 10;
 
-/// When a caller wants to have its answer; `None`: it waits for as long as it takes.
+/// The time by which the node must respond; `None` if the client set no timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Deadline(Option<Instant>);
 
 impl Deadline {
-    /// That of a call which has just arrived. A header that is no time is passed over, as gRPC's
-    /// own libraries do.
+    /// Returns the deadline of a call that has just arrived. An invalid header is ignored, as in
+    /// the gRPC libraries.
     pub(super) fn of(metadata: &MetadataMap) -> Self {
         let header = metadata.get("grpc-timeout").and_then(|value| value.to_str().ok());
         let timeout = header.and_then(parse);
@@ -27,17 +27,17 @@ impl Deadline {
         Self(timeout.and_then(|timeout| Instant::now().checked_add(answer(timeout))))
     }
 
-    /// The nearer of this time and the deadline; at least a millisecond.
+    /// Limits a timeout to the time left until the deadline, which counts as at least 1 ms.
     pub(super) fn bounds(self, wanted: Duration) -> Duration {
         let Some(deadline) = self.0 else { return wanted };
         let left = deadline.saturating_duration_since(Instant::now());
         wanted.min(left.max(Duration::from_millis(1)))
     }
 
-    /// Waits for an outcome, until the deadline.
+    /// Awaits `outcome` until the deadline.
     ///
     /// # Errors
-    /// The outcome's own; that it is unknown, after the deadline.
+    /// The error of `outcome`, or an "outcome unknown" error if the deadline passes first.
     pub(super) async fn within<T>(
         self,
         verb: &str,
@@ -49,7 +49,7 @@ impl Deadline {
     }
 }
 
-/// A `TimeoutValue TimeoutUnit` of the gRPC protocol over HTTP/2: one to eight digits, and one of
+/// Parses a `TimeoutValue TimeoutUnit` of gRPC over HTTP/2: one to eight digits, followed by one of
 /// H, M, S, m, u, n.
 fn parse(header: &str) -> Option<Duration> {
     let unit = header.chars().next_back()?;
@@ -114,7 +114,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_outcome_after_the_deadline_is_unknown() {
         let never = std::future::pending::<Result<(), Error>>();
-        let error = deadline("1S").within("CreateTopic", never).await.expect_err("never");
+        let error = deadline("1S").within("CreateTopic", never).await.expect_err("timed out");
         assert_eq!(error.kind, Kind::Unknown);
         assert!(error.detail.starts_with("CreateTopic"));
         let done = deadline("1S").within("CreateTopic", async { Ok(5) }).await;

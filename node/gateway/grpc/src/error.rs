@@ -1,16 +1,16 @@
-//! From the broker's errors to what gRPC clients see: one match, for all verbs.
+//! Converts the broker's errors to gRPC statuses and error messages, for all methods.
 
 use kontiki_broker::{Code as Number, Error, Kind, Session};
 use kontiki_proto::{details, v1};
 use kontiki_storage::id::NodeId;
 use tonic::{Code, Status};
 
-/// Longest message, in bytes. It travels three times in the trailers (as text with escapes, and
-/// twice in the details), which many clients limit to 16 KiB; and it may quote what the client
-/// sent.
+/// Maximum length of an error message, in bytes. A message may quote client input and appears three
+/// times in the trailers (once as escaped text, twice in the details), which many clients limit to
+/// 16 KiB.
 const MESSAGE_BYTES_MAX: usize = 1_536;
 
-/// The status code and the contract's kind, as `errors.proto` lists them.
+/// Returns the gRPC status code and the API's error kind, as listed in `errors.proto`.
 pub(super) fn codes(kind: Kind) -> (Code, v1::ErrorKind) {
     match kind {
         Kind::Invalid => (Code::InvalidArgument, v1::ErrorKind::Invalid),
@@ -27,7 +27,7 @@ pub(super) fn codes(kind: Kind) -> (Code, v1::ErrorKind) {
     }
 }
 
-/// The error as a message; `address` says where clients reach a node.
+/// Converts an error to its protobuf message. `address` returns the client address of a node.
 pub(super) fn wire(error: Error, address: impl FnOnce(NodeId) -> Option<String>) -> v1::Error {
     let Error { kind, code, detail, leader, retry_after_ms } = error;
     let leader = leader
@@ -41,22 +41,22 @@ pub(super) fn wire(error: Error, address: impl FnOnce(NodeId) -> Option<String>)
     }
 }
 
-/// The error as the status of a call, with the message of [`wire`] in its details.
+/// Converts an error to a gRPC status, with the result of [`wire`] in its details.
 pub(super) fn status(error: Error, address: impl FnOnce(NodeId) -> Option<String>) -> Status {
     let code = match error.code {
-        // gRPC has a code of its own for it.
+        // gRPC has a dedicated status code for failed authentication.
         Number::NOT_AUTHENTICATED => Code::Unauthenticated,
         _ => codes(error.kind).0,
     };
     details::status(code, &wire(error, address))
 }
 
-/// The same for errors that name no leader.
+/// Like [`status`], for errors without a leader hint.
 pub(super) fn plain_status(error: Error) -> Status {
     status(error, |_| None)
 }
 
-/// Resolves when streams have to end, with what they are told then.
+/// Resolves when the session's streams must end, and returns their final status.
 pub(super) async fn stopped(session: &Session) -> Status {
     plain_status(session.ended().await)
 }
@@ -95,7 +95,7 @@ mod tests {
         for (kind, code, name) in TABLE {
             let (got, wire) = codes(kind);
             assert_eq!((got, wire.as_str_name()), (code, name));
-            assert_eq!(i32::from(wire).cast_unsigned(), kind.number(), "numbers between nodes");
+            assert_eq!(i32::from(wire).cast_unsigned(), kind.number(), "same number between nodes");
         }
     }
 
@@ -104,7 +104,7 @@ mod tests {
         let error = Error::not_leader("shard 3", Some(NodeId(2)));
         let status = status(error, |node| (node == NodeId(2)).then(|| "b:7400".to_owned()));
         assert_eq!(status.code(), Code::Unavailable);
-        let carried = details::error(&status).expect("it has details");
+        let carried = details::error(&status).expect("the status has details");
         assert_eq!(carried.kind(), v1::ErrorKind::NotLeader);
         assert_eq!(carried.code, Number::NOT_LEADER.0);
         assert_eq!(carried.message, status.message());

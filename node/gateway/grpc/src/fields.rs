@@ -1,4 +1,4 @@
-//! Checks of fields that many requests have; what fails names the field.
+//! Validation of common request fields. Each error names the invalid field.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -8,10 +8,10 @@ use kontiki_broker::{Error, Routing};
 use kontiki_proto::v1;
 use kontiki_storage::id::NodeId;
 
-/// Enum values are looked for up to this number when the known ones are listed.
+/// Exclusive upper bound of the enum numbers that are tried when an error lists the valid values.
 const ENUM_VALUES: i32 = 32;
 
-/// Partitions, queries or targets: not none, not too many.
+/// Checks that the number of partitions, queries or targets is at least 1 and within the limit.
 pub(super) fn count(field: &str, count: usize) -> Result<(), Error> {
     if (1..=bounds::PARTITIONS_MAX).contains(&count) {
         return Ok(());
@@ -20,7 +20,7 @@ pub(super) fn count(field: &str, count: usize) -> Result<(), Error> {
     Err(Error::invalid(&format!("the number of {field}"), count, &expected))
 }
 
-/// A text that has to be there.
+/// Checks that a required string is not empty.
 pub(super) fn present(field: impl Display, text: &str) -> Result<(), Error> {
     if text.is_empty() {
         return Err(Error::invalid(&field.to_string(), "empty", "a name or address"));
@@ -28,7 +28,7 @@ pub(super) fn present(field: impl Display, text: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// The value of an enum; `name` is its name in the contract.
+/// Parses an enum value. `name` returns the protobuf name of a value, for the error message.
 pub(super) fn known<E: TryFrom<i32>>(
     field: impl Display,
     value: i32,
@@ -44,7 +44,7 @@ pub(super) fn known<E: TryFrom<i32>>(
     })
 }
 
-/// Whether a request is forwarded.
+/// Parses the `routing` field, which selects whether a request is forwarded to the leader.
 pub(super) fn routing(value: i32) -> Result<Routing, Error> {
     Ok(match known("routing", value, v1::Routing::as_str_name)? {
         v1::Routing::Forward => Routing::Forward,
@@ -52,7 +52,7 @@ pub(super) fn routing(value: i32) -> Result<Routing, Error> {
     })
 }
 
-/// A number that has to fit what it is stored in.
+/// Converts a number to its storage type, and checks that it does not exceed `max`.
 pub(super) fn fits<T, U>(field: impl Display, value: T, max: U) -> Result<U, Error>
 where
     T: TryInto<U> + Display + Copy,
@@ -63,15 +63,15 @@ where
     if fitting > max { Err(expected()) } else { Ok(fitting) }
 }
 
-/// A node's number; 0 is none.
+/// Parses a node ID; 0 is invalid.
 pub(super) fn node(field: &str, node: u32) -> Result<NodeId, Error> {
     if node == 0 {
-        return Err(Error::invalid(field, node, "the number of a node, from 1"));
+        return Err(Error::invalid(field, node, "a node ID of at least 1"));
     }
     Ok(NodeId(node))
 }
 
-/// A `host:port`.
+/// Checks that an address has the form `host:port`.
 pub(super) fn address(field: &str, address: &str) -> Result<(), Error> {
     let parts = address.rsplit_once(':');
     if parts.is_some_and(|(host, port)| !host.is_empty() && u16::from_str(port).is_ok()) {
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn an_unknown_enum_value_lists_the_known_ones() {
         assert_eq!(routing(1), Ok(Routing::LeaderOnly));
-        let error = routing(7).expect_err("there is no 7");
+        let error = routing(7).expect_err("7 is not a valid value");
         let expected = "routing is 7, expected one of ROUTING_FORWARD (0), ROUTING_LEADER_ONLY (1)";
         assert!(error.detail.starts_with(expected), "{error}");
         assert!(routing(-1).is_err());

@@ -1,11 +1,11 @@
-//! Content filters, between the contract and the broker.
+//! Protobuf conversions for content filters.
 
 use kontiki_broker::Error;
 use kontiki_broker::subscriptions::{FilterText, Language};
 use kontiki_proto::v1;
 use v1::content_filter::Filter;
 
-/// A filter that says nothing is an error: who leaves it out wants everything.
+/// Converts a filter for the broker. An empty filter is an error; an absent one matches everything.
 pub(super) fn text(
     field: &str,
     filter: Option<v1::ContentFilter>,
@@ -16,14 +16,15 @@ pub(super) fn text(
         Some(Filter::PolicyOnHeaders(text)) => (Language::PolicyOnHeaders, text),
         Some(Filter::PolicyOnBody(text)) => (Language::PolicyOnBody, text),
         None => {
-            let expected = "cel, policy_on_headers or policy_on_body; leave the filter out for all";
+            let expected =
+                "cel, policy_on_headers or policy_on_body (omit the filter to match everything)";
             return Err(Error::invalid(field, "empty", expected));
         }
     };
     Ok(Some(FilterText { language, text }))
 }
 
-/// The same, shown.
+/// Converts a filter to its protobuf message.
 pub(super) fn shown(filter: Option<FilterText>) -> Option<v1::ContentFilter> {
     let FilterText { language, text } = filter?;
     let filter = match language {

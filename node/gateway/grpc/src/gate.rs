@@ -1,7 +1,7 @@
-//! Lets calls in: finds out who makes them, and has them served on a session of theirs.
+//! Authenticates each call and serves it on a session for its principal.
 //!
-//! Who calls is said in the metadata of each call (`authorization`, see `access.proto`), or by the
-//! certificate of the connection. Health is the only service that isn't behind it.
+//! Credentials come from the call's `authorization` metadata (see `access.proto`) or from the
+//! connection's client certificate. Only the health service needs no authentication.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use tonic::server::NamedService;
 
 use super::{Options, Service, error};
 
-/// What an answer comes as.
+/// The future of an HTTP response.
 type Answering = BoxFuture<http::Response<Body>, Infallible>;
 
-/// One for each listener.
+/// Authenticates calls and creates their sessions. Each listener has one.
 pub(super) struct Entrance {
     broker: Broker,
     listener: Listener,
     options: Arc<Options>,
     turn: Arc<AtomicUsize>,
-    /// Where nobody has to say who they are, all calls have one session.
+    /// The session that all calls share if authentication is disabled.
     open: Option<Arc<Service>>,
 }
 
@@ -48,13 +48,13 @@ impl Entrance {
         Arc::new(Service { session, options, turn })
     }
 
-    /// Somebody has proved who they are.
+    /// Charges the connection to the authenticated principal, and creates a session.
     fn admit(&self, line: &Line, entry: Entry) -> Result<Arc<Service>, Error> {
         line.belongs_to(&entry.client)?;
         Ok(self.service(entry.client))
     }
 
-    /// Whoever makes a call, where they need no further checking.
+    /// Authenticates a call without blocking. Returns `None` if its credentials need verification.
     fn known(&self, request: &http::Request<Body>) -> Result<Option<Arc<Service>>, Error> {
         if let Some(open) = &self.open {
             return Ok(Some(Arc::clone(open)));
@@ -66,7 +66,7 @@ impl Entrance {
         entry.map(|entry| self.admit(&line, entry)).transpose()
     }
 
-    /// The same for one who does.
+    /// Verifies the credentials of a call and creates its session.
     async fn check(&self, line: &Line, said: &Authorization) -> Result<Arc<Service>, Error> {
         let from = line.from().map(|from| from.ip());
         let door = self.broker.door().via(self.listener.protocol.name());
@@ -75,19 +75,20 @@ impl Entrance {
     }
 }
 
-/// Connections of other servers than ours say nothing about themselves.
+/// Returns the peer's address, certificate and quota; empty if the connection did not come from the
+/// gateway's acceptor.
 fn line(request: &http::Request<Body>) -> Line {
     request.extensions().get::<Line>().cloned().unwrap_or_default()
 }
 
-/// A service behind it.
+/// A gRPC service that authenticates every call first.
 pub(super) struct Gate<S> {
     entrance: Arc<Entrance>,
     serve: Arc<dyn Fn(Arc<Service>) -> S + Send + Sync>,
 }
 
 impl<S> Gate<S> {
-    /// Each call gets a service of its own, which costs next to nothing.
+    /// `serve` builds the inner service. It runs once per call, which is cheap.
     pub(super) fn new(
         entrance: &Arc<Entrance>,
         serve: impl Fn(Arc<Service>) -> S + Send + Sync + 'static,

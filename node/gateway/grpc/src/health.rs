@@ -1,4 +1,5 @@
-//! `grpc.health.v1`: whether this node can serve clients, asked anew on each check.
+//! `grpc.health.v1`: reports whether this node can serve clients. Each check evaluates the current
+//! state.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::Service;
 
-/// The services that it knows; the empty name is the whole node.
+/// The service names that can be checked. The empty name stands for the whole node.
 const NAMES: [&str; 10] = [
     "",
     <LogServer<Service> as NamedService>::NAME,
@@ -37,17 +38,17 @@ const NAMES: [&str; 10] = [
     <BackupServer<Service> as NamedService>::NAME,
 ];
 
-/// Resolves when the node is about to end.
+/// Resolves when the node is about to stop.
 pub(super) type Stopped = BoxFuture<'static, ()>;
 type Ready = Arc<dyn Fn() -> bool + Send + Sync>;
 type OnStop = Arc<dyn Fn() -> Stopped + Send + Sync>;
 
-/// The service; a watched status is looked at as often as `watched` says.
+/// Creates the health service. `watched` is the interval at which `Watch` calls poll the status.
 pub(super) fn service(ready: Ready, stopped: OnStop, watched: Duration) -> HealthServer<Readiness> {
     HealthServer::new(Readiness { ready, stopped, watched })
 }
 
-/// Health as the node's readiness.
+/// The health service, which reports the node's readiness.
 pub(super) struct Readiness {
     ready: Ready,
     stopped: OnStop,
@@ -63,7 +64,7 @@ impl Readiness {
     }
 }
 
-/// Where a watch has come to.
+/// The state of one `Watch` call.
 struct Watch {
     ready: Ready,
     service: String,
@@ -73,7 +74,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// The next status that differs from the one before; none after the node's end.
+    /// Returns the next status change, or `None` once the node has stopped.
     async fn next(mut self) -> Option<(Result<HealthCheckResponse, Status>, Self)> {
         loop {
             let now = Readiness::status(&self.ready, &self.service);
@@ -84,7 +85,7 @@ impl Watch {
             let stopped = self.stopped.as_mut()?;
             tokio::select! {
                 () = tokio::time::sleep(self.watched) => {}
-                // The last status still has to be told.
+                // Check once more, to send the final status.
                 () = stopped => self.stopped = None,
             }
         }
@@ -100,7 +101,7 @@ impl Health for Readiness {
         let service = request.into_inner().service;
         match Self::status(&self.ready, &service) {
             ServingStatus::ServiceUnknown => Err(Status::not_found(format!(
-                "there is no service of that name: ask for one of {}, or for the empty name",
+                "unknown service: expected one of {}, or an empty name",
                 NAMES[1..].join(", ")
             ))),
             status @ (ServingStatus::Unknown
@@ -179,7 +180,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_watch_tells_changes_and_ends_with_the_node() {
         let Node { ready, stop, health } = node();
-        let mut watch = health.watch(about("")).await.expect("watched").into_inner();
+        let mut watch = health.watch(about("")).await.expect("the watch starts").into_inner();
         let first = watch.next().await.expect("a first status").expect("a status");
         assert_eq!(first.status(), ServingStatus::NotServing);
         ready.store(true, Ordering::SeqCst);
@@ -196,7 +197,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_unknown_service_can_be_watched() {
         let Node { health, .. } = node();
-        let mut watch = health.watch(about("x")).await.expect("watched").into_inner();
+        let mut watch = health.watch(about("x")).await.expect("the watch starts").into_inner();
         let first = watch.next().await.expect("a first status").expect("a status");
         assert_eq!(first.status(), ServingStatus::ServiceUnknown);
     }

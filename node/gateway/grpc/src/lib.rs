@@ -1,26 +1,27 @@
-//! The gateway for gRPC: `kontiki.v1`, with health and reflection.
+//! The gRPC gateway: `kontiki.v1`, plus health checks and reflection.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `log` | records, a file for each verb |
-//! | `queue` | messages of queues, and queues |
-//! | `exchange` | exchanges, bindings, and what is published |
-//! | `pubsub` | subscriptions to topics |
+//! | `log` | producing and fetching records, one file per method |
+//! | `queue` | queues and their messages |
+//! | `exchange` | exchanges, bindings and publishing |
+//! | `pubsub` | topic subscriptions |
 //! | `groups` | consumer groups |
-//! | `requests` | messages that are answered |
-//! | `topics`, `cluster`, `access`, `backup` | what administrators ask for |
-//! | `gate` | who calls |
-//! | `fields`, `deadline` | what all verbs check: fields, and how long a caller waits |
-//! | `size` | how large answers may be |
-//! | `held` | what calls hold in memory, counted against the node's budget |
-//! | `error` | from the broker's kinds to status codes, once |
-//! | `health`, `reflection` | the standard services |
-//! | [`options`] | every limit |
+//! | `requests` | request/reply messaging |
+//! | `topics`, `cluster`, `access`, `backup` | administration |
+//! | `authentication` | credentials and sessions |
+//! | `fields`, `deadline` | field validation and call deadlines |
+//! | `size` | response size limits |
+//! | `metering` | memory accounting of calls against the node's budget |
+//! | `error` | conversion of broker errors to status codes |
+//! | `health`, `reflection` | the standard gRPC services |
+//! | [`options`] | settings |
 //!
-//! A request that can't be understood is refused as a whole, with the name of the field. What
-//! concerns one partition (it doesn't exist, it has no leader) is said in its place in the answer.
+//! An invalid request is rejected as a whole, with an error that names the field. An error that
+//! affects only one partition (it does not exist, or has no leader) is returned in that partition's
+//! result.
 
-// The futures of use cases are nested deeply.
+// The broker's futures are deeply nested.
 #![recursion_limit = "256"]
 
 mod access;
@@ -61,12 +62,12 @@ use tonic::transport::Server;
 pub use self::options::Options;
 pub use self::routes::{peer_routes, routes};
 
-/// What the answers of all verbs need. Cheap to clone.
+/// The implementation of all `kontiki.v1` services for one session. Cheap to clone.
 #[derive(Clone)]
 struct Service {
     session: Session,
     options: Arc<Options>,
-    /// Counts fetches, so that their answers don't all begin with the same partition.
+    /// Counts fetches, to rotate the partition that is served first.
     turn: Arc<AtomicUsize>,
 }
 
@@ -75,18 +76,18 @@ impl Service {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A failure, inside an answer.
+    /// Converts an error for embedding in a response.
     fn error(&self, error: Error) -> v1::Error {
         error::wire(error, |node| self.session.client_address(node))
     }
 
-    /// A failure of the whole call.
+    /// Converts an error to the status of the whole call.
     fn status(&self, error: Error) -> Status {
         error::status(error, |node| self.session.client_address(node))
     }
 }
 
-/// Sets what connections of clients may do.
+/// Applies the HTTP/2 and TCP settings for client connections.
 #[must_use]
 pub fn configure(server: Server, options: &Options) -> Server {
     server
@@ -99,10 +100,10 @@ pub fn configure(server: Server, options: &Options) -> Server {
         .tcp_nodelay(true)
 }
 
-/// Serves until `stop` is true, and then until every connection has ended.
+/// Serves until `stop` is true, then waits for all connections to end.
 ///
 /// # Errors
-/// The transport error of tonic.
+/// Returns tonic's transport error as text.
 pub fn serve(
     mut server: Server,
     acceptor: Acceptor,
@@ -110,7 +111,7 @@ pub fn serve(
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, Result<(), String>> {
     let stopped = async move {
-        // Without a sender there is nobody left to serve for.
+        // A dropped sender also stops the server.
         let _ = stop.wait_for(|stop| *stop).await;
     };
     // Boxed, so that it is compiled and optimized in this crate instead of the caller's.

@@ -1,57 +1,61 @@
-//! Every limit and time of the gRPC listener.
+//! Limits and timeouts of the gRPC listener.
 
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
-/// Settings of the clients' gRPC listener. Milliseconds and bytes.
+/// Settings of the gRPC listener for clients. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// The largest request to read or write records; over it, the call fails with
-    /// `OUT_OF_RANGE`. Has to hold the largest batch that a topic permits (64 MiB) and a little.
-    /// Decoding a request of many tiny records can take some 60 times its size in memory. 1 MiB
+    /// Maximum size of a request that reads or writes records; a larger one fails with
+    /// `OUT_OF_RANGE`. Must be slightly above the largest batch that a topic allows (64 MiB).
+    /// Decoding a request of many tiny records can take about 60 times its size in memory. 1 MiB
     /// ..= 1 GiB; default 68 MiB.
     pub message_bytes_max: usize,
-    /// The largest request about topics or the cluster. 64 KiB ..= 64 MiB; default 4 MiB.
+    /// Maximum size of an administrative request, such as one about topics or the cluster. 64 KiB
+    /// ..= 64 MiB; default 4 MiB.
     pub admin_message_bytes_max: usize,
-    /// Requests of one produce, send or publish stream that may be unanswered; with that many, the
-    /// node stops reading the stream. 1 ..= 1,024; default 1,024.
+    /// Maximum number of in-flight requests on one produce, send or publish stream. At the limit,
+    /// the node stops reading the stream. 1 ..= 1,024; default 1,024.
     pub stream_unanswered_max: usize,
-    /// Partitions named by the unanswered requests of one produce stream, at which the node stops
-    /// reading it too; one request is always read. At least 1; default 16,384.
+    /// Maximum total number of partitions in the in-flight requests of one produce stream. At the
+    /// limit, the node stops reading the stream; one request is always allowed. At least 1; default
+    /// 16,384.
     pub stream_unanswered_partitions_max: usize,
-    /// Messages of the unanswered requests of one send or publish stream, at which the node stops
-    /// reading it too; one request is always read. At least 1; default 65,536.
+    /// Maximum total number of messages in the in-flight requests of one send or publish stream. At
+    /// the limit, the node stops reading the stream; one request is always allowed. At least 1;
+    /// default 65,536.
     pub stream_unanswered_messages_max: usize,
-    /// Bytes of the unanswered requests of one publish stream, at which the node stops reading it
-    /// too; one request is always read. 64 KiB ..= 1 GiB; default 16 MiB.
+    /// Maximum total size of the in-flight requests of one publish stream. At the limit, the node
+    /// stops reading the stream; one request is always allowed. 64 KiB ..= 1 GiB; default 16 MiB.
     pub stream_unanswered_bytes_max: usize,
-    /// Calls under way on one connection; further ones wait in the client. At least 1; default 256.
+    /// Maximum number of concurrent calls on one connection; the client queues further calls. At
+    /// least 1; default 256.
     pub streams_max: u32,
-    /// The largest answer, and the largest message of a stream, as it is encoded; a single record
-    /// (or batch, or entry of a list) that is larger comes alone. What is over it is left for the
-    /// next request, whatever that asks for. The default is what gRPC clients accept if they are
-    /// not told otherwise: raise it only with the limit of all clients. 64 KiB ..= 1 GiB; default
-    /// 4 MiB.
+    /// Maximum encoded size of a response or stream message, even if the request asks for more; the
+    /// remainder is left for the next request. A larger record, batch or list entry is returned
+    /// alone. The default matches the default limit of gRPC clients: raise it only after raising
+    /// the limit in all clients. 64 KiB ..= 1 GiB; default 4 MiB.
     pub answer_bytes_max: usize,
-    /// What compressed batches are expanded to for one answer to a fetch, in bytes, but at least
-    /// one of them; the others are left for the next fetch. 1 MiB ..= 1 GiB; default 16 MiB.
+    /// Maximum number of bytes that are decompressed for one fetch response. At least one batch is
+    /// always decompressed; the rest is left for the next fetch. 1 MiB ..= 1 GiB; default 16 MiB.
     pub decoded_bytes_max: usize,
-    /// A connection on which nothing is heard for this long is pinged. At least 1,000; default
-    /// 20,000.
+    /// Idle time after which the node pings a connection. At least 1,000; default 20,000.
     pub keepalive_interval_ms: u64,
-    /// A connection whose ping isn't answered for this long is closed. At least 1,000; default
-    /// 10,000.
+    /// Time to wait for the response to a ping before closing the connection. At least 1,000;
+    /// default 10,000.
     pub keepalive_timeout_ms: u64,
-    /// What a client may send on one stream before the node has read it; no more than a 128th of
-    /// `broker.memory.client_bytes_max`. 65,535 ..= 64 MiB; default 1 MiB.
+    /// HTTP/2 flow-control window of one stream: the bytes that a client may send before the node
+    /// reads them. Capped at 1/128 of `broker.memory.client_bytes_max`. 65,535 ..= 64 MiB; default
+    /// 1 MiB.
     pub stream_window_bytes: u32,
-    /// The same for all streams of one connection together; no more than a 64th. 65,535 ..= 256
-    /// MiB; default 4 MiB.
+    /// HTTP/2 flow-control window of one connection, shared by all its streams. Capped at 1/64 of
+    /// `broker.memory.client_bytes_max`. 65,535 ..= 256 MiB; default 4 MiB.
     pub connection_window_bytes: u32,
-    /// All headers of one call. 4 KiB ..= 1 MiB; default 16 KiB.
+    /// Maximum total size of the headers of one call. 4 KiB ..= 1 MiB; default 16 KiB.
     pub header_bytes_max: u32,
-    /// How often a watched health status is looked at. 100 ..= 60,000; default 1,000.
+    /// Interval at which a health `Watch` call polls the node's status. 100 ..= 60,000; default
+    /// 1,000.
     pub health_watch_ms: u64,
 }
 
@@ -77,11 +81,12 @@ impl Default for Options {
     }
 }
 
-/// HTTP/2's own windows.
+/// The initial window size defined by HTTP/2.
 const WINDOW_BYTES_MIN: u32 = 65_535;
 
 impl Options {
-    /// Makes what connections may hold small beside the memory for all clients.
+    /// Caps the flow-control windows at a small fraction of `memory_bytes`, the client memory
+    /// budget.
     pub fn fit(&mut self, memory_bytes: usize) {
         let fitted = |window: u32, part: usize| {
             let most = u32::try_from(memory_bytes / part).unwrap_or(u32::MAX);
@@ -94,7 +99,7 @@ impl Options {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
-    /// The first one that is out of it.
+    /// Names the first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const KIB: u64 = 1 << 10;
         const MIB: u64 = 1 << 20;
@@ -159,7 +164,7 @@ mod tests {
     #[test]
     fn a_setting_out_of_range_is_named() {
         let options = Options { stream_unanswered_max: 1_025, ..Options::default() };
-        let error = options.validate().expect_err("the contract says 1,024");
+        let error = options.validate().expect_err("the API allows at most 1,024");
         assert_eq!(error.to_string(), "grpc.stream_unanswered_max = 1025: must be 1 to 1024");
         let options = Options { stream_window_bytes: 1_000, ..Options::default() };
         assert_eq!(options.validate().expect_err("too small").field, "stream_window_bytes");

@@ -1,6 +1,8 @@
-//! gRPC reflection, in both versions that clients speak. What nodes say among themselves is not
-//! shown. The service is our own, for that of tonic-reflection ends its stream where a symbol isn't
-//! known; clients that look for one after the other, as the protocol has it, would lose the rest.
+//! gRPC server reflection, v1 and v1alpha. The node-to-node API is not exposed.
+//!
+//! This does not use tonic-reflection, which ends the stream at an unknown symbol: a client that
+//! looks up several symbols on one stream, as the protocol allows, would lose the remaining
+//! responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +18,9 @@ use tonic_reflection::pb::{v1, v1alpha};
 use crate::gate::{Entrance, Gate};
 
 const PUBLIC_PACKAGE: &str = "kontiki.v1";
-const WHY_IT_CANNOT_FAIL: &str = "the descriptors are those that the code was generated from";
+const WHY_IT_CANNOT_FAIL: &str = "the descriptors are generated with the code";
 
-/// Adds reflection to the services.
+/// Adds both reflection services to the routes.
 pub(super) fn add(routes: Routes, gate: &Arc<Entrance>) -> Routes {
     let (v1, alpha) = services();
     let v1 = Gate::new(gate, move |_| v1.clone());
@@ -33,7 +35,7 @@ fn services() -> (V1, V1Alpha) {
     (V1::new(reflection.clone()), V1Alpha::new(reflection))
 }
 
-/// The public contract, and that of the health service.
+/// Returns the file descriptors of the public API and of the health service.
 fn shown() -> Vec<FileDescriptorProto> {
     let set = |encoded| FileDescriptorSet::decode(encoded).expect(WHY_IT_CANNOT_FAIL).file;
     let ours = set(kontiki_proto::DESCRIPTORS).into_iter();
@@ -41,11 +43,11 @@ fn shown() -> Vec<FileDescriptorProto> {
     public.chain(set(tonic_health::pb::FILE_DESCRIPTOR_SET)).collect()
 }
 
-/// The service.
+/// The reflection service.
 #[derive(Debug, Clone)]
 struct Reflection(Arc<Files>);
 
-/// Files by their names, and by the names of all that is declared in them.
+/// Encoded file descriptors, indexed by file name and by declared symbol.
 #[derive(Debug, Default)]
 struct Files {
     files: BTreeMap<String, Arc<[u8]>>,
@@ -70,7 +72,7 @@ impl Files {
     }
 }
 
-/// Full names of what a file declares.
+/// Returns the full names of all symbols that a file declares.
 fn symbols(file: &FileDescriptorProto) -> Vec<String> {
     let mut names = Vec::new();
     for message in &file.message_type {
@@ -106,7 +108,8 @@ fn add_enum(outer: &str, values: &EnumDescriptorProto, names: &mut Vec<String>) 
     names.push(name);
 }
 
-/// The service in one version of the protocol; both have the same messages, as types of their own.
+/// Implements the service for one protocol version. Both versions have identical messages but
+/// distinct Rust types.
 macro_rules! serve {
     ($version:ident) => {
         impl Files {
@@ -129,7 +132,7 @@ macro_rules! serve {
                             file_descriptor_proto: vec![file.to_vec()],
                         })
                     }
-                    None => failed(Code::NotFound, format!("there is no {what} {name:?}")),
+                    None => failed(Code::NotFound, format!("{what} {name:?} not found")),
                 };
                 let answer = match &request.message_request {
                     Some(Asked::FileByFilename(name)) => file(self.files.get(name), "file", name),
@@ -139,7 +142,7 @@ macro_rules! serve {
                     Some(Asked::FileContainingExtension(asked)) => {
                         file(None, "extension of", &asked.containing_type)
                     }
-                    // No message here has any.
+                    // No message in this API has extensions.
                     Some(Asked::AllExtensionNumbersOfType(name)) => {
                         Answer::AllExtensionNumbersResponse($version::ExtensionNumberResponse {
                             base_type_name: name.clone(),
@@ -154,9 +157,7 @@ macro_rules! serve {
                                 .collect(),
                         })
                     }
-                    None => {
-                        failed(Code::InvalidArgument, "the request asks for nothing".to_owned())
-                    }
+                    None => failed(Code::InvalidArgument, "message_request is not set".to_owned()),
                 };
                 $version::ServerReflectionResponse {
                     valid_host: request.host.clone(),
@@ -218,7 +219,7 @@ mod tests {
             ]
         );
         for import in files.iter().flat_map(|file| &file.dependency) {
-            assert!(known.files.contains_key(import), "{import} is imported and not shown");
+            assert!(known.files.contains_key(import), "{import} is imported but not exposed");
         }
     }
 
@@ -240,16 +241,16 @@ mod tests {
         let requests = requests.into_iter().chain([nothing]);
         let mut client = ServerReflectionClient::new(services().0);
         let answers = client.server_reflection_info(tokio_stream::iter(requests)).await;
-        let answers: Vec<_> = answers.expect("it is served").into_inner().collect().await;
+        let answers: Vec<_> = answers.expect("the call succeeds").into_inner().collect().await;
         let said: Vec<String> = answers
             .into_iter()
-            .map(|answer| match answer.expect("it goes on").message_response {
+            .map(|answer| match answer.expect("the stream continues").message_response {
                 Some(Answer::ErrorResponse(error)) => {
                     format!("{}: {}", error.error_code, error.error_message)
                 }
                 Some(Answer::FileDescriptorResponse(files)) => {
                     let file = FileDescriptorProto::decode(&*files.file_descriptor_proto[0]);
-                    file.expect("it is encoded").name().to_owned()
+                    file.expect("a valid descriptor").name().to_owned()
                 }
                 Some(Answer::ListServicesResponse(list)) => list.service.len().to_string(),
                 other => panic!("{other:?}"),
@@ -258,13 +259,13 @@ mod tests {
         assert_eq!(
             said,
             [
-                "5: there is no symbol \"kontiki.v1.Nothing\"",
-                "5: there is no file \"nothing.proto\"",
-                "5: there is no extension of \"\"",
+                "5: symbol \"kontiki.v1.Nothing\" not found",
+                "5: file \"nothing.proto\" not found",
+                "5: extension of \"\" not found",
                 "kontiki/v1/queue.proto",
                 "kontiki/v1/errors.proto",
                 "11",
-                "3: the request asks for nothing",
+                "3: message_request is not set",
             ]
         );
     }

@@ -1,4 +1,4 @@
-//! `kontiki.v1.Requests`: messages that are answered.
+//! `kontiki.v1.Requests`: request/reply messaging.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +70,7 @@ fn understood(request: v1::RequestRequest, deadline: Deadline) -> Result<Request
         group,
         ..Outgoing::default()
     };
-    // Whoever gives up before is not to be waited for, and what was asked not to be worked on.
+    // Limit the timeout to the deadline, so that the request expires once the client stops waiting.
     let timeout = deadline.bounds(Duration::from_millis(timeout_ms.into()));
     Ok(Request { queue, message, timeout, room: None })
 }

@@ -37,8 +37,8 @@ macro_rules! service {
     }};
 }
 
-/// All services: `kontiki.v1`, health, reflection; for clients of a listener with a name, or of the
-/// node's own.
+/// Returns all client services: `kontiki.v1`, health and reflection. `listener` is the name of an
+/// additional listener, or `None` for the node's default listener.
 // Inline, so that tonic's generic code for the administrative services is instantiated in the
 // caller's crate, which the development profile does not optimize.
 #[inline]

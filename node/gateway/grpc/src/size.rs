@@ -1,31 +1,31 @@
-//! How large answers may be. gRPC clients accept messages of 4 MiB unless they are told otherwise,
-//! and a client that can't read an answer can't get past it. So an answer holds what fits into
-//! `grpc.answer_bytes_max`, and at least one item, whatever its size.
+//! Response size limits. gRPC clients accept at most 4 MiB per message by default, and a client
+//! cannot advance past a response that it cannot read. A response therefore holds as many items as
+//! fit into `grpc.answer_bytes_max`, but always at least one.
 
 use kontiki_proto::v1;
 use prost::Message;
 
-/// What the fields of an answer beside its list can take.
+/// Bytes reserved for a response's fields other than its list.
 const OTHERS: usize = 64;
-/// The largest tag and length of a field.
+/// Maximum size of a field's tag and length prefix.
 const FRAME: usize = 6;
 
-/// What an item adds to the message that it is in.
+/// Returns the encoded size of an item as a field of another message.
 pub(super) fn of(item: &impl Message) -> usize {
     framed(item.encoded_len())
 }
 
-/// What so many bytes add to the message that they are in.
+/// Returns the encoded size of a field with `bytes` bytes of content.
 pub(super) const fn framed(bytes: usize) -> usize {
     bytes + FRAME
 }
 
-/// What an answer has that consists of this item and little else.
+/// Returns the size of a response that contains this item and a few small fields.
 pub(super) fn whole(item: &impl Message) -> usize {
     item.encoded_len() + OTHERS
 }
 
-/// The items of a page that fit into one answer, and whether some were left for the next page.
+/// Truncates a page to the items that fit into one response. Also returns whether any were removed.
 pub(super) fn page<M: Message>(mut items: Vec<M>, bytes_max: usize) -> (Vec<M>, bool) {
     let count = fitting(items.iter().map(of), bytes_max.saturating_sub(OTHERS));
     let cut = count < items.len();
@@ -33,7 +33,7 @@ pub(super) fn page<M: Message>(mut items: Vec<M>, bytes_max: usize) -> (Vec<M>, 
     (items, cut)
 }
 
-/// How many of the first ones fit, by their sizes; one always does.
+/// Returns how many leading items fit into `room` bytes. The first always counts as fitting.
 fn fitting(sizes: impl Iterator<Item = usize>, room: usize) -> usize {
     let mut taken = 0;
     let fits = |(at, size): &(usize, usize)| {
@@ -43,7 +43,7 @@ fn fitting(sizes: impl Iterator<Item = usize>, room: usize) -> usize {
     sizes.enumerate().take_while(fits).count()
 }
 
-/// The items in as many groups as it takes, in order: each fits into `room`, or is a single item.
+/// Splits items into ordered groups of at most `room` bytes. A larger item forms its own group.
 pub(super) fn groups<T>(items: Vec<T>, size: impl Fn(&T) -> usize, room: usize) -> Vec<Vec<T>> {
     let mut groups: Vec<Vec<T>> = Vec::new();
     let mut taken = 0;
@@ -61,8 +61,8 @@ pub(super) fn groups<T>(items: Vec<T>, size: impl Fn(&T) -> usize, room: usize) 
     groups
 }
 
-/// The records that a subscription has found in a partition, in as many groups as it takes, each
-/// with the offset after it.
+/// Splits a partition's records into groups of at most `room` bytes, and returns each group with
+/// its next offset.
 pub(super) fn records(
     records: Vec<v1::Record>,
     next_offset: u64,
@@ -70,7 +70,7 @@ pub(super) fn records(
 ) -> Vec<(Vec<v1::Record>, u64)> {
     let groups = groups(records, of, room);
     let first = |group: &Vec<v1::Record>| group.first().map_or(next_offset, |first| first.offset);
-    // Each ends where the next one begins.
+    // Each group's next offset is the first offset of the following group.
     let ends: Vec<u64> = groups.iter().skip(1).map(first).chain([next_offset]).collect();
     groups.into_iter().zip(ends).collect()
 }

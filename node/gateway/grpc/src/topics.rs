@@ -1,4 +1,4 @@
-//! `kontiki.v1.Topics`. Settings are text here; the broker knows what they mean.
+//! `kontiki.v1.Topics`. Settings are passed as strings, which the broker parses.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -179,7 +179,7 @@ mod tests {
             validate_only: true,
             if_not_exists: false,
         };
-        let create = create(request).expect("sound");
+        let create = create(request).expect("valid");
         assert_eq!((create.topic.as_str(), create.partitions), ("t", 3));
         assert_eq!(create.settings["retention_ms"], "-1");
         assert!(create.validate_only && !create.if_not_exists);
@@ -213,6 +213,6 @@ mod tests {
         assert!(known.known && !unknown.known);
         assert_eq!((known.log_start_offset, known.high_watermark, known.bytes), (4, 9, 100));
         assert_eq!((unknown.log_start_offset, unknown.high_watermark, unknown.bytes), (0, 0, 0));
-        assert_eq!(unknown.info.as_ref().expect("it is somewhere").leader, 0);
+        assert_eq!(unknown.info.as_ref().expect("info is set").leader, 0);
     }
 }

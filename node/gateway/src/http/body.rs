@@ -30,7 +30,7 @@ pub struct BodyLimits {
     pub small_bytes: usize,
 }
 
-/// The reason why a request body was not read. Each gateway words it in its own protocol.
+/// The reason why a request body was not read. Each gateway maps it to its own protocol's error.
 #[derive(Debug)]
 pub enum BodyError {
     /// The body exceeds [`BodyLimits::bytes_max`].

@@ -1,24 +1,24 @@
-//! What a certificate says of its owner.
+//! Reads the subject names and expiry of an X.509 certificate.
 
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
-/// Names and end of a certificate.
+/// The subject names and expiry of a certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Certificate {
-    /// Its common name; without one, the first of the others.
+    /// The common name. Falls back to the first email or URI name, then to the first of `names`.
     pub(super) owner: Option<String>,
-    /// Names of machines, and addresses, in lower case.
+    /// The DNS names and IP addresses among the subject alternative names, in lower case.
     pub(super) names: Vec<String>,
-    /// When it ends, in seconds since 1970.
+    /// Expiry time, in seconds since the Unix epoch.
     pub(super) until: i64,
 }
 
 impl Certificate {
-    /// Reads it.
+    /// Parses a DER-encoded certificate.
     ///
     /// # Errors
-    /// It is none.
+    /// The bytes are not a valid certificate.
     pub(super) fn read(der: &[u8]) -> Result<Self, String> {
         let (_, certificate) = parse_x509_certificate(der).map_err(|error| error.to_string())?;
         let mut names = Vec::new();
@@ -46,7 +46,8 @@ impl Certificate {
         Ok(Self { owner, names, until: certificate.validity().not_after.timestamp() })
     }
 
-    /// Whether it has one of these names, which may be as in `*.example.com`.
+    /// Whether any of the certificate's names matches one of these patterns, such as
+    /// `*.example.com`.
     pub(super) fn has_one_of(&self, wanted: &[String]) -> bool {
         wanted.iter().any(|wanted| self.names.iter().any(|name| fits(name, wanted)))
     }
@@ -58,7 +59,7 @@ fn address(bytes: &[u8]) -> Option<String> {
     v4.or_else(v6).map(|address| address.to_string())
 }
 
-/// A star stands for the first word of a name.
+/// Whether a name matches a pattern. A leading `*` matches exactly one DNS label.
 fn fits(name: &str, wanted: &str) -> bool {
     let wanted = wanted.to_ascii_lowercase();
     name == wanted
@@ -88,7 +89,7 @@ mod tests {
         wanted.not_after = rcgen::date_time_ymd(2040, 1, 1);
         let key = rcgen::KeyPair::generate().unwrap();
         let made = wanted.self_signed(&key).unwrap();
-        let read = Certificate::read(made.der()).expect("it is one");
+        let read = Certificate::read(made.der()).expect("a valid certificate");
         let names = vec!["one.example".to_owned(), "127.0.0.1".to_owned()];
         assert_eq!(
             read,

@@ -1,6 +1,6 @@
-//! Encryption of connections, with certificates that are read again when their files change.
+//! TLS for connections, with certificates that are reloaded when their files change.
 //!
-//! What is open stays open; new connections have the new certificate.
+//! A reload does not affect open connections; new connections use the new certificate.
 
 mod certificate;
 mod options;
@@ -22,21 +22,21 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use self::certificate::Certificate;
 pub use self::options::{PlainText, TlsOptions};
 
-/// How often the files are looked at.
+/// Interval at which the certificate files are checked for changes.
 const FILES: Duration = Duration::from_secs(5);
 
-/// Who connects.
+/// The kind of listener, which determines client authentication and ALPN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Clients, who may have a certificate.
+    /// For clients, which may present a certificate.
     Clients,
-    /// Operators, with a browser or a program.
+    /// For the console and other HTTP endpoints. No client certificate is requested.
     Pages,
-    /// Other nodes, which must have a certificate where there is an authority.
+    /// For other nodes, which must present a certificate if `tls.authority_file` is set.
     Nodes,
 }
 
-/// The certificate of a node, and whom it trusts.
+/// A node's certificate and its trusted certificate authorities.
 #[derive(Debug)]
 pub struct Tls {
     options: TlsOptions,
@@ -45,7 +45,7 @@ pub struct Tls {
     expires: Gauge<i64, AtomicI64>,
 }
 
-/// What follows from the files.
+/// The TLS configurations built from the current files.
 #[derive(Debug)]
 struct Loaded {
     clients: Arc<ServerConfig>,
@@ -56,10 +56,10 @@ struct Loaded {
 }
 
 impl Tls {
-    /// Reads the files; `None` where there is no certificate.
+    /// Loads the certificate files. Returns `None` if no certificate is configured.
     ///
     /// # Errors
-    /// A file that can't be used, by its setting.
+    /// A file is unreadable or invalid. The message names its setting.
     pub fn load(options: &TlsOptions) -> Result<Option<Arc<Self>>, String> {
         let Some(files) = files(options)? else { return Ok(None) };
         let loaded = Loaded::new(options, &files)?;
@@ -73,19 +73,19 @@ impl Tls {
         })))
     }
 
-    /// Registers when the certificate ends.
+    /// Registers the metric for the certificate's expiry time.
     pub fn register(&self, registry: &mut Registry) {
-        let help = "When the certificate of this node expires, in seconds since 1970";
+        let help = "Expiry time of this node's TLS certificate, in seconds since the Unix epoch";
         registry.register("tls_certificate_expires_seconds", help, self.expires.clone());
     }
 
-    /// When the certificate in force expires, in seconds since 1970.
+    /// Returns the expiry time of the current certificate, in seconds since the Unix epoch.
     #[must_use]
     pub fn expires_s(&self) -> i64 {
         self.expires.get()
     }
 
-    /// Looks at the files now and then, for ever.
+    /// Periodically reloads the certificate files if they have changed. Never returns.
     pub async fn follow(&self) {
         let mut trouble = String::new();
         loop {
@@ -94,21 +94,21 @@ impl Tls {
                 Ok(true) => {
                     trouble.clear();
                     let until = self.loaded().own.until;
-                    tracing::info!(expires_s = until, "a new certificate is in force");
+                    tracing::info!(expires_s = until, "reloaded TLS certificate");
                 }
                 Ok(false) => {}
                 Err(why) if why == trouble => {}
                 Err(why) => {
-                    tracing::error!(%why, "a new certificate is not taken: the old one stays");
+                    tracing::error!(%why, "TLS certificate reload failed; keeping the old one");
                     trouble = why;
                 }
             }
         }
     }
 
-    /// Whether there was something new.
+    /// Reloads the files, and returns whether they had changed.
     fn reload(&self) -> Result<bool, String> {
-        let files = files(&self.options)?.ok_or("there is no certificate any more")?;
+        let files = files(&self.options)?.ok_or("no certificate is configured")?;
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         if *read == files {
             return Ok(false);
@@ -124,7 +124,7 @@ impl Tls {
         Arc::clone(&self.now.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Takes connections.
+    /// Returns an acceptor for incoming connections, with the current certificate.
     #[must_use]
     pub fn acceptor(&self, purpose: Purpose) -> TlsAcceptor {
         let now = self.loaded();
@@ -135,19 +135,19 @@ impl Tls {
         }))
     }
 
-    /// Connects to other nodes.
+    /// Returns a connector for connections to other nodes, with the current certificate.
     #[must_use]
     pub fn connector(&self) -> TlsConnector {
         TlsConnector::from(Arc::clone(&self.loaded().dial))
     }
 
-    /// What happens to connections in plain text.
+    /// Returns the policy for plain-text connections.
     #[must_use]
     pub fn plain_text(&self) -> PlainText {
         self.options.plain_text
     }
 
-    /// Whose certificate it is, for a client.
+    /// Returns the subject name of a client certificate.
     pub(crate) fn owner(der: &CertificateDer<'_>) -> Option<String> {
         Certificate::read(der).ok()?.owner
     }
@@ -160,10 +160,10 @@ impl Tls {
         Some(Duration::from_secs(until_s + 1).saturating_sub(now))
     }
 
-    /// Whether a certificate is that of a node.
+    /// Checks that a certificate belongs to a node of this cluster.
     ///
     /// # Errors
-    /// It has other names, which are said.
+    /// None of its names is a node name. The message lists both sets of names.
     pub(crate) fn check_node(&self, der: &CertificateDer<'_>) -> Result<(), String> {
         let other = Certificate::read(der)?;
         let loaded = self.loaded();
@@ -173,15 +173,15 @@ impl Tls {
             return Ok(());
         }
         Err(format!(
-            "its certificate is for {}, and those of nodes are for {}: set tls.node_names if it is \
-             a node",
+            "peer certificate is for {}, but node certificates must be for {}: if the peer is a \
+             node, add its name to tls.node_names",
             other.names.join(", "),
             wanted.join(", ")
         ))
     }
 }
 
-/// The contents of all files.
+/// Reads the certificate, key and authority files, in that order.
 fn files(options: &TlsOptions) -> Result<Option<Vec<Vec<u8>>>, String> {
     let (Some(certificate), Some(key)) = (&options.certificate_file, &options.key_file) else {
         return Ok(None);
@@ -219,7 +219,7 @@ impl Loaded {
             None => None,
         };
         let unfit = |error: rustls::Error| {
-            wrong("key_file", &at, &format!("it doesn't fit the certificate: {error}"))
+            wrong("key_file", &at, &format!("key does not match the certificate: {error}"))
         };
         let server = |purpose: Purpose, protocol: &[u8]| {
             let builder = server_builder();
@@ -258,7 +258,7 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 
 fn server_builder() -> rustls::ConfigBuilder<ServerConfig, rustls::WantsVerifier> {
     let builder = ServerConfig::builder_with_provider(provider());
-    builder.with_safe_default_protocol_versions().expect("ring speaks them")
+    builder.with_safe_default_protocol_versions().expect("ring supports the default TLS versions")
 }
 
 fn dial(
@@ -268,13 +268,16 @@ fn dial(
 ) -> Result<Arc<ClientConfig>, String> {
     let roots = trusted.unwrap_or_else(|| Arc::new(of_the_system()));
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
-    let verifier = verifier.map_err(|error| format!("whom to trust: {error}"))?;
+    let verifier = verifier
+        .map_err(|error| format!("failed to load trusted certificate authorities: {error}"))?;
     let builder = ClientConfig::builder_with_provider(provider());
-    let builder = builder.with_safe_default_protocol_versions().expect("ring speaks them");
+    let builder = builder
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default TLS versions");
     let builder = builder.with_webpki_verifier(verifier);
     let config = builder.with_client_auth_cert(chain, key);
-    let mut config = config.map_err(|error| format!("the certificate of this node: {error}"))?;
-    // Nodes speak the first, pages the second.
+    let mut config = config.map_err(|error| format!("invalid node certificate: {error}"))?;
+    // Node-to-node traffic uses HTTP/2; the HTTP endpoints use HTTP/1.1.
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }
@@ -288,7 +291,7 @@ fn of_the_system() -> RootCertStore {
 fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let all = CertificateDer::pem_slice_iter(file).collect::<Result<Vec<_>, _>>();
     let all = all.map_err(|error| error.to_string())?;
-    if all.is_empty() { Err("it has no certificate in PEM".to_owned()) } else { Ok(all) }
+    if all.is_empty() { Err("no PEM certificate found".to_owned()) } else { Ok(all) }
 }
 
 fn authorities(file: &[u8]) -> Result<Arc<RootCertStore>, String> {

@@ -1,65 +1,64 @@
-//! `[tls]`: certificates, and what is encrypted.
+//! The `[tls]` section: certificates and the plain-text policy.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// Encryption. Without a certificate everything is plain text. The files are PEM, and are read
-/// again when they change.
+/// TLS settings. Without a certificate, all traffic is plain text. The files are in PEM format and
+/// are reloaded when they change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsOptions {
-    /// The certificate of this node, with those in between up to an authority. It is shown to
-    /// clients, at the pages for operators, and to the other nodes.
+    /// This node's certificate, followed by any intermediate certificates. It is presented to
+    /// clients, on the HTTP endpoints and to other nodes.
     pub certificate_file: Option<PathBuf>,
-    /// Its private key.
+    /// The private key of the certificate.
     pub key_file: Option<PathBuf>,
-    /// The authorities whose certificates the other nodes have, and clients that prove themselves
-    /// by one. Default: those of the system, and no certificates of clients.
+    /// The certificate authorities that are trusted for the certificates of other nodes and of
+    /// clients. Default: the system's authorities, and no client certificate authentication.
     pub authority_file: Option<PathBuf>,
-    /// Names that the certificates of nodes have, exact or as in `*.example.com`: a certificate
-    /// without one of them doesn't open the port for nodes. Default: the names in the certificate
-    /// of this node.
+    /// Names that identify node certificates, exact or with a wildcard as in `*.example.com`. The
+    /// peer port rejects a certificate that has none of them. Default: the names in this node's
+    /// certificate.
     pub node_names: Vec<String>,
-    /// What happens to connections in plain text, for the time in which a cluster is changed over.
-    /// Default `refused`.
+    /// Policy for plain-text connections, used while migrating a cluster to TLS. Default `refused`.
     pub plain_text: PlainText,
 }
 
-/// What happens to connections in plain text. To change a running cluster over, restart its nodes
-/// one after the other with `preferred`, then with `accepted`, then with `refused`. In the first
-/// two rounds, nodes without `access.peer_secret_file` are taken as well.
+/// Policy for plain-text connections. To migrate a running cluster to TLS, do three rolling
+/// restarts: with `preferred`, then `accepted`, then `refused`. During the first two, nodes without
+/// `access.peer_secret_file` are also accepted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PlainText {
-    /// Only encrypted ones are taken.
+    /// Only TLS connections are accepted.
     #[default]
     Refused,
-    /// Both are taken; nodes connect to each other with encryption.
+    /// TLS and plain text are accepted; nodes connect to each other with TLS.
     Accepted,
-    /// Both are taken; nodes connect to each other in plain text.
+    /// TLS and plain text are accepted; nodes connect to each other in plain text.
     Preferred,
 }
 
 impl TlsOptions {
-    /// Whether there is a certificate.
+    /// Whether a certificate is configured.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.certificate_file.is_some()
     }
 
-    /// Whether nothing travels in plain text.
+    /// Whether all connections must use TLS.
     #[must_use]
     pub fn is_required(&self) -> bool {
         self.is_on() && self.plain_text == PlainText::Refused
     }
 
-    /// Checks what can be checked without the files.
+    /// Validates the settings without reading the files.
     ///
     /// # Errors
-    /// The first setting that can't work, and why.
+    /// The name of the first invalid setting, and the reason.
     pub fn validate(&self) -> Result<(), (&'static str, String)> {
-        let missing = |other: &str| format!("isn't set, yet tls.{other} is: set both");
+        let missing = |other: &str| format!("must be set because tls.{other} is set");
         match (&self.certificate_file, &self.key_file) {
             (Some(_), None) => Err(("key_file", missing("certificate_file"))),
             (None, Some(_)) => Err(("certificate_file", missing("key_file"))),

@@ -4,7 +4,7 @@ use tokio_rustls::{client, server};
 
 use super::*;
 
-/// Somebody who signs certificates, into a folder.
+/// A certificate authority that writes the certificates it issues to a temporary directory.
 struct Authority {
     folder: tempfile::TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -12,7 +12,7 @@ struct Authority {
 
 impl Authority {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
@@ -20,7 +20,7 @@ impl Authority {
         Self { folder, issuer: Issuer::new(params, key) }
     }
 
-    /// Options with a certificate for these names.
+    /// Issues a certificate for these names, and returns options that use it.
     fn issue(&self, owner: &str, names: &[&str], year: i32) -> TlsOptions {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).unwrap();
@@ -41,18 +41,18 @@ impl Authority {
 }
 
 fn load(options: &TlsOptions) -> Arc<Tls> {
-    Tls::load(options).expect("it is in order").expect("there is a certificate")
+    Tls::load(options).expect("the files are valid").expect("a certificate is configured")
 }
 
 type Both = (client::TlsStream<DuplexStream>, server::TlsStream<DuplexStream>);
 
 async fn meet(dialer: &Tls, listener: &Tls, purpose: Purpose) -> Result<Both, std::io::Error> {
     let (here, there) = tokio::io::duplex(64 << 10);
-    let name = "one.example".try_into().expect("it is a name");
+    let name = "one.example".try_into().expect("a valid server name");
     let dialed = dialer.connector().connect(name, here);
     let accepted = listener.acceptor(purpose).accept(there);
     let (mut dialed, mut accepted) = tokio::try_join!(dialed, accepted)?;
-    // A refused certificate is only noticed with the first bytes.
+    // A rejected certificate is only noticed on the first read.
     accepted.write_all(b"k").await?;
     dialed.read_exact(&mut [0]).await?;
     Ok((dialed, accepted))
@@ -63,8 +63,8 @@ async fn nodes_of_one_authority_know_each_other() {
     let authority = Authority::new();
     let one = load(&authority.issue("one", &["one.example"], 2040));
     let two = load(&authority.issue("two", &["two.example", "one.example"], 2040));
-    let (_, accepted) = meet(&two, &one, Purpose::Nodes).await.expect("they trust each other");
-    let shown = accepted.get_ref().1.peer_certificates().expect("it has one")[0].clone();
+    let (_, accepted) = meet(&two, &one, Purpose::Nodes).await.expect("both trust the authority");
+    let shown = accepted.get_ref().1.peer_certificates().expect("a certificate")[0].clone();
     assert_eq!(Tls::owner(&shown).as_deref(), Some("two"));
     assert_eq!(one.check_node(&shown), Ok(()));
     let stranger = load(&Authority::new().issue("one", &["one.example"], 2040));
@@ -78,7 +78,7 @@ fn a_certificate_of_a_client_is_none_of_a_node() {
     let client = authority.issue("ann", &["ann.example"], 2040);
     let file = std::fs::read(client.certificate_file.as_ref().unwrap()).unwrap();
     let shown = CertificateDer::from_pem_slice(&file).unwrap();
-    let error = load(&node).check_node(&shown).expect_err("it has another name");
+    let error = load(&node).check_node(&shown).expect_err("not a node name");
     assert!(error.contains("ann.example") && error.contains("tls.node_names"), "{error}");
     let node_names = vec!["*.example".to_owned()];
     assert_eq!(load(&TlsOptions { node_names, ..node }).check_node(&shown), Ok(()));
@@ -95,18 +95,18 @@ fn a_new_certificate_counts_and_a_broken_one_does_not() {
     assert_eq!(tls.expires.get(), 2_524_608_000);
     let key = options.key_file.unwrap();
     std::fs::write(&key, "no key").unwrap();
-    let error = tls.reload().expect_err("it is none");
+    let error = tls.reload().expect_err("the key is invalid");
     assert!(error.contains("tls.key_file") && !error.contains("no key"), "{error}");
     assert_eq!(tls.expires.get(), 2_524_608_000);
     std::fs::write(&key, KeyPair::generate().unwrap().serialize_pem()).unwrap();
-    assert!(tls.reload().expect_err("another's").contains("fit the certificate"));
+    assert!(tls.reload().expect_err("a different key").contains("match the certificate"));
 }
 
 #[test]
 fn without_a_certificate_there_is_no_encryption() {
-    assert!(Tls::load(&TlsOptions::default()).expect("that is all right").is_none());
+    assert!(Tls::load(&TlsOptions::default()).expect("TLS is optional").is_none());
     let half = TlsOptions { key_file: Some(PathBuf::from("k")), ..TlsOptions::default() };
-    assert_eq!(half.validate().expect_err("half a pair").0, "certificate_file");
+    assert_eq!(half.validate().expect_err("a key without a certificate").0, "certificate_file");
 }
 
 #[tokio::test]

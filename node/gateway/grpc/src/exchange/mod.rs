@@ -1,7 +1,7 @@
 //! `kontiki.v1.Exchanges`.
 //!
-//! * `wire`: exchanges and bindings, as they look there
-//! * `publish`, `publish_stream`: messages, by call and continuously
+//! * `wire`: protobuf conversions for exchanges and bindings
+//! * `publish`, `publish_stream`: unary and streaming publishing
 
 mod publish;
 mod publish_stream;

@@ -1,4 +1,4 @@
-//! Publishes messages.
+//! `Publish`: publishes messages to an exchange.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::deadline::Deadline;
 use crate::queue::outgoing;
 use crate::{Service, fields};
 
-/// Copies of messages up to which an answer lists their ids.
+/// A response omits message IDs if the request produced more than this many copies in total.
 const IDS_MAX: usize = 1_000;
 
 type PublishedResult = v1::publish_response::Result;
 
-/// What a request asks for.
+/// Validates a publish request and converts it for the broker.
 pub(super) fn asked(request: v1::PublishRequest, deadline: Deadline) -> Result<Publish, Error> {
     let v1::PublishRequest { exchange, messages, timeout_ms, correlation_id: _ } = request;
     let timeout_ms = match timeout_ms {
@@ -44,7 +44,7 @@ impl Service {
         Ok(v1::PublishResponse { results: self.published(published) })
     }
 
-    /// What became of the messages of one request.
+    /// Converts the outcomes of one request's messages to protobuf results.
     pub(super) fn published(
         &self,
         published: Vec<Result<Published, Error>>,

@@ -1,4 +1,4 @@
-//! `PublishStream`.
+//! `PublishStream`: pipelined publishing, with responses in request order.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -17,7 +17,7 @@ use crate::held::Charges;
 use crate::{Service, error};
 use kontiki_gateway::answers::{self, Bounds, Order, Serve};
 
-/// Publishes until the client closes its side, or the node stops.
+/// Publishes until the client half-closes the stream or the node stops.
 pub(super) fn serve(
     service: Service,
     requests: Streaming<v1::PublishRequest>,
@@ -40,7 +40,7 @@ pub(super) fn serve(
     ReceiverStream::new(receiver)
 }
 
-/// What one stream publishes.
+/// The request handler of one publish stream.
 struct Publishes {
     service: Service,
     publisher: Publisher,

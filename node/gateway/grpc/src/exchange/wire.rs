@@ -1,4 +1,4 @@
-//! Exchanges and bindings, from the wire and to it.
+//! Protobuf conversions for exchanges and bindings.
 
 use kontiki_broker::Error;
 use kontiki_broker::exchanges::{
@@ -37,7 +37,7 @@ fn kind(exchange: &v1::Exchange) -> Result<ExchangeKind, Error> {
         }
     };
     if let Some(header) = header {
-        let expected = "nothing: only consistent-hash exchanges look at a header by its name";
+        let expected = "no value (only consistent-hash exchanges use a hash header)";
         return Err(Error::invalid("exchange.hash_header", header, expected));
     }
     Ok(kind)
@@ -76,7 +76,11 @@ pub(super) fn bound(binding: Option<v1::Binding>) -> Result<Bound, Error> {
         Ok(WireSyntax::Unspecified) => PatternSyntax::Amqp,
         Ok(WireSyntax::Nats) => PatternSyntax::Nats,
         Err(_) => {
-            return Err(Error::invalid("binding.syntax", binding.syntax, "one that is listed"));
+            return Err(Error::invalid(
+                "binding.syntax",
+                binding.syntax,
+                "a value of the PatternSyntax enum",
+            ));
         }
     };
     let v1::Binding { exchange, destination, key, arguments, filter, to_topic, .. } = binding;
@@ -151,13 +155,13 @@ mod tests {
             arguments: vec![argument("a", Some("1")), argument("b", None)],
             filter: Some(v1::ContentFilter { filter: Some(Filter::PolicyOnBody("{}".to_owned())) }),
         };
-        assert_eq!(binding(bound(Some(asked.clone())).expect("sound")), asked);
+        assert_eq!(binding(bound(Some(asked.clone())).expect("valid")), asked);
         let nowhere = v1::Binding { destination: None, ..asked.clone() };
-        assert!(bound(Some(nowhere)).expect_err("nowhere").detail.contains("destination"));
+        assert!(bound(Some(nowhere)).expect_err("no destination").detail.contains("destination"));
         let empty = v1::Binding { filter: Some(v1::ContentFilter::default()), ..asked.clone() };
-        assert!(bound(Some(empty)).expect_err("says nothing").detail.contains("binding.filter"));
+        assert!(bound(Some(empty)).expect_err("empty filter").detail.contains("binding.filter"));
         let strange = v1::Binding { syntax: 9, ..asked };
-        assert!(bound(Some(strange)).expect_err("strange").detail.contains("syntax is 9"));
+        assert!(bound(Some(strange)).expect_err("unknown syntax").detail.contains("syntax is 9"));
     }
 
     #[test]
@@ -170,9 +174,9 @@ mod tests {
         };
         let header = Some("h".to_owned());
         let declared = |kind| declared(Some(exchange(kind)));
-        let hash = declared(v1::ExchangeKind::ConsistentHash).expect("sound").kind;
+        let hash = declared(v1::ExchangeKind::ConsistentHash).expect("valid").kind;
         assert_eq!(hash, ExchangeKind::ConsistentHash { header });
-        let wrong = declared(v1::ExchangeKind::Direct).expect_err("no use of it");
+        let wrong = declared(v1::ExchangeKind::Direct).expect_err("header not allowed");
         assert!(wrong.detail.contains("hash_header"), "{wrong}");
         let none = declared(v1::ExchangeKind::Unspecified).expect_err("no kind");
         assert!(none.detail.contains("exchange.kind"), "{none}");

@@ -1,4 +1,4 @@
-//! Groups for administrators: list, describe, reset.
+//! Consumer group administration: list, describe and reset offsets.
 
 use kontiki_broker::groups::admin::Listed;
 use kontiki_broker::groups::coordinator::{Described, Description, Kind, State};

@@ -1,8 +1,8 @@
 //! `kontiki.v1.Groups`.
 //!
-//! * `stream`: a member, for as long as its stream lasts
-//! * `admin`: list, describe, reset, delete
-//! * `wire`: members, partitions and offsets on the wire
+//! * `stream`: group membership, which lasts as long as the `Join` stream
+//! * `admin`: list, describe and reset offsets
+//! * `wire`: protobuf conversions for members, partitions and offsets
 
 mod admin;
 mod stream;

@@ -1,4 +1,4 @@
-//! `Join`: one task for each member. What a client says is done one after the other, since others
+//! `Join`: one task per group member. Requests are processed sequentially, because another member
 //! may read a partition as soon as it is released.
 
 use futures_util::{Stream, StreamExt as _};
@@ -14,16 +14,16 @@ use v1::join_group_response::{Committed, Failure};
 use super::wire;
 use crate::Service;
 
-/// Answers that wait for the client to read them.
+/// Maximum number of responses buffered for the client.
 const ANSWERS_MAX: usize = 4;
 
 type Answers = mpsc::Sender<Result<v1::JoinGroupResponse, Status>>;
 
-/// How a client ends its stream.
+/// The way in which a client ended its stream.
 enum End {
-    /// It leaves.
+    /// The client asked to leave the group.
     Leaves,
-    /// It is gone, and may come back.
+    /// The client disconnected and may reconnect.
     Gone,
 }
 
@@ -35,7 +35,7 @@ pub(super) fn serve(
     let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
     tokio::spawn(async move {
         if let Err(error) = run(&service, host, requests, &answers).await {
-            // Whoever asked may have gone.
+            // The client may have disconnected.
             let _ = answers.send(Err(service.status(error))).await;
         }
     });
@@ -56,7 +56,7 @@ async fn run(
     let Ok(Some(mut first)) = first else { return Ok(()) };
     let wanted = first.member.take();
     let wanted = wanted.ok_or_else(|| {
-        Error::invalid("member", "absent", "who joins which group, in the first message")
+        Error::invalid("member", "absent", "the group to join, in the first message")
     })?;
     let mut member = service.session.join_group(wire::join(wanted, host)?)?;
     let ended = tokio::select! {
@@ -70,7 +70,7 @@ async fn run(
             member.linger();
             Ok(())
         }
-        // It was silent for its whole session: others have waited long enough.
+        // The session timed out, so leave without waiting for the client to reconnect.
         Err(error) if error.code == Code::GROUP_UNKNOWN_MEMBER => {
             tokio::spawn(member.leave());
             Err(error)
@@ -82,7 +82,7 @@ async fn run(
     }
 }
 
-/// Until the client leaves or is gone, or the group has it no more.
+/// Serves the member until the client leaves or disconnects, or the group removes it.
 async fn follow(
     service: &Service,
     member: &mut Membership,
@@ -93,7 +93,7 @@ async fn follow(
     let bytes_max = service.options.answer_bytes_max;
     loop {
         let told = async {
-            // Gone: the other branch notices.
+            // The client has disconnected; the `closed` branch handles that.
             let Ok(permit) = answers.reserve().await else { return std::future::pending().await };
             Ok::<_, Error>((permit, member.next().await?))
         };
@@ -136,23 +136,23 @@ async fn take(
 ) -> Result<(), Error> {
     let v1::JoinGroupRequest { member: again, commit, commit_id, released, .. } = request;
     if again.is_some() {
-        let expected = "absent after the first message: open another stream";
+        let expected = "no value after the first message (open a new stream to join again)";
         return Err(Error::invalid("member", "set", expected));
     }
     if !commit.is_empty() {
         let offsets = commit.into_iter().map(wire::offset).collect();
         let failures = self::commit(service, member, offsets).await;
         let committed = Some(Committed { commit_id, failures });
-        // Whoever has gone is noticed soon.
+        // A disconnect is detected by the caller's loop.
         let _ = answers.send(Ok(v1::JoinGroupResponse { committed, assignment: None })).await;
     }
     member.release(released.into_iter().map(wire::place));
-    // It has waited until now.
+    // Restart the session timeout, so that the time spent on this request does not count.
     member.heard();
     Ok(())
 }
 
-/// Commits offsets of partitions that the member has; those that fail.
+/// Commits offsets of partitions that the member owns, and returns the failures.
 async fn commit(service: &Service, member: &mut Membership, offsets: Vec<Offset>) -> Vec<Failure> {
     let mut failures = Vec::new();
     let mut fail = |(topic, partition): (String, u32), error: Error| {

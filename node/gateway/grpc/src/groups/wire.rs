@@ -1,4 +1,4 @@
-//! Members, partitions and offsets, between the contract and the broker.
+//! Protobuf conversions for group members, partitions and offsets.
 
 use kontiki_broker::Error;
 use kontiki_broker::groups::coordinator::{About, Pattern, PatternSyntax, Subscription};
@@ -10,7 +10,7 @@ use v1::join_group_response as told;
 
 use crate::{fields, size};
 
-/// What a client says of itself when it joins; `host` is where it is.
+/// Validates a join request and converts it for the broker. `host` is the client's IP address.
 pub(super) fn join(member: Member, host: String) -> Result<Join, Error> {
     fields::present("group", &member.group)?;
     if member.topics.is_empty() {
@@ -45,7 +45,7 @@ pub(super) fn offset(of: v1::GroupOffset) -> Offset {
     Offset { topic, partition, offset, leader_epoch: None, metadata }
 }
 
-/// An assignment, in as many answers as it takes.
+/// Splits an assignment into responses of at most `bytes_max` bytes each.
 pub(super) fn assignment(all: Assignment, bytes_max: usize) -> Vec<v1::JoinGroupResponse> {
     let Assignment { member, epoch, session_ms, partitions } = all;
     let assigned = |Position { topic, partition, committed }| told::Assigned {
@@ -79,10 +79,10 @@ mod tests {
     #[test]
     fn who_joins_says_what_to_read() {
         let member = Member { group: "g".to_owned(), ..Member::default() };
-        let error = join(member.clone(), String::new()).expect_err("nothing to read");
+        let error = join(member.clone(), String::new()).expect_err("no topics and no pattern");
         assert!(error.detail.starts_with("pattern is empty"), "{error}");
         let named = Member { topics: vec!["t".to_owned()], ..member.clone() };
-        let named = join(named, "here".to_owned()).expect("it has a topic");
+        let named = join(named, "here".to_owned()).expect("a topic is enough");
         assert_eq!((named.session_ms, named.about.instance, named.assignor), (None, None, None));
         let wrong = Member { pattern: "a.*".to_owned(), syntax: 9, ..member };
         assert!(join(wrong, String::new()).is_err());
@@ -107,6 +107,6 @@ mod tests {
         assert!(parts.iter().enumerate().all(|(at, part)| part.more == (at < last)));
         assert_eq!(parts.iter().map(|part| part.partitions.len()).sum::<usize>(), 100);
         let none = assignment(Assignment { partitions: Vec::new(), ..all }, 4 << 10);
-        assert_eq!(none.len(), 1, "it says that there is nothing");
+        assert_eq!(none.len(), 1, "an empty assignment is sent too");
     }
 }

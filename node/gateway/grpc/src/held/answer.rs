@@ -1,7 +1,8 @@
-//! The bytes of an answer, on their way to the connection.
+//! Memory accounting for response bodies.
 //!
-//! They are handed over piece by piece, as the client reads: so the next answer of a stream isn't
-//! asked for before this one is (nearly) read, and what nobody reads can be given up.
+//! A body is passed to the connection in chunks, as the client reads. The next message of a stream
+//! is therefore not polled until the current one is almost read, and an unread response can be
+//! evicted.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -19,35 +20,36 @@ use tonic::body::Body;
 use super::Held;
 use crate::error::plain_status;
 
-/// What is handed over at a time.
+/// Size of the chunks that are passed to the connection.
 const PIECE_BYTES: usize = 64 << 10;
-/// What is smaller is in what the call takes.
+/// Messages up to this size are covered by the call's base reservation.
 const COUNTED_BYTES: usize = 8 << 10;
 
-/// An answer, or all answers of a stream.
+/// The body of a unary or streaming response, counted against the memory budget.
 pub(super) struct Answer {
     memory: Arc<Memory>,
     state: Mutex<State>,
 }
 
 struct State {
-    /// `None`: it was given up.
+    /// `None` after eviction.
     body: Option<Body>,
-    /// What isn't handed over yet of the bytes that came last.
+    /// The part of the current frame that has not been passed to the connection yet.
     rest: Bytes,
-    /// When the connection was given something that it has not asked on after: it does that as soon
-    /// as the client has read enough.
+    /// The time when the last chunk was passed to the connection; `None` once the connection polls
+    /// again, which it does when the client has read enough.
     handed: Option<Instant>,
-    /// The encoder keeps its last buffer for the next message, with large ones as with small.
+    /// Reservation for the encoder's last buffer, which the encoder keeps for the next message
+    /// regardless of its size.
     buffer: Option<Arc<Share>>,
-    /// Given up, and not told yet.
+    /// Whether the trailers that report the eviction have been sent.
     told: bool,
-    /// It may be given up, if nobody reads it.
+    /// Whether the response is registered for eviction in case the client does not read it.
     watched: bool,
     held: Held,
 }
 
-/// Bytes that are counted for as long as anybody has a part of them.
+/// Bytes that keep their memory reservation until the last slice of them is dropped.
 struct Counted {
     bytes: Bytes,
     _share: Arc<Share>,
@@ -60,10 +62,10 @@ impl AsRef<[u8]> for Counted {
 }
 
 impl Answer {
-    /// The body of a response, counted.
+    /// Wraps a response body so that it counts against the memory budget.
     pub(super) fn body(body: Body, held: Held) -> Body {
         if !held.streams {
-            // The request is answered.
+            // The unary request is complete, so release its memory.
             held.charges.clear();
         }
         if http_body::Body::is_end_stream(&body) {
@@ -76,7 +78,7 @@ impl Answer {
             handed: None,
             buffer: None,
             told: false,
-            // Also small messages may have much behind them.
+            // A stream may hold much memory even if its messages are small.
             watched: held.streams,
             held,
         };
@@ -94,12 +96,12 @@ impl Answer {
 }
 
 impl State {
-    /// The next piece of what came last.
+    /// Returns the next chunk of the current frame.
     fn piece(&mut self, memory: &Memory) -> Frame<Bytes> {
         self.handed = Some(Instant::now());
         let piece = self.rest.split_to(self.rest.len().min(PIECE_BYTES));
-        // A piece that the connection can't get rid of keeps the whole message in memory, unless it
-        // is a copy. It is one where memory may soon be short.
+        // A chunk that is stuck in the connection keeps the whole message allocated, so copy it
+        // under memory pressure.
         let whole = self.rest.is_empty() || !memory.is_in_demand();
         Frame::data(if whole { piece } else { Bytes::copy_from_slice(&piece) })
     }
@@ -114,18 +116,18 @@ impl Unread for Answer {
 
     fn give_up(&self) {
         let mut state = self.state();
-        // What the call itself takes stays until the connection is rid of it.
+        // The call's base reservation remains until the connection drops the body.
         let rest = std::mem::take(&mut state.rest);
         let given_up = (state.body.take(), rest, state.buffer.take());
         state.handed = None;
         state.held.charges.clear();
         drop(state);
-        // Whoever sends into it hears of that, and ends.
+        // Dropping the body closes its channel, which stops the task that sends into it.
         drop(given_up);
     }
 }
 
-/// The body that the connection sees.
+/// The response body that the connection polls.
 struct Outgoing(Arc<Answer>);
 
 impl http_body::Body for Outgoing {
@@ -174,15 +176,15 @@ impl http_body::Body for Outgoing {
     }
 }
 
-/// How a call ends whose answer was given up.
+/// Returns the trailers that end a call whose response was evicted.
 fn given_up() -> HeaderMap {
-    // What was asked for may have been done.
-    let detail = "nobody has read the answer to this call for broker.memory.unread_ms, and the \
-                  node needed its memory: what was asked for may have been done; call again if \
-                  that does no harm, and read what comes";
+    // The request may have been applied, so the outcome is unknown.
+    let detail = "response dropped: the client did not read it within broker.memory.unread_ms and \
+                  the node is low on memory; the request may have been applied, so retry only if \
+                  that is safe";
     let status = plain_status(Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail));
     let mut trailers = HeaderMap::new();
-    // It has no characters that a header can't have.
+    // Cannot fail: the message contains only characters that are valid in a header.
     let _ = status.add_header(&mut trailers);
     trailers
 }

@@ -1,8 +1,8 @@
-//! What requests take in memory when they are decoded, found out from their bytes as they come.
+//! Estimates the decoded size of a request from its encoded bytes, as they arrive.
 //!
-//! A message of the contract takes as much as its fields, also where it has two bytes on the wire:
-//! a request of 32 MiB may be 16 million empty records, and take 2 GiB. What each message takes
-//! follows from the contract itself, so new ones are counted without further ado.
+//! A decoded protobuf message occupies the size of all its fields, even if it is two bytes on the
+//! wire: a request of 32 MiB may hold 16 million empty records and decode to 2 GiB. The sizes are
+//! derived from the protobuf descriptors, so new message types are covered automatically.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,37 +11,36 @@ use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
-/// The package that clients speak.
+/// The protobuf package of the client API.
 const PACKAGE: &str = "kontiki.v1";
-/// A text or an item of a list beside its bytes: where it is, its length, and what the allocator
-/// adds.
+/// Overhead of a string or list item: pointer, length and allocator overhead.
 const TEXT_BYTES: usize = 48;
-/// A field of a fixed size.
+/// Size of a fixed-size field.
 const NUMBER_BYTES: usize = 8;
-/// Bytes that are shared with the request.
+/// Size of a `bytes` field, which shares the request's buffer.
 const SHARED_BYTES: usize = 40;
-/// A list or a map without items.
+/// Size of an empty list or map.
 const LIST_BYTES: usize = 24;
-/// Nested messages are counted down to here.
+/// Maximum depth to which nested messages are counted.
 const DEPTH_MAX: usize = 16;
 
-/// What is known of all requests.
+/// Decoded sizes of all message types, and the request type of each method.
 #[derive(Debug)]
 pub(crate) struct Costs {
     methods: HashMap<String, Method>,
     shapes: Vec<Shape>,
 }
 
-/// A call of the contract.
+/// A gRPC method of the client API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Method {
-    /// Its request, among the shapes.
+    /// Index of the request type in `Costs::shapes`.
     pub(super) request: usize,
-    /// The client, or the node, sends a stream.
+    /// Whether the client or the server streams.
     pub(super) streams: bool,
 }
 
-/// What a message takes, and what its fields are, by number.
+/// The decoded size of a message type, and the cost of its fields by field number.
 #[derive(Debug, Default)]
 struct Shape {
     bytes: usize,
@@ -50,19 +49,20 @@ struct Shape {
 
 #[derive(Debug, Clone, Copy, Default)]
 enum Field {
-    /// It is in what its message takes.
+    /// Included in the size of the containing message.
     #[default]
     Counted,
-    /// Each occurrence takes this much.
+    /// Each occurrence costs this many bytes.
     Item(usize),
-    /// Each occurrence is a message.
+    /// Each occurrence is a message of the type with this index.
     Message(usize),
 }
 
 impl Costs {
-    /// From the descriptors of the contract.
+    /// Builds the table from the protobuf descriptors.
     pub(crate) fn new() -> Self {
-        let set = FileDescriptorSet::decode(DESCRIPTORS).expect("encoded by the build");
+        let set = FileDescriptorSet::decode(DESCRIPTORS)
+            .expect("the descriptors are generated with the code");
         let files = || set.file.iter().filter(|file| file.package() == PACKAGE);
         let mut messages = Vec::new();
         for file in files() {
@@ -86,13 +86,13 @@ impl Costs {
         Self { methods, shapes }
     }
 
-    /// The call that a path names.
+    /// Returns the method with this HTTP path.
     pub(super) fn method(&self, path: &str) -> Option<Method> {
         self.methods.get(path).copied()
     }
 }
 
-/// A message and those that are declared in it, with their full names.
+/// Collects a message type and its nested types, with their full names.
 fn collect<'a>(
     within: &str,
     message: &'a DescriptorProto,
@@ -131,7 +131,7 @@ fn shape(
     Shape { bytes: taken(message, all, places, 0), fields }
 }
 
-/// What a message takes in the list or the message that it is in.
+/// Returns the size of a decoded message, without its heap allocations.
 fn taken(
     message: &DescriptorProto,
     all: &[(String, &DescriptorProto)],
@@ -152,11 +152,11 @@ fn taken(
     NUMBER_BYTES + message.field.iter().map(field).sum::<usize>()
 }
 
-/// Reads one request as its bytes come, and counts. What isn't sound is passed over: the decoder
-/// refuses it.
+/// Scans one request incrementally and adds up its decoded size. Malformed input is skipped; the
+/// decoder rejects it later.
 #[derive(Debug)]
 pub(super) struct Scan {
-    /// Messages that have begun: their shapes, and where they end.
+    /// The stack of enclosing messages: type index and end position.
     open: Vec<(usize, u64)>,
     at: u64,
     step: Step,
@@ -167,29 +167,29 @@ pub(super) struct Scan {
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
-    /// The number and type of a field.
+    /// A field number and wire type.
     Tag,
-    /// A number, which takes nothing more.
+    /// A varint value, which adds no cost.
     Number,
-    /// The length of a field.
+    /// The length prefix of a field.
     Length(Field),
-    /// Bytes of no interest.
+    /// This many bytes to skip.
     Skip(u64),
 }
 
 impl Scan {
-    /// A request of this shape, which has `length` bytes.
+    /// Starts scanning a request of `length` bytes whose type has the index `shape`.
     pub(super) fn new(shape: usize, length: u64) -> Self {
         let open = vec![(shape, length)];
         Self { open, at: 0, step: Step::Tag, value: 0, shift: 0, taken: 0 }
     }
 
-    /// What it takes as far as it has come, beside its bytes.
+    /// Returns the decoded size so far, excluding the encoded bytes.
     pub(super) fn taken(&self) -> usize {
         self.taken
     }
 
-    /// Its next bytes.
+    /// Scans the next bytes of the request.
     pub(super) fn feed(&mut self, costs: &Costs, mut bytes: &[u8]) {
         while let Some((first, rest)) = bytes.split_first() {
             if let Step::Skip(left) = self.step {
@@ -207,13 +207,13 @@ impl Scan {
                 self.shift = 0;
                 self.step = self.read(costs, value);
             } else if self.shift >= 64 {
-                // No number is as long: the rest is of no interest.
+                // The varint is too long: skip the rest of the request.
                 self.step = Step::Skip(u64::MAX);
             }
         }
     }
 
-    /// A number is complete; what comes next.
+    /// Processes a complete varint and returns the next state.
     fn read(&mut self, costs: &Costs, value: u64) -> Step {
         match self.step {
             Step::Tag => {
@@ -226,7 +226,7 @@ impl Scan {
                     0 => Step::Number,
                     1 => Step::Skip(8),
                     2 => Step::Length(field().unwrap_or_default()),
-                    // Groups: what is in them has tags too.
+                    // Protobuf groups: their contents have tags too.
                     3 | 4 => self.next(),
                     5 => Step::Skip(4),
                     _ => Step::Skip(u64::MAX),
@@ -247,7 +247,7 @@ impl Scan {
         }
     }
 
-    /// After a field: another one, of this message or of the one around it.
+    /// Closes the messages that end at the current position, and expects the next tag.
     fn next(&mut self) -> Step {
         while self.open.len() > 1 && self.open.last().is_some_and(|(_, end)| *end <= self.at) {
             self.open.pop();
@@ -262,10 +262,10 @@ mod tests {
 
     use super::*;
 
-    /// What a produce request takes, read in pieces of any size.
+    /// Returns the decoded size of a produce request that is scanned in chunks of `piece` bytes.
     fn taken(request: &v1::ProduceRequest, piece: usize) -> usize {
         let costs = Costs::new();
-        let method = costs.method("/kontiki.v1.Log/Produce").expect("it is in the contract");
+        let method = costs.method("/kontiki.v1.Log/Produce").expect("the method exists");
         let bytes = request.encode_to_vec();
         let mut scan = Scan::new(method.request, bytes.len() as u64);
         bytes.chunks(piece).for_each(|piece| scan.feed(&costs, piece));
@@ -288,27 +288,27 @@ mod tests {
         let count = 1_000;
         let got = taken(&request(vec![v1::Record::default(); count]), 7);
         let real = 2 * count * size_of::<v1::Record>();
-        assert!((real..real * 2).contains(&got), "{got} for {real}");
+        assert!((real..real * 2).contains(&got), "estimated {got}, actual {real}");
     }
 
     #[test]
     fn what_is_in_values_isnt_taken_for_fields() {
         let header = v1::Header { name: "h".to_owned(), value: Some(vec![0x0a; 50].into()) };
-        // Bytes that would be 100 empty records.
+        // These bytes would parse as 100 empty records.
         let value = Some([0x0a, 0].repeat(100).into());
         let record = v1::Record { value, headers: vec![header; 3], ..Default::default() };
         let request = request(vec![record.clone(), record]);
         let whole = taken(&request, usize::MAX);
         assert!((500..4_000).contains(&whole), "{whole}");
         for piece in [1, 2, 3, 64] {
-            assert_eq!(taken(&request, piece), whole, "pieces of {piece}");
+            assert_eq!(taken(&request, piece), whole, "chunks of {piece}");
         }
     }
 
     #[test]
     fn lists_of_texts_cost_what_they_take() {
         let costs = Costs::new();
-        let method = costs.method("/kontiki.v1.Queue/Acknowledge").expect("in the contract");
+        let method = costs.method("/kontiki.v1.Queue/Acknowledge").expect("the method exists");
         assert!(!method.streams);
         let receipts = vec![String::new(); 100];
         let bytes = v1::AcknowledgeRequest { receipts, ..Default::default() }.encode_to_vec();

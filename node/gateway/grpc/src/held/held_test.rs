@@ -1,4 +1,4 @@
-//! Calls between a client and a service that the tests play.
+//! Tests of memory accounting, with a fake client and a fake service.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -21,7 +21,7 @@ fn memory(bytes: usize) -> Arc<Memory> {
     Memory::new(MemoryOptions { client_bytes_max: bytes, ..MemoryOptions::default() })
 }
 
-/// A body that comes in pieces; how many are left can be seen from outside.
+/// A body that arrives in chunks. Clones can observe how many chunks are left.
 #[derive(Clone, Default)]
 struct Pieces(Arc<Mutex<VecDeque<Bytes>>>);
 
@@ -31,7 +31,7 @@ impl Pieces {
     }
 
     fn left(&self) -> usize {
-        self.0.lock().expect("sound").len()
+        self.0.lock().expect("not poisoned").len()
     }
 }
 
@@ -43,15 +43,15 @@ impl http_body::Body for Pieces {
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let next = self.0.lock().expect("sound").pop_front();
+        let next = self.0.lock().expect("not poisoned").pop_front();
         Poll::Ready(next.map(|bytes| Ok(Frame::data(bytes))))
     }
 }
 
-/// A message as gRPC frames it.
+/// Encodes a message with its gRPC length prefix.
 fn framed(message: &impl prost::Message) -> Vec<u8> {
     let bytes = message.encode_to_vec();
-    let length = u32::try_from(bytes.len()).expect("small").to_be_bytes();
+    let length = u32::try_from(bytes.len()).expect("within limits").to_be_bytes();
     [&[0][..], &length, &bytes].concat()
 }
 
@@ -59,7 +59,7 @@ async fn next(body: &mut Body) -> Option<Result<Frame<Bytes>, Status>> {
     poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await
 }
 
-/// Reads a request to its end, writes down what was taken meanwhile, and answers with these bytes.
+/// A service that reads the whole request, records peak memory use, and returns a fixed body.
 #[derive(Clone)]
 struct Fake {
     memory: Arc<Memory>,
@@ -88,7 +88,7 @@ impl Service<http::Request<Body>> for Fake {
                 if let Err(status) = frame {
                     return Ok(status.into_http());
                 }
-                let mut most = most.lock().expect("sound");
+                let mut most = most.lock().expect("not poisoned");
                 *most = memory.used().max(*most);
             }
             Ok(http::Response::new(Body::new(answer)))
@@ -114,17 +114,17 @@ impl Stage {
     async fn call(&mut self, path: &str, body: &Pieces) -> http::Response<Body> {
         let mut request = http::Request::new(Body::new(body.clone()));
         *request.uri_mut() = path.parse().expect("a path");
-        self.service.call(request).await.expect("it has no other errors")
+        self.service.call(request).await.expect("the service is infallible")
     }
 
     fn most(&self) -> usize {
-        *self.service.service.most.lock().expect("sound")
+        *self.service.service.most.lock().expect("not poisoned")
     }
 }
 
-/// The status of a response that has no body.
+/// Returns the status of a trailers-only response.
 fn status(response: &http::Response<Body>) -> Status {
-    Status::from_header_map(response.headers()).expect("it has failed")
+    Status::from_header_map(response.headers()).expect("the response has a status")
 }
 
 fn produce(records: Vec<v1::Record>) -> v1::ProduceRequest {
@@ -149,7 +149,7 @@ async fn a_request_is_counted_until_it_is_answered() {
     let mut response = stage.call(PRODUCE, &body).await;
     assert!((2 * MIB..3 * MIB).contains(&stage.most()), "{}", stage.most());
     assert!(stage.memory.used() < 100_000, "{}", stage.memory.used());
-    let data = next(response.body_mut()).await.expect("an answer").expect("no status");
+    let data = next(response.body_mut()).await.expect("a response").expect("not an error");
     assert_eq!(data.into_data().expect("data"), "done");
     drop(response);
     assert_eq!(stage.memory.used(), 0);
@@ -162,7 +162,7 @@ async fn millions_of_empty_records_are_refused_before_they_are_there() {
     let pieces = body.left();
     let response = stage.call(PRODUCE, &body).await;
     let status = status(&response);
-    assert_eq!(status.code(), Code::InvalidArgument, "trying again can't help");
+    assert_eq!(status.code(), Code::InvalidArgument, "not retryable");
     assert!(status.message().contains("broker.memory.client_bytes_max"), "{}", status.message());
     assert!(body.left() > pieces / 2, "{} of {pieces} left", body.left());
     drop(response);
@@ -182,10 +182,10 @@ async fn where_memory_is_short_producers_are_refused_and_acknowledgements_are_no
     let receipts = vec!["x".repeat(60); 1_000];
     let acknowledge = v1::AcknowledgeRequest { receipts, ..Default::default() };
     let response = stage.call(ACKNOWLEDGE, &Pieces::new(&framed(&acknowledge), 16 << 10)).await;
-    assert!(response.headers().is_empty(), "it is done");
+    assert!(response.headers().is_empty(), "the call succeeds");
     drop(full);
     let response = stage.call(PRODUCE, &Pieces::new(&framed(&produce(vec![])), 3)).await;
-    assert!(response.headers().is_empty(), "it is done");
+    assert!(response.headers().is_empty(), "the call succeeds");
 }
 
 #[tokio::test(start_paused = true)]
@@ -200,7 +200,7 @@ async fn a_producer_waits_for_room() {
     });
     let body = Pieces::new(&framed(&produce(vec![record(1_000), record(1_000)])), 700);
     let response = stage.call(PRODUCE, &body).await;
-    assert!(response.headers().is_empty(), "it is done");
+    assert!(response.headers().is_empty(), "the call succeeds");
     assert_eq!(body.left(), 0);
 }
 
@@ -210,13 +210,13 @@ async fn an_answer_is_counted_until_the_last_piece_of_it_is_gone() {
     let mut response = stage.call(ACKNOWLEDGE, &Pieces::default()).await;
     let mut pieces = Vec::new();
     while let Some(frame) = next(response.body_mut()).await {
-        pieces.push(frame.expect("no status").into_data().expect("data"));
+        pieces.push(frame.expect("not an error").into_data().expect("data"));
     }
     assert_eq!(pieces.iter().map(Bytes::len).sum::<usize>(), MIB);
-    assert!(pieces.len() > 10, "in pieces");
+    assert!(pieces.len() > 10, "the body is chunked");
     assert!(stage.memory.used() >= MIB);
     drop(response);
-    assert!(stage.memory.used() >= MIB, "the connection still has it");
+    assert!(stage.memory.used() >= MIB, "the connection still holds the chunks");
     drop(pieces);
     assert_eq!(stage.memory.used(), 0);
 }
@@ -225,15 +225,15 @@ async fn an_answer_is_counted_until_the_last_piece_of_it_is_gone() {
 async fn an_answer_that_nobody_reads_is_given_up_where_others_need_its_memory() {
     let mut stage = stage(4 * MIB, &vec![7; 3 * MIB]);
     let mut response = stage.call(FETCH_STREAM, &Pieces::default()).await;
-    let stuck = next(response.body_mut()).await.expect("an answer").expect("no status");
+    let stuck = next(response.body_mut()).await.expect("a response").expect("not an error");
     assert!(stage.memory.take(2 * MIB, Purpose::Read).is_none());
     tokio::time::sleep(Duration::from_secs(11)).await;
-    let other = stage.memory.take(2 * MIB, Purpose::Read).expect("it was given up");
-    // Should it be read in the end, its client is told.
+    let other = stage.memory.take(2 * MIB, Purpose::Read).expect("the response was evicted");
+    // A client that eventually reads receives an error status.
     let end = next(response.body_mut()).await.expect("trailers").expect("no error");
     let trailers = end.into_trailers().expect("trailers");
     let status = Status::from_header_map(&trailers).expect("a status");
-    assert_eq!(status.code(), Code::DeadlineExceeded, "it may have been done");
+    assert_eq!(status.code(), Code::DeadlineExceeded, "the outcome is unknown");
     assert!(status.message().contains("broker.memory.unread_ms"));
     assert!(next(response.body_mut()).await.is_none());
     drop((stuck, response, other));
@@ -245,7 +245,7 @@ async fn a_client_that_reads_slowly_is_left_alone() {
     let mut stage = stage(4 * MIB, &vec![7; 3 * MIB]);
     let mut response = stage.call(FETCH_STREAM, &Pieces::default()).await;
     for _ in 0..20 {
-        let piece = next(response.body_mut()).await.expect("more").expect("no status");
+        let piece = next(response.body_mut()).await.expect("another chunk").expect("not an error");
         assert!(piece.is_data());
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert!(stage.memory.take(2 * MIB, Purpose::Read).is_none());

@@ -1,12 +1,12 @@
-//! What calls hold in memory counts against the node's budget, [`Memory`], whatever they are about.
+//! Counts the memory of every gRPC call against the node's budget, [`Memory`].
 //!
-//! * `costs`: what a request takes when it is decoded, found out from its bytes
-//! * `request`: takes room before a request is read into memory, and gives it back when it is done
-//! * `answer`: counts an answer until it is written, and hands it over piece by piece
+//! * `costs`: estimates the decoded size of a request from its encoded bytes
+//! * `request`: reserves memory before a request is read, and releases it on completion
+//! * `response`: counts a response until it is written, and passes it on in chunks
 //!
-//! One wrapper around each service sees the bytes of all its calls, so no verb can be forgotten. A
-//! request that brings records waits for room, and is refused where there is none; so are new
-//! streams. Acknowledgements and what consumers read go on.
+//! One wrapper around each service sees the bytes of all its calls, so every method is covered. If
+//! memory is low, a request with records waits and is then rejected, and new streams are rejected.
+//! Acknowledgements and consumer reads continue.
 
 mod answer;
 mod costs;
@@ -27,12 +27,12 @@ pub(super) use self::costs::Costs;
 pub(crate) use self::request::Charges;
 use self::request::Incoming;
 
-/// What a call takes beside its messages: its state, and buffers.
+/// Base reservation of a unary call, for its state and buffers.
 const CALL_BYTES: usize = 8 << 10;
-/// What a stream takes: its tasks, and a piece of an answer that is on its way.
+/// Base reservation of a stream, for its tasks and one in-flight response chunk.
 const STREAM_BYTES: usize = 64 << 10;
 
-/// Calls that bring records or messages, which is what may be refused.
+/// Methods that write records or messages. These are rejected first when memory is low.
 const WRITES: [&str; 8] = [
     "/kontiki.v1.Log/Produce",
     "/kontiki.v1.Log/ProduceStream",
@@ -44,16 +44,16 @@ const WRITES: [&str; 8] = [
     "/kontiki.v1.Requests/Reply",
 ];
 
-/// One that goes on long after its message is stored.
+/// The request/reply method, which keeps running long after its message is stored.
 const REQUEST: &str = "/kontiki.v1.Requests/Request";
 
-/// A service whose calls are counted.
+/// A service whose calls count against the memory budget.
 #[derive(Clone)]
 pub(super) struct Metered<S> {
     service: S,
     memory: Arc<Memory>,
     costs: Arc<Costs>,
-    /// The largest request; what is larger is left to the service to refuse.
+    /// Maximum request size. The inner service rejects larger requests.
     request_bytes_max: usize,
 }
 
@@ -89,7 +89,7 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let path = request.uri().path();
         let Some(method) = self.costs.method(path) else {
-            // There is no such call, as the service will say.
+            // Unknown method: the inner service returns the error.
             return Answering::Uncounted(self.service.call(request));
         };
         let writes = WRITES.contains(&path);
@@ -116,7 +116,7 @@ where
     }
 }
 
-/// What a call holds until it is answered; a stream, until it has ended.
+/// The memory that a call holds until its response is sent or its stream ends.
 pub(super) struct Held {
     memory: Arc<Memory>,
     streams: bool,
@@ -124,7 +124,7 @@ pub(super) struct Held {
     share: Share,
 }
 
-/// A call under way.
+/// The response future of a metered call.
 pub(super) enum Answering<F> {
     Counted { answering: F, held: Option<Held> },
     Uncounted(F),

@@ -1,4 +1,4 @@
-//! The bytes of a request, on their way to the decoder.
+//! Memory accounting for request bodies, before they are decoded.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -17,21 +17,20 @@ use tonic::{Extensions, Status};
 use super::costs::{Costs, Scan};
 use crate::error::plain_status;
 
-/// Before each message of gRPC: whether it is compressed, and its length.
+/// Size of the prefix of each gRPC message: compression flag and length.
 const HEAD_BYTES: usize = 5;
-/// What a message takes beside its bytes, at least.
+/// Minimum reservation for a message, in addition to its bytes.
 const MESSAGE_BYTES: usize = 4 << 10;
-/// What a request takes for each of its bytes: as it came, and once more as it is stored or passed
-/// on.
+/// Bytes reserved per request byte: one as received, and one as stored or forwarded.
 const FACTOR: usize = 2;
-/// Requests that bring nothing are counted, but not refused, up to this.
+/// Requests without records or messages are counted but never rejected up to this size.
 const SMALL_BYTES: usize = 256 << 10;
 
-/// What the requests of one call have taken and not given back, in their order.
+/// The memory reservations of a call's unfinished requests, in arrival order.
 #[derive(Clone)]
 pub(crate) struct Charges {
     shares: Arc<Mutex<VecDeque<Share>>>,
-    /// Nobody takes them: a request is done when the next one comes.
+    /// Whether each request releases the previous reservation, because no handler takes them.
     last_only: bool,
 }
 
@@ -40,13 +39,13 @@ impl Charges {
         Self { shares: Arc::default(), last_only }
     }
 
-    /// Those of the call with these extensions.
+    /// Returns the reservations of the call with these extensions.
     pub(crate) fn of(extensions: &Extensions) -> Self {
         extensions.get::<Self>().cloned().unwrap_or_else(|| Self::new(true))
     }
 
-    /// That of the next request of a stream, to be kept until it is answered. To be called once for
-    /// each, in their order.
+    /// Takes the reservation of a stream's next request, which the caller keeps until the request
+    /// completes. Call once per request, in order.
     pub(crate) fn next(&self) -> Option<Share> {
         self.lock().pop_front()
     }
@@ -59,7 +58,7 @@ impl Charges {
         shares.push_back(share);
     }
 
-    /// All of them are answered.
+    /// Releases all reservations.
     pub(super) fn clear(&self) {
         self.lock().clear();
     }
@@ -69,12 +68,12 @@ impl Charges {
     }
 }
 
-/// What is known of the requests of a call.
+/// Properties of a call that determine how its requests are counted.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    /// What is larger is refused by the decoder, by its first bytes.
+    /// Maximum message size. The decoder rejects a larger message from its length prefix.
     pub(super) request_bytes_max: usize,
-    /// They bring records or messages.
+    /// Whether the requests write records or messages.
     pub(super) writes: bool,
 }
 
@@ -90,10 +89,10 @@ impl Limits {
     }
 }
 
-/// Room that is waited for.
+/// A pending memory reservation.
 type Room = BoxFuture<'static, Result<Share, Error>>;
 
-/// The body of a request.
+/// A request body that reserves memory for each message before passing it to the decoder.
 pub(super) struct Incoming {
     body: Body,
     memory: Arc<Memory>,
@@ -101,32 +100,32 @@ pub(super) struct Incoming {
     shape: usize,
     limits: Limits,
     charges: Charges,
-    /// What has come and isn't passed on, and how much of it was looked at.
+    /// The frame that is not yet passed on, and the number of its bytes already scanned.
     data: Option<Bytes>,
     looked: usize,
     step: Step,
-    /// A message of this length, which waits for room.
+    /// The length, purpose and pending reservation of a message that waits for memory.
     waiting: Option<(usize, Purpose, Room)>,
 }
 
 enum Step {
     Head([u8; HEAD_BYTES], usize),
     Message(Message),
-    /// What follows is refused by the decoder.
+    /// The message is too large: pass the rest on uncounted, for the decoder to reject.
     Pass,
 }
 
-/// A message that is coming.
+/// A partly received message.
 struct Message {
     left: usize,
     scan: Scan,
     share: Share,
     purpose: Purpose,
-    /// What it may take beside its bytes with the share that it has.
+    /// The decoded size, excluding the encoded bytes, that `share` currently covers.
     room: usize,
 }
 
-/// What became of a look at some bytes.
+/// The result of scanning a frame.
 enum Look {
     Passed,
     Waits,
@@ -156,7 +155,7 @@ impl Incoming {
         }
     }
 
-    /// Counts what has come. Where a message has no room, it waits with the rest.
+    /// Scans and counts a frame. Stops early if a message has to wait for memory.
     fn look(&mut self, data: &[u8]) -> Look {
         while self.looked < data.len() {
             let bytes = &data[self.looked..];
@@ -191,7 +190,7 @@ impl Incoming {
         Look::Passed
     }
 
-    /// Takes room for a message; `false`: there is none yet.
+    /// Reserves memory for a message. Returns `false` if the reservation is pending.
     fn begin(&mut self, length: usize) -> bool {
         if length > self.limits.request_bytes_max {
             self.step = Step::Pass;
@@ -209,7 +208,7 @@ impl Incoming {
         false
     }
 
-    /// The bytes of a message follow, for which there is room.
+    /// Starts reading a message whose memory is reserved.
     fn enter(&mut self, length: usize, share: Share, purpose: Purpose) {
         let scan = Scan::new(self.shape, length as u64);
         let room = MESSAGE_BYTES;
@@ -217,7 +216,7 @@ impl Incoming {
         self.end();
     }
 
-    /// The next message follows, if this one is complete.
+    /// If the current message is complete, stores its reservation and expects the next prefix.
     fn end(&mut self) {
         if !matches!(&self.step, Step::Message(message) if message.left == 0) {
             return;
@@ -230,13 +229,13 @@ impl Incoming {
 }
 
 impl Message {
-    /// Whether there is room for what it takes as far as it has come; takes more where needed.
+    /// Grows the reservation to cover the decoded size so far. Returns whether that succeeded.
     fn has_room(&mut self) -> bool {
         let taken = self.scan.taken();
         if taken <= self.room {
             return true;
         }
-        // Not for each of its items, but as it grows, if there is room.
+        // Grow by at least half if possible, to avoid one reservation per item.
         let needed = taken - self.room;
         let more = needed.max(self.share.bytes() / 2);
         self.grow(more) || self.grow(needed)

@@ -1,7 +1,7 @@
-//! From stored record batches to plain records.
+//! Decodes stored record batches into individual records.
 //!
-//! Batches were looked at deeply when they were produced; whatever fails here was damaged since,
-//! and is said to be.
+//! Batches are fully validated when they are produced, so a decoding failure is reported as
+//! corruption.
 
 use bytes::Bytes;
 use kontiki_broker::fetch::{Allowed, Fetched};
@@ -12,7 +12,7 @@ use kontiki_records::{Batch, Decompressor, Limits, RecordRef};
 
 use crate::size;
 
-/// What a stored batch may be; it has been held against its topic's own limits when it came.
+/// The widest limits for a batch. The topic's own limits were checked when it was produced.
 const STORED: Limits = Limits {
     batch_bytes_max: bounds::BATCH_BYTES_MAX,
     decompressed_bytes_max: i32::MAX.cast_unsigned(),
@@ -21,35 +21,36 @@ const STORED: Limits = Limits {
     zstd_window_log_max: 27,
 };
 
-/// Decodes what one answer holds.
+/// Decodes the batches of one response.
 #[derive(Debug)]
 pub(super) struct Decoder {
     decompressor: Decompressor,
-    /// Bytes to which batches may still be expanded.
+    /// Remaining budget for decompressed bytes.
     left: usize,
     begun: bool,
 }
 
-/// Records of one partition.
+/// The decoded records of one partition.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Decoded {
     pub(super) records: Vec<v1::Record>,
-    /// Where to go on reading: after the last record that had room in the answer.
+    /// The offset to fetch next: the one after the last record that fit into the response.
     pub(super) next_offset: u64,
-    /// What the records add to their message.
+    /// Encoded size of the records in the response.
     pub(super) bytes: u64,
 }
 
 impl Decoder {
-    /// One whose batches are expanded to so many bytes in all, but at least one of them is.
+    /// Creates a decoder that decompresses at most `bytes_max` bytes, but always at least one
+    /// batch.
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { decompressor: Decompressor::default(), left: bytes_max, begun: false }
     }
 
-    /// The records from `from` on, as far as they are allowed.
+    /// Decodes the records from offset `from` on, within the size limits of `allowed`.
     ///
     /// # Errors
-    /// A batch that can't be decoded.
+    /// A batch is corrupt.
     pub(super) fn records(
         &mut self,
         fetched: Fetched,
@@ -95,7 +96,7 @@ impl Decoder {
     }
 }
 
-/// The record as a message that shares the bytes of its batch.
+/// Converts a record to its protobuf message, without copying key, value or header values.
 fn wire(bytes: &Bytes, record: RecordRef<'_>) -> v1::Record {
     let share = |part: Option<&[u8]>| part.map(|part| bytes.slice_ref(part));
     let header = |(name, value)| v1::Header {
@@ -117,8 +118,8 @@ fn offset(stored: i64) -> u64 {
 
 fn damaged(offset: u64, why: &kontiki_records::Error) -> Error {
     let detail = format!(
-        "the record batch at offset {offset} is damaged ({why}): read it from another replica by \
-         moving the leadership, or go on after it"
+        "corrupt record batch at offset {offset} ({why}): transfer leadership to read it from \
+         another replica, or skip the batch"
     );
     Error::new(Kind::Internal, Code::CORRUPT, detail)
 }

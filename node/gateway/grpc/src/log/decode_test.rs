@@ -1,4 +1,4 @@
-//! Batches as they are stored, and the records that clients get of them.
+//! Tests of decoding stored batches into records.
 
 use kontiki_records::{BatchBuilder, Compression, Header};
 
@@ -6,18 +6,18 @@ use super::*;
 
 const ROOM: usize = 1 << 20;
 
-/// Everything that is there.
+/// Decodes all records from offset `from` on.
 fn all(fetched: Fetched, from: u64) -> Result<Decoded, Error> {
     Decoder::new(ROOM).records(fetched, from, Allowed::ALL)
 }
 
-/// A batch at an offset with one record for each value.
+/// Builds a batch at offset `base`, with one record per value.
 fn batch(base: i64, values: &[&str], compression: Compression) -> Batch {
     let mut builder = BatchBuilder::new(Limits::default());
     for (time, value) in (1_000..).zip(values) {
-        builder.push(time, Some(b"k"), Some(value.as_bytes()), &[]).expect("it is small");
+        builder.push(time, Some(b"k"), Some(value.as_bytes()), &[]).expect("within limits");
     }
-    builder.finish(compression, None).expect("it has records").at(base, 3)
+    builder.finish(compression, None).expect("not empty").at(base, 3)
 }
 
 fn fetched(batches: Vec<Batch>, next_offset: u64) -> Fetched {
@@ -26,7 +26,10 @@ fn fetched(batches: Vec<Batch>, next_offset: u64) -> Fetched {
 }
 
 fn seen(records: &[v1::Record]) -> Vec<(u64, &[u8])> {
-    records.iter().map(|r| (r.offset, r.value.as_deref().expect("all have one"))).collect()
+    records
+        .iter()
+        .map(|r| (r.offset, r.value.as_deref().expect("every record has a value")))
+        .collect()
 }
 
 #[test]
@@ -39,7 +42,7 @@ fn records_come_with_their_offsets_and_without_those_before_the_one_asked_for() 
         Compression::Zstd,
     ] {
         let batches = vec![batch(10, &["a", "b", "c"], codec), batch(13, &["d"], codec)];
-        let got = all(fetched(batches, 14), 11).expect("sound");
+        let got = all(fetched(batches, 14), 11).expect("valid");
         assert_eq!(seen(&got.records), [(11, &b"b"[..]), (12, b"c"), (13, b"d")], "{codec}");
         assert_eq!(got.next_offset, 14);
         assert_eq!(got.records[0].timestamp_ms, 1_001);
@@ -57,10 +60,10 @@ fn nothing_stored_is_no_records() {
 fn null_is_told_from_empty_and_headers_keep_their_order() {
     let mut builder = BatchBuilder::new(Limits::default());
     let null = Header { name: Bytes::from_static(b"h"), value: None };
-    builder.push(7, None, Some(b""), &[Header::new("h", "1"), null]).expect("small");
-    builder.push(7, Some(b""), None, &[]).expect("small");
+    builder.push(7, None, Some(b""), &[Header::new("h", "1"), null]).expect("within limits");
+    builder.push(7, Some(b""), None, &[]).expect("within limits");
     let stored = builder.finish(Compression::None, None).expect("two records");
-    let got = all(fetched(vec![stored], 2), 0).expect("sound").records;
+    let got = all(fetched(vec![stored], 2), 0).expect("valid").records;
     assert_eq!((&got[0].key, &got[0].value), (&None, &Some(Bytes::new())));
     assert_eq!((&got[1].key, &got[1].value), (&Some(Bytes::new()), &None));
     let headers: Vec<_> =
@@ -72,7 +75,7 @@ fn null_is_told_from_empty_and_headers_keep_their_order() {
 #[test]
 fn with_log_append_time_every_record_has_the_time_of_its_batch() {
     let stored = batch(0, &["a", "b"], Compression::None).with_log_append_time(5_555);
-    let got = all(fetched(vec![stored], 2), 0).expect("sound").records;
+    let got = all(fetched(vec![stored], 2), 0).expect("valid").records;
     assert_eq!(got.iter().map(|r| r.timestamp_ms).collect::<Vec<_>>(), [5_555, 5_555]);
 }
 
@@ -80,13 +83,13 @@ fn with_log_append_time_every_record_has_the_time_of_its_batch() {
 fn values_share_the_bytes_of_their_batch() {
     let stored = batch(0, &["some value"], Compression::None);
     let range = stored.bytes().as_ptr_range();
-    let got = all(fetched(vec![stored], 1), 0).expect("sound").records;
-    let value = got[0].value.as_ref().expect("it has one");
+    let got = all(fetched(vec![stored], 1), 0).expect("valid").records;
+    let value = got[0].value.as_ref().expect("the record has a value");
     assert!(range.contains(&value.as_ptr()), "not copied");
 }
 
 fn shape(got: Result<Decoded, Error>) -> (Vec<u64>, u64) {
-    let got = got.expect("sound");
+    let got = got.expect("valid");
     (got.records.iter().map(|record| record.offset).collect(), got.next_offset)
 }
 
@@ -97,10 +100,10 @@ fn batches_are_expanded_only_up_to_the_limit() {
     let mut decoder = Decoder::new(2_500);
     let first = decoder.records(fetched(vec![stored(5), stored(6), stored(7)], 8), 5, Allowed::ALL);
     assert_eq!(shape(first), (vec![5, 6], 7));
-    // The next partition of the same answer finds no room at all.
+    // The budget is used up, so the next partition of the same response gets no records.
     let second = decoder.records(fetched(vec![stored(40)], 41), 40, Allowed::ALL);
     assert_eq!(shape(second), (vec![], 40));
-    // But one batch is always decoded.
+    // At least one batch is always decoded.
     let alone = Decoder::new(1).records(fetched(vec![stored(5), stored(6)], 7), 5, Allowed::ALL);
     assert_eq!(shape(alone), (vec![5], 6));
 }
@@ -123,7 +126,7 @@ fn where_to_go_on_is_never_before_the_offset_asked_for() {
     let large = "x".repeat(1_000);
     let mut decoder = Decoder::new(1);
     let small = fetched(vec![batch(0, &["a"], Compression::None)], 1);
-    decoder.records(small, 0, Allowed::ALL).expect("sound");
+    decoder.records(small, 0, Allowed::ALL).expect("valid");
     let stored = batch(5, &[&large, &large], Compression::None);
     let got = decoder.records(fetched(vec![stored], 7), 6, Allowed::ALL);
     assert_eq!(shape(got), (vec![], 6));
@@ -134,10 +137,10 @@ fn damage_is_reported_with_its_place() {
     let sound = batch(10, &["a", "b"], Compression::None).into_bytes();
     let mut broken = sound.to_vec();
     let last = broken.len() - 1;
-    // The count of headers of the last record.
+    // Corrupt the header count of the last record.
     broken[last] = 0x7f;
     let stored = Fetched { batches: vec![broken.into()], next_offset: 12, ..Fetched::default() };
-    let error = all(stored, 10).expect_err("damaged");
+    let error = all(stored, 10).expect_err("corrupt batch");
     assert_eq!((error.kind, error.code), (Kind::Internal, Code::CORRUPT));
     assert!(error.detail.contains("at offset 10"), "{error}");
     for cut in [0, 20, 61, sound.len() - 1] {

@@ -1,4 +1,4 @@
-//! `DeleteRecords`: everything below an offset.
+//! `DeleteRecords`: deletes all records below an offset.
 
 use kontiki_broker::Error;
 use kontiki_broker::records::Target;
@@ -62,13 +62,13 @@ mod tests {
     #[test]
     fn all_wins_over_an_offset_and_0_is_an_offset() {
         let got = targets(vec![target("t", 5, false), target("t", 5, true), target("t", 0, false)]);
-        let got: Vec<_> = got.expect("sound").into_iter().map(|target| target.before).collect();
+        let got: Vec<_> = got.expect("valid").into_iter().map(|target| target.before).collect();
         assert_eq!(got, [Some(5), None, Some(0)]);
     }
 
     #[test]
     fn every_wrong_field_is_named() {
-        let refused = |wrong| targets(wrong).expect_err("it is wrong").detail;
+        let refused = |wrong| targets(wrong).expect_err("invalid request").detail;
         assert!(refused(vec![]).starts_with("the number of targets is 0"));
         assert!(refused(vec![target("", 1, false)]).starts_with("targets[0].topic is empty"));
     }

@@ -1,4 +1,4 @@
-//! `Fetch`: reads records of some partitions, once.
+//! `Fetch`: a single read from one or more partitions.
 
 use std::time::Duration;
 
@@ -12,11 +12,10 @@ use super::decode::{Decoded, Decoder};
 use crate::deadline::Deadline;
 use crate::{Service, fields, size};
 
-/// The field that says where to go on, with its tag: it is set last.
+/// Bytes reserved for the `next_offset` field and its tag, which is set after sizing.
 const NEXT_OFFSET: usize = 11;
 
 impl Service {
-    /// One read.
     pub(super) async fn read(
         &self,
         request: v1::FetchRequest,
@@ -27,7 +26,7 @@ impl Service {
             let most = u32::try_from(self.options.answer_bytes_max).unwrap_or(u32::MAX);
             let request = self::request(request, deadline, most)?;
             let from: Vec<u64> = request.partitions.iter().map(|asked| asked.offset).collect();
-            // It waits no longer than its caller: see `max_wait`.
+            // No timeout is needed here: `max_wait` is already limited to the deadline.
             let fetched = self.session.fetch(request).await?;
             let room = Room {
                 answer_bytes: self.options.answer_bytes_max,
@@ -41,12 +40,13 @@ impl Service {
     }
 }
 
-/// How records are wanted.
+/// Parses the `format` field: decoded records or raw batches.
 pub(super) fn format(value: i32) -> Result<v1::RecordFormat, Error> {
     fields::known("format", value, v1::RecordFormat::as_str_name)
 }
 
-/// The request, as the broker wants it; more than `most` bytes would have no room in the answer.
+/// Validates a fetch request and converts it for the broker. `most` is the maximum response size,
+/// which caps `max_bytes`.
 fn request(request: v1::FetchRequest, deadline: Deadline, most: u32) -> Result<Request, Error> {
     let v1::FetchRequest { partitions, min_bytes, max_bytes, max_wait_ms, format: _, routing } =
         request;
@@ -69,7 +69,7 @@ fn request(request: v1::FetchRequest, deadline: Deadline, most: u32) -> Result<R
     Ok(Request { partitions, min_bytes, max_bytes, max_wait, routing })
 }
 
-/// What is wanted of one partition; `field` is what its topic is called in the request.
+/// Converts one partition of a fetch request. `field` names its topic field in errors.
 pub(super) fn wanted(
     field: impl std::fmt::Display,
     asked: v1::FetchPartition,
@@ -79,18 +79,18 @@ pub(super) fn wanted(
     Ok(FetchPartition { topic, partition, offset, max_bytes })
 }
 
-/// What one answer may hold.
+/// Size limits of one fetch response.
 #[derive(Debug, Clone, Copy)]
 struct Room {
-    /// As it is encoded; a single record or batch that is larger comes alone.
+    /// Maximum encoded size. A larger record or batch is returned alone.
     answer_bytes: usize,
-    /// What batches are expanded to.
+    /// Maximum total size of the decompressed batches.
     decoded_bytes: usize,
-    /// Which partition is the first to have room: not always the same.
+    /// Selects the partition that is served first; changes with every fetch.
     turn: usize,
 }
 
-/// What there is in the partitions, as far as there is room, without what is before `from`.
+/// Builds the partition results within the size limits, skipping records before `from`.
 fn answer(
     fetched: Vec<FetchedPartition>,
     from: &[u64],
@@ -113,7 +113,7 @@ fn answer(
     answer
 }
 
-/// All that there is in a partition, without what is before `from`.
+/// Builds one partition's result without a size limit, skipping records before `from`.
 pub(super) fn whole(
     fetched: FetchedPartition,
     from: u64,
@@ -128,7 +128,7 @@ pub(super) fn whole(
     answer
 }
 
-/// What is said of a partition beside its records, and these, unless it has failed.
+/// Splits a fetched partition into a result without records and, on success, the fetched data.
 fn head(
     fetched: FetchedPartition,
     error: impl Fn(Error) -> v1::Error,
@@ -149,7 +149,7 @@ fn head(
     }
 }
 
-/// Adds the records that are allowed; returns what they add to the answer.
+/// Adds records within the limits of `allowed`, and returns their encoded size.
 fn fill(
     answer: &mut v1::FetchedPartition,
     mut found: Fetched,

@@ -1,8 +1,8 @@
-//! `FetchStream`: reads continuously, as far as the client gives credit.
+//! `FetchStream`: continuous reading with credit-based flow control.
 //!
-//! One task for each stream, of two halves: one follows what the client asks for, the other sends
-//! what the reader reads. The reader is asked for more only when there is room in the channel to
-//! the connection, so a client that doesn't read costs no memory.
+//! Each stream has one task with two halves: one applies the client's requests, the other sends the
+//! fetched records. The reader is polled only when the response channel has capacity, so a client
+//! that does not read uses no extra memory.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -20,13 +20,13 @@ use super::fetch;
 use super::pieces::pieces;
 use crate::Service;
 
-/// Answers between the task and the connection: one of what is read, and one that refuses to open
-/// a partition.
+/// Capacity of the response channel: one slot for fetched records, and one for the rejection of an
+/// `open` request.
 const ANSWERS: usize = 2;
 
 type Answers = mpsc::Sender<Result<v1::FetchStreamResponse, Status>>;
 
-/// What a client steers.
+/// The control half of a reader: opens and closes partitions, and adds credit.
 trait Control: Send {
     fn open(&self, partition: FetchPartition) -> Result<(), Error>;
     fn close(&self, topic: &str, partition: u32);
@@ -47,7 +47,7 @@ impl Control for ReaderControl {
     }
 }
 
-/// What is read; `None` when the control is gone, or when the node stops.
+/// The output half of a reader. Yields `None` once the control half is dropped or the node stops.
 trait Output: Send {
     fn next(&mut self) -> impl Future<Output = Option<(FetchedPartition, u32)>> + Send;
 }
@@ -59,7 +59,7 @@ impl Output for ReaderOutput {
 }
 
 impl Service {
-    /// Reads until the client closes its side, may do other things, or the node stops.
+    /// Reads until the client half-closes the stream, its permissions change, or the node stops.
     pub(super) fn read_stream(
         &self,
         requests: Streaming<v1::FetchStreamRequest>,
@@ -75,7 +75,7 @@ impl Service {
             tokio::select! {
                 biased;
                 error = service.session.rights_ended() => {
-                    // Whoever asked may have gone.
+                    // The client may have disconnected.
                     let _ = told.send(Err(service.status(error))).await;
                 }
                 () = serve(requests, (control, output), stopped, wire, (answers, bytes_max)) => {}
@@ -85,9 +85,9 @@ impl Service {
     }
 }
 
-/// Where the client wants to read each partition from: what comes before it in a batch is left
-/// out. It is set when a partition is opened and not moved by what is read, because what is read
-/// may be of an earlier position, from before the client moved it.
+/// The offset at which the client opened each partition; earlier records of a batch are skipped.
+/// Reads do not advance it, because an in-flight read may belong to the position before the client
+/// reopened the partition.
 #[derive(Debug, Default)]
 struct Wanted(Mutex<HashMap<(String, u32), u64>>);
 
@@ -110,13 +110,13 @@ impl Wanted {
     }
 }
 
-/// What the two halves have in common.
+/// State shared by the request and response halves of a stream.
 struct Reading<W> {
     format: v1::RecordFormat,
     wanted: Wanted,
     wire: W,
     answers: Answers,
-    /// Of one answer.
+    /// Maximum size of one response.
     bytes_max: usize,
 }
 
@@ -150,7 +150,7 @@ async fn serve(
     let reading = Reading { format, wanted: Wanted::default(), wire, answers, bytes_max };
     let end = reading.run(first, requests, control, output).await;
     if let Err(status) = end {
-        // Nobody to tell is no failure.
+        // The client may have disconnected.
         let _ = reading.answers.send(Err(status)).await;
     }
 }
@@ -168,11 +168,11 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
         tokio::pin!(steered, sent);
         tokio::select! {
             () = self.answers.closed() => Ok(()),
-            // The reader has ended although the client hasn't: the node stops.
+            // The reader ended before the client did, so the node is stopping.
             () = &mut sent => Err(refused(Error::stopping(), &self.wire)),
             steered = &mut steered => {
                 steered?;
-                // The control is gone: what has been read is still sent.
+                // The client half-closed the stream: send the records that were already read.
                 tokio::select! {
                     () = self.answers.closed() => {}
                     () = sent => {}
@@ -182,14 +182,14 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
         }
     }
 
-    /// Follows the client until it closes its side.
+    /// Applies the client's requests until it half-closes the stream.
     async fn steer(
         &self,
         first: Option<Request>,
         requests: impl Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send,
         control: impl Control,
     ) -> Result<(), Status> {
-        // A first message may say nothing but the format.
+        // The first message may contain only the format.
         if let Some(first) = first {
             self.follow(first, &control).await?;
         }
@@ -197,7 +197,7 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
         while let Some(request) = requests.next().await {
             let v1::FetchStreamRequest { format, request } = request?;
             if format != 0 && format != i32::from(self.format) {
-                let expected = "the format of the first message, or nothing";
+                let expected = "the format of the first message, or no value";
                 return Err(self.refused(Error::invalid("format", format, expected)));
             }
             let Some(request) = request else {
@@ -219,7 +219,7 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
                 let wanted = fetch::wanted("open.partition.topic", asked)
                     .map_err(|error| self.refused(error))?;
                 let named = (wanted.topic.clone(), wanted.partition);
-                // Known before anything of it can be read.
+                // Store the start offset before the reader can return records.
                 self.wanted.set(&wanted);
                 if let Err(error) = control.open(wanted) {
                     self.refuse_partition(named, error).await;
@@ -241,18 +241,18 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
         let error = Some((self.wire)(error));
         let refused = v1::FetchedPartition { topic, partition, error, ..Default::default() };
         let answer = v1::FetchStreamResponse { partition: Some(refused), credit_used: 0 };
-        // Where nobody listens any more, the stream ends by that.
+        // If the client has disconnected, `run` ends the stream.
         let _ = self.answers.send(Ok(answer)).await;
     }
 
-    /// Sends what is read until there is no more.
+    /// Sends fetched records until the reader ends.
     async fn send(&self, mut output: impl Output) {
-        // Nothing is read before the connection has taken what was read last.
+        // Do not read more until the connection has taken the previous response.
         while let Ok(mut room) = self.answers.reserve_many(ANSWERS).await {
             let Some(permit) = room.next() else { return };
             drop(room);
             let Some((fetched, credit_used)) = output.next().await else { return };
-            // The reader has moved on: nothing can be left for later.
+            // The reader has advanced past these records, so all of them must be sent now.
             let mut pieces = self.answer(fetched, credit_used).into_iter();
             if let Some(first) = pieces.next() {
                 permit.send(Ok(first));
@@ -265,11 +265,11 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
         }
     }
 
-    /// What was read, in as many answers as it takes; the last one has the credit that was used.
+    /// Splits a fetched partition into responses. The last one reports the credit used.
     fn answer(&self, fetched: FetchedPartition, credit_used: u32) -> Vec<v1::FetchStreamResponse> {
         let from = self.wanted.from(&fetched.topic, fetched.partition);
         if fetched.outcome.is_err() {
-            // It isn't read any more.
+            // The reader closes a partition after an error.
             self.wanted.forget(fetched.topic.clone(), fetched.partition);
         }
         let partition = fetch::whole(fetched, from, self.format, |error| (self.wire)(error));
@@ -287,7 +287,7 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
     }
 }
 
-/// The end of the stream for a reason.
+/// Converts an error to the status that ends the stream.
 fn refused(error: Error, wire: impl Fn(Error) -> v1::Error) -> Status {
     let code = crate::error::codes(error.kind).0;
     kontiki_proto::details::status(code, &wire(error))

@@ -1,4 +1,4 @@
-//! A fetch stream between a client and a reader that the tests play.
+//! Tests of a fetch stream, with a fake client and a fake reader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,31 +13,34 @@ use tonic::Code;
 
 use super::*;
 
-/// The largest answer.
+/// Maximum response size.
 const ANSWER_BYTES: usize = 4 << 10;
 
 type Read = (FetchedPartition, u32);
 
-/// Writes down what it is told, and refuses topics called "refused".
+/// A fake control half that records its calls and fails to open the topic "refused".
 struct Steered {
     told: Arc<Mutex<Vec<String>>>,
-    /// Keeps the output going.
+    /// Keeps the output channel open.
     _output: mpsc::Sender<Read>,
 }
 
 impl Control for Steered {
     fn open(&self, partition: FetchPartition) -> Result<(), Error> {
         let FetchPartition { topic, partition, offset, .. } = partition;
-        self.told.lock().expect("sound").push(format!("open {topic}/{partition} at {offset}"));
+        self.told
+            .lock()
+            .expect("not poisoned")
+            .push(format!("open {topic}/{partition} at {offset}"));
         if topic == "refused" { Err(Error::unknown_topic(&topic)) } else { Ok(()) }
     }
 
     fn close(&self, topic: &str, partition: u32) {
-        self.told.lock().expect("sound").push(format!("close {topic}/{partition}"));
+        self.told.lock().expect("not poisoned").push(format!("close {topic}/{partition}"));
     }
 
     fn credit(&self, bytes: u32) -> Result<(), Error> {
-        self.told.lock().expect("sound").push(format!("credit {bytes}"));
+        self.told.lock().expect("not poisoned").push(format!("credit {bytes}"));
         if bytes > 100 { Err(Error::invalid("credit", bytes, "less")) } else { Ok(()) }
     }
 }
@@ -76,7 +79,7 @@ fn stage() -> Stage {
     let control = Steered { told: Arc::clone(&told), _output: output };
     let source = Source { reads, taken: Arc::clone(&taken) };
     let task = tokio::spawn(async move {
-        let stopped = async { stopped.await.expect("the stage is there") };
+        let stopped = async { stopped.await.expect("the fixture is alive") };
         let wire = |error| crate::error::wire(error, |_| None);
         let requests = ReceiverStream::new(received);
         serve(requests, (control, source), stopped, wire, (sender, ANSWER_BYTES)).await;
@@ -87,7 +90,7 @@ fn stage() -> Stage {
 impl Stage {
     async fn ask(&self, format: i32, request: Option<Request>) {
         let request = v1::FetchStreamRequest { format, request };
-        self.requests.send(Ok(request)).await.expect("the stream is read");
+        self.requests.send(Ok(request)).await.expect("the stream is open");
     }
 
     async fn open(&self, format: v1::RecordFormat, topic: &str, offset: u64) {
@@ -96,13 +99,13 @@ impl Stage {
         self.ask(format.into(), Some(Request::Open(Open { partition }))).await;
     }
 
-    /// The reader reads a batch of `count` records.
+    /// Makes the reader return a batch of `count` records.
     async fn read(&self, base: i64, count: i64) {
         let mut builder = BatchBuilder::new(Limits::default());
         for number in 0..count {
-            builder.push(number, None, Some(b"v"), &[]).expect("small");
+            builder.push(number, None, Some(b"v"), &[]).expect("within limits");
         }
-        let batch = builder.finish(Compression::None, None).expect("some").at(base, 1);
+        let batch = builder.finish(Compression::None, None).expect("not empty").at(base, 1);
         let batches = vec![batch.into_bytes()];
         let next_offset = (base + count).cast_unsigned();
         let outcome = Ok(Fetched { batches, next_offset, ..Fetched::default() });
@@ -110,21 +113,21 @@ impl Stage {
     }
 
     async fn deliver(&self, fetched: FetchedPartition) {
-        let reads = self.reads.upgrade().expect("the control is there");
-        reads.send((fetched, 10)).await.expect("somebody reads");
+        let reads = self.reads.upgrade().expect("the control half is alive");
+        reads.send((fetched, 10)).await.expect("the output is open");
     }
 
     async fn answered(&mut self) -> v1::FetchedPartition {
-        let answer = self.answers.recv().await.expect("an answer").expect("no status");
-        answer.partition.expect("it is of one")
+        let answer = self.answers.recv().await.expect("a response").expect("not an error");
+        answer.partition.expect("the partition is set")
     }
 
     async fn ended(&mut self) -> Status {
         let end = tokio::time::timeout(Duration::from_secs(60), self.answers.recv()).await;
-        end.expect("an end").expect("a status").expect_err("an end")
+        end.expect("the stream ends").expect("a status").expect_err("the stream ends")
     }
 
-    /// Time is paused: it passes only when nothing else can be done.
+    /// Waits until all tasks are idle: paused time advances only then.
     async fn rest(&self) {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -135,7 +138,7 @@ impl Stage {
     }
 
     fn told(&self) -> Vec<String> {
-        self.told.lock().expect("sound").clone()
+        self.told.lock().expect("not poisoned").clone()
     }
 }
 
@@ -166,7 +169,7 @@ async fn records_start_at_the_offset_that_was_opened() {
     assert_eq!(offsets(&stage.answered().await), [7, 8]);
     stage.read(9, 2).await;
     assert_eq!(offsets(&stage.answered().await), [9, 10]);
-    // Back: what is still on its way is given as it is, and then everything from there on.
+    // Seek backward: in-flight records are delivered unchanged, then reading resumes at offset 2.
     stage.open(RECORDS, "t", 2).await;
     stage.rest().await;
     stage.read(11, 1).await;
@@ -230,7 +233,7 @@ async fn a_partition_that_cannot_be_opened_does_not_end_the_stream() {
     stage.open(RECORDS, "refused", 0).await;
     let answer = stage.answered().await;
     assert_eq!(answer.topic, "refused");
-    assert_eq!(answer.error.expect("refused").kind(), v1::ErrorKind::NotFound);
+    assert_eq!(answer.error.expect("an error").kind(), v1::ErrorKind::NotFound);
     stage.open(RECORDS, "t", 0).await;
     stage.rest().await;
     stage.read(0, 1).await;
@@ -276,7 +279,7 @@ async fn what_has_been_read_is_sent_after_the_client_has_closed_its_side() {
 async fn a_stream_without_any_message_ends_with_the_node_or_with_its_client() {
     let mut stopped = stage();
     let (other, _) = oneshot::channel();
-    std::mem::replace(&mut stopped.stop, other).send(()).expect("it listens");
+    std::mem::replace(&mut stopped.stop, other).send(()).expect("the receiver is alive");
     assert_eq!(stopped.ended().await.code(), Code::Unavailable);
     let mut closed = stage();
     closed.close_side();
@@ -296,12 +299,12 @@ async fn the_end_of_the_reader_is_the_end_of_the_node() {
     let control = Steered { told: Arc::default(), _output: output };
     let source = Source { reads, taken: Arc::default() };
     let first = v1::FetchStreamRequest { format: 0, request: None };
-    requests.send(Ok(first)).await.expect("room");
+    requests.send(Ok(first)).await.expect("the channel has capacity");
     let wire = |error| crate::error::wire(error, |_| None);
     let requests_seen = ReceiverStream::new(received);
     serve(requests_seen, (control, source), std::future::pending(), wire, (sender, ANSWER_BYTES))
         .await;
-    let end = answers.recv().await.expect("a status").expect_err("an end");
+    let end = answers.recv().await.expect("a status").expect_err("the stream ends");
     assert_eq!(end.code(), Code::Unavailable);
     drop(requests);
 }

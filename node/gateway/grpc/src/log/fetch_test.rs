@@ -1,4 +1,4 @@
-//! What becomes of fetch requests and of what was fetched.
+//! Tests of fetch request validation and response building.
 
 use bytes::Bytes;
 use kontiki_broker::fetch::Fetched;
@@ -8,7 +8,7 @@ use tonic::metadata::MetadataMap;
 
 use super::*;
 
-/// The largest answer.
+/// Maximum response size.
 const MOST: u32 = 4 << 20;
 
 fn no_deadline() -> Deadline {
@@ -31,7 +31,7 @@ fn plain() -> v1::FetchRequest {
 fn refused(change: impl FnOnce(&mut v1::FetchRequest)) -> String {
     let mut wrong = plain();
     change(&mut wrong);
-    let error = request(wrong, no_deadline(), MOST).expect_err("it is wrong");
+    let error = request(wrong, no_deadline(), MOST).expect_err("invalid request");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
     error.detail
 }
@@ -48,7 +48,7 @@ fn every_wrong_field_is_named() {
     starts(refused(|r| r.max_wait_ms += 1), "max_wait_ms is 60001, expected 0 to 60000");
     starts(refused(|r| r.routing = 9), "routing is 9");
     starts(refused(|r| r.partitions[0].topic.clear()), "partitions[0].topic is empty");
-    let unknown = format(2).expect_err("there are two").detail;
+    let unknown = format(2).expect_err("only 0 and 1 are valid").detail;
     starts(
         unknown,
         "format is 2, expected one of RECORD_FORMAT_RECORDS (0), RECORD_FORMAT_BATCHES (1)",
@@ -57,7 +57,7 @@ fn every_wrong_field_is_named() {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_is_passed_on_and_waits_no_longer_than_its_caller() {
-    let got = request(plain(), no_deadline(), MOST).expect("sound");
+    let got = request(plain(), no_deadline(), MOST).expect("valid");
     let wanted = FetchPartition { topic: "t".to_owned(), partition: 2, offset: 9, max_bytes: 100 };
     assert_eq!(got.partitions, [wanted]);
     assert_eq!((got.min_bytes, got.max_bytes, got.routing), (5, MOST, Routing::LeaderOnly));
@@ -65,22 +65,22 @@ async fn a_request_is_passed_on_and_waits_no_longer_than_its_caller() {
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-timeout", "2S".parse().expect("a header"));
     let deadline = Deadline::of(&metadata);
-    let got = request(plain(), deadline, MOST).expect("sound");
+    let got = request(plain(), deadline, MOST).expect("valid");
     assert_eq!(got.max_wait, Duration::from_millis(1_950));
     let less = v1::FetchRequest { max_bytes: 100, ..plain() };
-    assert_eq!(request(less, deadline, MOST).expect("sound").max_bytes, 100);
+    assert_eq!(request(less, deadline, MOST).expect("valid").max_bytes, 100);
     let as_usual = v1::FetchRequest { max_bytes: 0, ..plain() };
-    assert_eq!(request(as_usual, deadline, 64 << 20).expect("sound").max_bytes, 8 << 20);
+    assert_eq!(request(as_usual, deadline, 64 << 20).expect("valid").max_bytes, 8 << 20);
     let at_once = v1::FetchRequest { max_wait_ms: 0, ..plain() };
-    assert_eq!(request(at_once, deadline, MOST).expect("sound").max_wait, Duration::ZERO);
+    assert_eq!(request(at_once, deadline, MOST).expect("valid").max_wait, Duration::ZERO);
 }
 
 fn fetched() -> FetchedPartition {
     let mut builder = BatchBuilder::new(Limits::default());
     for value in ["a", "b"] {
-        builder.push(1, None, Some(value.as_bytes()), &[]).expect("small");
+        builder.push(1, None, Some(value.as_bytes()), &[]).expect("within limits");
     }
-    let batch = builder.finish(Compression::Lz4, None).expect("two").at(7, 1).into_bytes();
+    let batch = builder.finish(Compression::Lz4, None).expect("not empty").at(7, 1).into_bytes();
     let outcome = Ok(Fetched {
         high_watermark: 20,
         log_start_offset: 1,
@@ -97,7 +97,7 @@ fn one(fetched: FetchedPartition, format: v1::RecordFormat) -> v1::FetchedPartit
 
 #[test]
 fn batches_are_passed_on_as_they_are() {
-    let stored = fetched().outcome.expect("sound").batches;
+    let stored = fetched().outcome.expect("valid").batches;
     let got = one(fetched(), v1::RecordFormat::Batches);
     assert_eq!(got.batches, stored);
     assert!(got.records.is_empty() && got.error.is_none());
@@ -118,22 +118,22 @@ fn one_partition_fails_without_the_others() {
     let missing =
         FetchedPartition { outcome: Err(Error::unknown_partition("t", 2, 1)), ..fetched() };
     let got = one(missing, v1::RecordFormat::Records);
-    assert_eq!(got.error.expect("it failed").kind(), v1::ErrorKind::NotFound);
+    assert_eq!(got.error.expect("an error").kind(), v1::ErrorKind::NotFound);
     assert_eq!((got.topic.as_str(), got.partition), ("t", 2));
     let mut damaged = fetched();
-    damaged.outcome.as_mut().expect("sound").batches[0] = Bytes::from_static(b"nonsense");
-    let error = one(damaged, v1::RecordFormat::Records).error.expect("it is damaged");
+    damaged.outcome.as_mut().expect("valid").batches[0] = Bytes::from_static(b"nonsense");
+    let error = one(damaged, v1::RecordFormat::Records).error.expect("the batch is corrupt");
     assert_eq!((error.kind(), error.code), (v1::ErrorKind::Internal, Code::CORRUPT.0));
     assert!(error.message.starts_with("t/2: "), "{}", error.message);
 }
 
-/// So many partitions, each with a batch of records of 1,000 bytes that compress well.
+/// Returns `count` partitions, each with one batch of highly compressible 1,000-byte records.
 fn partitions(count: u32) -> Vec<FetchedPartition> {
     let mut builder = BatchBuilder::new(Limits::default());
     for _ in 0..50 {
-        builder.push(1, None, Some(&[b'x'; 1_000]), &[]).expect("small");
+        builder.push(1, None, Some(&[b'x'; 1_000]), &[]).expect("within limits");
     }
-    let batch = builder.finish(Compression::Zstd, None).expect("some").at(0, 1).into_bytes();
+    let batch = builder.finish(Compression::Zstd, None).expect("not empty").at(0, 1).into_bytes();
     let found = Fetched { batches: vec![batch], next_offset: 50, ..Fetched::default() };
     let one = |partition| FetchedPartition {
         topic: "t".to_owned(),
@@ -154,13 +154,13 @@ fn no_answer_is_larger_than_it_may_be_and_all_partitions_have_their_share() {
         let answer = v1::FetchResponse { partitions };
         assert!(prost::Message::encoded_len(&answer) <= 30_000);
         for one in &answer.partitions {
-            assert_eq!(one.next_offset, one.records.len() as u64, "nothing is passed over");
+            assert_eq!(one.next_offset, one.records.len() as u64, "no record is skipped");
         }
         answer.partitions.iter().map(|one| one.records.len()).collect::<Vec<_>>()
     };
     assert_eq!(read(1, 0), [29]);
     assert_eq!(read(3, 0), [9, 10, 10]);
-    // With more partitions than records fit, others are the first the next time.
+    // If not every partition gets a record, the next fetch starts at a different partition.
     let (first, second) = (read(40, 0), read(40, 20));
     assert!(first[0] > 0 && first[39] == 0, "{first:?}");
     assert!(second[20] > 0 && second[19] == 0, "{second:?}");

@@ -22,7 +22,7 @@ impl Service {
     }
 }
 
-/// Id and epoch of a producer; where its sequence stands doesn't matter here.
+/// Parses a producer's ID and epoch. The sequence number is ignored.
 fn known(current: &v1::ProducerSequence) -> Result<(u64, u32), Error> {
     let id = fields::fits("current.producer_id", current.producer_id, i64::MAX)?;
     let epoch = fields::fits("current.producer_epoch", current.producer_epoch, i16::MAX)?;

@@ -1,4 +1,4 @@
-//! `ListOffsets`: finds offsets.
+//! `ListOffsets`: looks up the earliest offset, the latest offset, or an offset by timestamp.
 
 use kontiki_broker::Error;
 use kontiki_broker::offsets::{At, Found, Query};
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn every_wrong_field_is_named() {
-        let refused = |wrong| queries(wrong).expect_err("it is wrong").detail;
+        let refused = |wrong| queries(wrong).expect_err("invalid request").detail;
         assert!(refused(vec![]).starts_with("the number of queries is 0"));
         let sound = query("t", Some(query::At::Latest(true)));
         let nameless = query("", Some(query::At::Latest(true)));
@@ -95,7 +95,7 @@ mod tests {
             [query::At::Earliest(true), query::At::Latest(true), query::At::TimestampMs(-1)]
                 .map(|at| query("t", Some(at)));
         let got: Vec<At> =
-            queries(asked.to_vec()).expect("sound").into_iter().map(|query| query.at).collect();
+            queries(asked.to_vec()).expect("valid").into_iter().map(|query| query.at).collect();
         assert_eq!(got, [At::Earliest, At::Latest, At::Timestamp(-1)]);
     }
 

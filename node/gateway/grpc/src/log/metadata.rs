@@ -7,7 +7,8 @@ use tonic::Status;
 
 use crate::{Service, size};
 
-/// What a partition takes in an answer, or less: a page is looked up with so many partitions.
+/// A low estimate of one partition's encoded size, used to choose the number of partitions per
+/// page.
 const PARTITION_BYTES: usize = 16;
 
 impl Service {
@@ -32,7 +33,7 @@ fn which(request: v1::MetadataRequest, partitions_max: usize) -> Which {
     }
 }
 
-/// The first topics of an answer, as far as they fit.
+/// Truncates the topic list so that the response fits into `bytes_max`.
 fn page(whole: v1::MetadataResponse, bytes_max: usize) -> v1::MetadataResponse {
     let v1::MetadataResponse { topics, more, .. } = whole;
     let others = v1::MetadataResponse { topics: Vec::new(), ..whole };
@@ -40,7 +41,7 @@ fn page(whole: v1::MetadataResponse, bytes_max: usize) -> v1::MetadataResponse {
     v1::MetadataResponse { topics, more: more || cut, ..others }
 }
 
-/// A partition as a message; no leader is 0.
+/// Converts a partition to its protobuf message. Leader 0 means no leader.
 pub(crate) fn partition_info(info: PartitionInfo) -> v1::PartitionInfo {
     v1::PartitionInfo {
         partition: info.partition,
@@ -145,7 +146,7 @@ mod tests {
         assert_eq!(got.nodes, [v1::NodeInfo { node_id: 1, address: "a:1".to_owned() }]);
         let leaders: Vec<u32> = got.topics[0].partitions.iter().map(|p| p.leader).collect();
         assert_eq!((got.topics[0].topic_id, leaders), (7, vec![3, 0]));
-        let error = got.topics[1].error.as_ref().expect("there is no such topic");
+        let error = got.topics[1].error.as_ref().expect("the topic does not exist");
         assert_eq!(error.kind(), v1::ErrorKind::NotFound);
     }
 }

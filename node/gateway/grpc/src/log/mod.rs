@@ -1,6 +1,6 @@
-//! `kontiki.v1.Log`: a file for each verb.
+//! `kontiki.v1.Log`, with one file per method.
 //!
-//! `decode` turns record batches into records for those who want them so.
+//! `decode` converts record batches into individual records for clients that request that format.
 
 mod decode;
 mod delete_records;

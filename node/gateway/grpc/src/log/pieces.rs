@@ -1,17 +1,17 @@
-//! What a stream has read of a partition, in messages that clients can take.
+//! Splits the records that a stream fetched from a partition into responses within the size limit.
 
 use bytes::Bytes;
 use kontiki_proto::v1;
 
 use crate::size;
 
-/// The partition in as many pieces as it takes, each with `bytes_max` at most, or with a single
-/// record or batch.
+/// Splits a partition's result into parts of at most `bytes_max` bytes. A larger record or batch
+/// gets a part of its own.
 pub(super) fn pieces(
     mut whole: v1::FetchedPartition,
     bytes_max: usize,
 ) -> Vec<v1::FetchedPartition> {
-    // Together with the message that it is in.
+    // The size checked below includes the enclosing response.
     let items = whole.records.len() + whole.batches.len();
     if items <= 1 || size::whole(&whole) <= bytes_max {
         return vec![whole];
@@ -27,14 +27,14 @@ pub(super) fn pieces(
     }
     let groups = size::groups(batches, |batch| size::framed(batch.len()), room);
     let first = |group: &Vec<Bytes>| group.first().map_or(0, base_offset);
-    // Each ends where the next one begins.
+    // Each part's `next_offset` is the first offset of the next part.
     let ends: Vec<u64> = groups.iter().skip(1).map(first).chain([whole.next_offset]).collect();
     let piece =
         |(batches, next_offset)| v1::FetchedPartition { batches, next_offset, ..whole.clone() };
     groups.into_iter().zip(ends).map(piece).collect()
 }
 
-/// The first field of a record batch.
+/// Returns a record batch's base offset, which is its first field.
 fn base_offset(batch: &Bytes) -> u64 {
     batch.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }

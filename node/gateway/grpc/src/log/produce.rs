@@ -1,4 +1,4 @@
-//! `Produce`: appends records. Payload bytes are passed on as they came, without a copy.
+//! `Produce`: appends records. Payload bytes are passed to the broker without copying.
 
 use std::time::Duration;
 
@@ -16,11 +16,10 @@ use tonic::Status;
 use crate::deadline::Deadline;
 use crate::{Service, fields};
 
-/// The partitions of a request: what their results are called.
+/// The topic and partition of each entry in a request, used to label the results.
 pub(super) type Names = Vec<(String, u32)>;
 
 impl Service {
-    /// One write.
     pub(super) async fn write(
         &self,
         request: v1::ProduceRequest,
@@ -34,17 +33,16 @@ impl Service {
     }
 }
 
-/// What the partitions of a request are called. Of a request that names too many, only as many as
-/// are permitted.
+/// Returns the topic and partition of each entry in a request, up to the maximum number allowed.
 pub(super) fn names(request: &v1::ProduceRequest) -> Names {
     let named = request.partitions.iter().take(bounds::PARTITIONS_MAX);
     named.map(|records| (records.topic.clone(), records.partition)).collect()
 }
 
-/// The request, as the broker wants it.
+/// Validates a produce request and converts it for the broker.
 ///
 /// # Errors
-/// The first field that can't be.
+/// Names the first invalid field.
 pub(super) fn request(request: v1::ProduceRequest, deadline: Deadline) -> Result<Request, Error> {
     let v1::ProduceRequest { correlation_id: _, acks, timeout_ms, routing, partitions } = request;
     fields::count("partitions", partitions.len())?;
@@ -69,7 +67,7 @@ fn partition(index: usize, records: v1::PartitionRecords) -> Result<PartitionRec
         Some(WireData::Records(set)) => Data::Records(record_set(index, set)?),
         None => {
             let field = format!("partitions[{index}].data");
-            return Err(Error::invalid(&field, "absent", "records, or a batch"));
+            return Err(Error::invalid(&field, "absent", "records or a batch"));
         }
     };
     Ok(PartitionRecords { topic, partition, data })
@@ -107,7 +105,7 @@ fn record(record: v1::Record) -> Record {
     Record { key, value, headers, timestamp_ms }
 }
 
-/// The answer, with a result for each name.
+/// Builds the response, with one result per partition.
 pub(super) fn response(
     correlation_id: u64,
     names: Names,
@@ -125,8 +123,8 @@ pub(super) fn response(
     v1::ProduceResponse { correlation_id, results }
 }
 
-/// The answer to a request of which nothing was done: the same result for each name, and one at
-/// least.
+/// Builds the response to a request that was rejected as a whole: the same error for each
+/// partition, and at least one result.
 pub(super) fn refusal(correlation_id: u64, names: Names, error: &v1::Error) -> v1::ProduceResponse {
     let names = if names.is_empty() { vec![(String::new(), 0)] } else { names };
     let results = names

@@ -1,4 +1,4 @@
-//! `ProduceStream`.
+//! `ProduceStream`: pipelined produce requests, with responses in completion order.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -15,7 +15,7 @@ use crate::{Service, error};
 use kontiki_gateway::answers::{self, Bounds, Order, Serve};
 
 impl Service {
-    /// Writes until the client closes its side, or the node stops.
+    /// Serves produce requests until the client half-closes the stream or the node stops.
     pub(super) fn write_stream(
         &self,
         requests: Streaming<v1::ProduceRequest>,
@@ -38,7 +38,7 @@ impl Service {
     }
 }
 
-/// What one stream writes.
+/// The request handler of one produce stream.
 struct Writes {
     service: Service,
     deadline: Deadline,

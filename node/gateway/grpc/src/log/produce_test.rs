@@ -1,4 +1,4 @@
-//! What becomes of produce requests and of their outcomes.
+//! Tests of produce request validation and response building.
 
 use kontiki_broker::{Code, Kind, Routing};
 use tonic::metadata::MetadataMap;
@@ -31,15 +31,15 @@ fn plain() -> v1::ProduceRequest {
 fn set_of(request: &mut v1::ProduceRequest) -> &mut v1::RecordSet {
     match &mut request.partitions[0].data {
         Some(WireData::Records(set)) => set,
-        Some(WireData::Batch(_)) | None => panic!("a plain request has records"),
+        Some(WireData::Batch(_)) | None => panic!("the fixture request has records"),
     }
 }
 
-/// The message for a plain request with a change that makes it wrong.
+/// Returns the error message for a valid request that `change` has made invalid.
 fn refused(change: impl FnOnce(&mut v1::ProduceRequest)) -> String {
     let mut wrong = plain();
     change(&mut wrong);
-    let error = request(wrong, no_deadline()).expect_err("it is wrong");
+    let error = request(wrong, no_deadline()).expect_err("invalid request");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
     error.detail
 }
@@ -99,7 +99,7 @@ fn the_second_partition_is_told_from_the_first() {
 
 #[test]
 fn what_is_left_out_has_its_default() {
-    let got = request(plain(), no_deadline()).expect("sound");
+    let got = request(plain(), no_deadline()).expect("valid");
     assert_eq!((got.acks, got.routing), (Acks::Quorum, Routing::Forward));
     assert_eq!(got.timeout, Duration::from_secs(30));
 }
@@ -108,10 +108,10 @@ fn what_is_left_out_has_its_default() {
 async fn the_callers_deadline_bounds_the_timeout() {
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-timeout", "10S".parse().expect("a header"));
-    let got = request(plain(), Deadline::of(&metadata)).expect("sound");
+    let got = request(plain(), Deadline::of(&metadata)).expect("valid");
     assert_eq!(got.timeout, Duration::from_millis(9_950));
     let short = v1::ProduceRequest { timeout_ms: 200, ..plain() };
-    let got = request(short, Deadline::of(&metadata)).expect("sound");
+    let got = request(short, Deadline::of(&metadata)).expect("valid");
     assert_eq!(got.timeout, Duration::from_millis(200));
 }
 
@@ -138,7 +138,7 @@ fn records_keep_everything_and_share_their_bytes() {
             base_sequence: i32::MAX.cast_unsigned(),
         }),
     };
-    let got = request(wire, no_deadline()).expect("sound");
+    let got = request(wire, no_deadline()).expect("valid");
     assert_eq!(got.acks, Acks::Leader);
     let Data::Records(set) = &got.partitions[0].data else { panic!("records") };
     assert_eq!(set.compression, Compression::Zstd);
@@ -147,7 +147,7 @@ fn records_keep_everything_and_share_their_bytes() {
     let record = &set.records[0];
     assert_eq!(record.key, Some(Bytes::new()));
     assert_eq!(record.timestamp_ms, 5);
-    let got_value = record.value.as_ref().expect("it has one");
+    let got_value = record.value.as_ref().expect("the record has a value");
     assert_eq!(got_value.as_ptr(), value.as_ptr(), "not copied");
     let headers: Vec<_> = record.headers.iter().map(|h| (&h.name[..], h.value.clone())).collect();
     assert_eq!(headers, [(&b"a"[..], None), (&b"a"[..], Some(Bytes::new()))]);
@@ -172,7 +172,7 @@ fn results_stand_in_the_order_of_the_request() {
     assert_eq!((first.topic.as_str(), first.partition), ("t", 1));
     assert!(first.error.is_none() && first.offset_known && first.duplicate);
     assert_eq!(first.durability(), v1::Durability::QuorumFsync);
-    let error = second.error.as_ref().expect("it failed");
+    let error = second.error.as_ref().expect("an error");
     assert_eq!((second.partition, error.kind()), (2, v1::ErrorKind::NotFound));
     assert!(third.error.is_none() && !third.offset_known);
     assert_eq!((third.base_offset, third.durability()), (0, v1::Durability::Leader));

@@ -1,8 +1,8 @@
 //! `kontiki.v1.PubSub`.
 //!
-//! * `stream`: an open subscription
-//! * `admin`: durable ones, and lists
-//! * `texts`: patterns, filters and starts on the wire
+//! * `stream`: the `Subscribe` stream
+//! * `admin`: creating durable subscriptions, and listing subscriptions
+//! * `convert`: protobuf conversions for pattern syntax, start points and positions
 
 mod admin;
 mod stream;

@@ -1,5 +1,5 @@
-//! `Subscribe`: one task for each stream. The subscription is asked for more only when there is
-//! room in the channel to the connection, so a client that doesn't read costs what was read ahead.
+//! `Subscribe`: one task per stream. The subscription is polled only when the response channel has
+//! capacity, so a client that does not read holds only the records already read ahead.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tonic::{Status, Streaming};
 use super::texts;
 use crate::{Service, fields, filters, size};
 
-/// Answers that wait for the client to read them.
+/// Maximum number of responses buffered for the client.
 const ANSWERS_MAX: usize = 1;
 
 type Answers = mpsc::Sender<Result<v1::SubscribeResponse, Status>>;
@@ -52,7 +52,7 @@ pub(super) fn serve(
     let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
     tokio::spawn(async move {
         if let Err(error) = run(&service, requests, &answers).await {
-            // Whoever asked may have gone.
+            // The client may have disconnected.
             let _ = answers.send(Err(service.status(error))).await;
         }
     });
@@ -72,7 +72,7 @@ async fn run(
     let Ok(Some(mut first)) = first else { return Ok(()) };
     let wanted = first.subscribe.take();
     let wanted = wanted.ok_or_else(|| {
-        Error::invalid("subscribe", "absent", "what to subscribe to, in the first message")
+        Error::invalid("subscribe", "absent", "the subscription to open, in the first message")
     })?;
     let opening = service.session.subscribe(asked(wanted)?);
     let Some(mut subscribed) = unless_gone(answers, opening).await? else { return Ok(()) };
@@ -82,13 +82,13 @@ async fn run(
         error = service.session.rights_ended() => Err(error),
         done = follow(&mut subscribed, first, requests, answers, bytes_max) => done,
     };
-    // Whoever has closed its side waits for what was acknowledged to be committed.
+    // A client that half-closed the stream waits until its acknowledgements are committed.
     let closed = subscribed.close().await;
     done.and(closed)
 }
 
-/// What is opened for a client; `None`: the client has gone. Nothing more is done for it then: to
-/// open a subscription late would take it over from whoever has it by now, and begin it anew.
+/// Awaits `opening`, or cancels it and returns `None` if the client disconnects. Opening a
+/// subscription late would take it over from its current consumer and restart it.
 async fn unless_gone<T>(
     answers: &Answers,
     opening: impl Future<Output = Result<T, Error>>,
@@ -100,7 +100,8 @@ async fn unless_gone<T>(
     }
 }
 
-/// Until the client closes its side or is gone, the node stops, or the subscription ends.
+/// Serves the stream until the client half-closes or disconnects, the node stops, or the
+/// subscription ends.
 async fn follow(
     subscribed: &mut impl Source,
     first: v1::SubscribeRequest,
@@ -117,7 +118,7 @@ async fn follow(
                 permit = answers.reserve() => permit,
                 error = subscribed.absorb() => return Err(error),
             };
-            // Gone: the other branch notices.
+            // The client has disconnected; the `closed` branch handles that.
             let Ok(permit) = permit else { return std::future::pending().await };
             Ok::<_, Error>((permit, subscribed.next().await?))
         };
@@ -164,7 +165,7 @@ fn asked(wanted: v1::subscribe_request::Subscription) -> Result<Subscribe, Error
 
 fn take(subscribed: &mut impl Source, request: v1::SubscribeRequest) -> Result<(), Error> {
     if request.subscribe.is_some() {
-        let expected = "absent after the first message: open another stream";
+        let expected = "no value after the first message (open a new stream to subscribe again)";
         return Err(Error::invalid("subscribe", "set", expected));
     }
     positions_bounded(request.acknowledged.len())?;
@@ -182,8 +183,8 @@ fn positions_bounded(count: usize) -> Result<(), Error> {
     Err(Error::invalid("the number of positions", count, &expected))
 }
 
-/// What was found, in as many answers as it takes, each with `bytes_max` at most or a single
-/// record.
+/// Splits subscription output into responses of at most `bytes_max` bytes. A larger record gets a
+/// response of its own.
 fn answers(output: Output, bytes_max: usize) -> Vec<v1::SubscribeResponse> {
     match output {
         Output::Records { position, records } => {

@@ -1,4 +1,4 @@
-//! Patterns and starts, between the contract and the broker.
+//! Protobuf conversions for pattern syntax, start points and positions.
 
 use kontiki_broker::Error;
 use kontiki_broker::subscriptions::{PatternSyntax, PositionAt, Start};

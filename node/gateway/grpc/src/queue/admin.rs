@@ -1,4 +1,5 @@
-//! Queues: create, change, look at. Settings are text here; the broker knows what they mean.
+//! Queue administration: create, alter, list and describe. Settings are passed as strings, which
+//! the broker parses.
 
 use kontiki_broker::Error;
 use kontiki_broker::queues::{BreakerState, Counts, Create, Description, List, Listed};

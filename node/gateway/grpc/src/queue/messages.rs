@@ -1,4 +1,4 @@
-//! Messages: send, receive, settle, peek; and how they look on the wire.
+//! Sending, receiving, settling and peeking at messages, and their protobuf conversions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +17,11 @@ use crate::{Service, fields};
 
 type SentResult = v1::send_response::Result;
 
-/// Messages that a peek returns when the client doesn't say.
+/// Number of messages that a peek returns if the client sets no limit.
 const PEEKED_DEFAULT: u32 = 10;
 
 impl Service {
-    /// Sends messages. They have their place in the queue when this returns.
+    /// Starts sending messages. Their order in the queue is fixed when this function returns.
     pub(super) fn send_messages(
         &self,
         request: v1::SendRequest,
@@ -54,7 +54,8 @@ impl Service {
             request;
         fields::present("queue", &queue)?;
         let lease_ms = lease(lease_ms)?;
-        // Whoever gives up before is not to be leased a message.
+        // Stop waiting at the deadline, so that no message is leased to a client that has timed
+        // out.
         let wait = deadline.bounds(Duration::from_millis(wait_ms.into()));
         let wait_ms = if wait_ms == 0 { 0 } else { u32::try_from(wait.as_millis()).unwrap_or(0) };
         let max = max_messages.max(1);
@@ -134,7 +135,7 @@ impl Service {
     }
 }
 
-/// What became of one settlement.
+/// Converts the outcome of one settlement to its protobuf result.
 pub(super) fn settled_one(
     receipt: String,
     outcome: Result<Settled, Error>,
@@ -148,13 +149,13 @@ pub(super) fn settled_one(
     v1::settle_response::Result { receipt, error, lease_until_ms }
 }
 
-/// 0 is the queue's own.
+/// Parses a lease duration. 0 selects the queue's default and returns `None`.
 pub(super) fn lease(lease_ms: u64) -> Result<Option<i64>, Error> {
     let lease_ms: i64 = fields::fits("lease_ms", lease_ms, i64::MAX)?;
     Ok((lease_ms > 0).then_some(lease_ms))
 }
 
-/// What is said about a failure, if it is anything.
+/// Returns the consumer's failure details, or `None` if both strings are empty.
 pub(super) fn said(class: String, error: String) -> Option<Arc<Said>> {
     let something = !class.is_empty() || !error.is_empty();
     something.then(|| Arc::new(Said { class, error }))
@@ -171,7 +172,7 @@ pub(super) fn released(
 ) -> Result<Action, Error> {
     if unattempted {
         if failed || delay_ms.is_some() {
-            let expected = "false: what was not attempted has not failed, and has no delay";
+            let expected = "false if failed or delay_ms is set";
             return Err(Error::invalid("unattempted", true, expected));
         }
         return Ok(Action::Return);
@@ -184,13 +185,13 @@ pub(super) fn extended(lease_ms: u64) -> Result<Action, Error> {
     Ok(Action::Extend { lease_ms: fields::fits("lease_ms", lease_ms, i64::MAX)? })
 }
 
-/// Headers that a client gives.
+/// Converts headers from their protobuf messages.
 pub(crate) fn headers_of(headers: Vec<v1::Header>) -> Vec<Header> {
     let header = |v1::Header { name, value }| Header { name: Bytes::from(name), value };
     headers.into_iter().map(header).collect()
 }
 
-/// Headers as clients see them.
+/// Converts headers to their protobuf messages.
 pub(crate) fn shown_headers(headers: Vec<Header>) -> Vec<v1::Header> {
     let header =
         |header: Header| v1::Header { name: header.name_lossy().into_owned(), value: header.value };
@@ -217,7 +218,8 @@ pub(crate) fn outgoing(message: v1::OutgoingMessage) -> Result<Outgoing, Error> 
     })
 }
 
-/// The end of a lease by the wall clocks, which clients compare it with; 0 stays "no lease".
+/// Converts a lease expiry from cluster time to wall-clock time, which clients use. 0 (no lease) is
+/// unchanged.
 fn wall_ms(until_ms: i64, skew_ms: i64) -> i64 {
     if until_ms == 0 { 0 } else { until_ms.saturating_add(skew_ms) }
 }
@@ -251,7 +253,7 @@ mod tests {
         assert_eq!(lease(0), Ok(None));
         assert_eq!(released(None, false, true), Ok(Action::Return));
         for (delay_ms, failed) in [(Some(1), false), (None, true)] {
-            let error = released(delay_ms, failed, true).expect_err("a contradiction");
+            let error = released(delay_ms, failed, true).expect_err("conflicting fields");
             assert!(error.detail.starts_with("unattempted is true"), "{error}");
         }
     }

@@ -1,10 +1,10 @@
 //! `kontiki.v1.Queue`.
 //!
-//! * `admin`: create, change, look at, delete
-//! * `messages`: send, receive, settle, peek; and how messages look on the wire
-//! * `redrive`: messages go to another queue, or back
-//! * `send_stream`: send continuously
-//! * `stream`: receive continuously
+//! * `admin`: create, alter, list and describe queues
+//! * `messages`: send, receive, settle and peek, and protobuf conversions for messages
+//! * `redrive`: moves messages to another queue, or back to their source
+//! * `send_stream`: streaming send
+//! * `stream`: streaming receive
 
 mod admin;
 mod messages;

@@ -1,4 +1,4 @@
-//! Redrives: begin, follow, look at, end.
+//! Redrives: start, stream progress, list, describe and cancel.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use tonic::Status;
 use crate::deadline::Deadline;
 use crate::{Service, fields};
 
-/// Progress that waits for the client to read it.
+/// Maximum number of progress messages buffered for the client.
 const PROGRESS_MAX: usize = 4;
 
 type Answers = mpsc::Sender<Result<v1::RedriveProgress, Status>>;
@@ -74,7 +74,7 @@ impl Service {
     }
 }
 
-/// Tells the client how far it is. Ends the redrive with the call.
+/// Streams a redrive's progress to the client, and cancels the redrive if the client disconnects.
 async fn follow(service: Service, mut redriving: Redriving, answers: Answers) {
     let number = redriving.number();
     loop {
@@ -82,19 +82,21 @@ async fn follow(service: Service, mut redriving: Redriving, answers: Answers) {
             stepped = redriving.step() => stepped,
             () = answers.closed() => {
                 if let Err(error) = redriving.cancel().await {
-                    tracing::warn!(redrive = number, %error, "a redrive can't be cancelled");
+                    tracing::warn!(redrive = number, %error, "failed to cancel redrive");
                 }
                 return;
             }
             () = service.session.client().changed() => {
                 let detail = format!(
-                    "the login has ended or its rights have changed; redrive {number} goes on"
+                    "credentials are no longer valid or permissions have changed; redrive {number} \
+                     is still running"
                 );
                 Err(Error::new(Kind::Unavailable, Code::RIGHTS_CHANGED, detail))
             }
             () = service.session.stopped() => {
                 let detail = format!(
-                    "this node is stopping; redrive {number} goes on: ask another node how far"
+                    "this node is stopping; redrive {number} is still running: check its progress \
+                     through another node"
                 );
                 Err(Error::new(Kind::Unavailable, Code::STOPPING, detail))
             }
@@ -103,7 +105,7 @@ async fn follow(service: Service, mut redriving: Redriving, answers: Answers) {
             Ok((progress, done)) => (Ok(told(number, progress, done)), done),
             Err(error) => (Err(service.status(error)), true),
         };
-        // Whoever goes is noticed above.
+        // A disconnect is detected in the next iteration.
         let _ = answers.send(answer).await;
         if done {
             return;
@@ -122,7 +124,7 @@ fn understood(request: v1::RedriveRequest) -> Result<Redrive, Error> {
         v1::RedriveFilterKind::SnsAttributes => Language::PolicyOnHeaders,
         v1::RedriveFilterKind::SnsBody => Language::PolicyOnBody,
     };
-    // In the order of their names: the same request does the same.
+    // Sort by name, so that equal requests produce equal commands.
     let set_headers: BTreeMap<_, _> = set_headers.into_iter().collect();
     Ok(Redrive {
         queue,
@@ -176,7 +178,7 @@ mod tests {
     #[test]
     fn a_filter_of_an_unknown_kind_is_refused() {
         let request = v1::RedriveRequest { queue: "dead".to_owned(), ..Default::default() };
-        let redrive = understood(request.clone()).expect("all that is needed");
+        let redrive = understood(request.clone()).expect("only the queue is required");
         assert_eq!(redrive.filter_kind, Some(Language::Cel));
         let error = understood(v1::RedriveRequest { filter_kind: 7, ..request }).expect_err("7");
         assert!(error.detail.contains("REDRIVE_FILTER_KIND_SNS_BODY (2)"), "{error}");

@@ -1,4 +1,4 @@
-//! `SendStream`.
+//! `SendStream`: pipelined send requests, with responses in completion order.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -14,7 +14,7 @@ use crate::held::Charges;
 use crate::{Service, error};
 use kontiki_gateway::answers::{self, Bounds, Order, Serve};
 
-/// Sends until the client closes its side, or the node stops.
+/// Serves send requests until the client half-closes the stream or the node stops.
 pub(super) fn serve(
     service: Service,
     requests: Streaming<v1::SendRequest>,
@@ -36,7 +36,7 @@ pub(super) fn serve(
     ReceiverStream::new(receiver)
 }
 
-/// What one stream sends.
+/// The request handler of one send stream.
 struct Sends {
     service: Service,
     deadline: Deadline,

@@ -1,7 +1,8 @@
-//! `StreamingReceive`: messages as long as there is credit, settlements on the same stream.
+//! `StreamingReceive`: delivers messages while the client has credit, and accepts settlements on
+//! the same stream.
 //!
-//! A settlement that fails is a result like any other: the stream goes on. Nothing is received
-//! before the connection has taken what was received last.
+//! A failed settlement is reported as a result and does not end the stream. No further messages are
+//! received until the connection has taken the previous responses.
 
 use std::sync::Arc;
 
@@ -20,15 +21,15 @@ use tonic::{Status, Streaming};
 use super::messages::{acknowledged, extended, incoming, lease, released, said, settled_one};
 use crate::{Service, error, fields};
 
-/// Bytes of one answer, but at least one message: clients take 4 MiB if they are not told
-/// otherwise.
+/// Maximum size of the messages in one response, unless it has only one. gRPC clients accept 4 MiB
+/// by default.
 const ANSWER_BYTES: usize = 1 << 20;
-/// Answers that wait for the client to read them.
+/// Maximum number of responses buffered for the client.
 const ANSWERS_MAX: usize = 4;
 
 type Request = v1::StreamingReceiveRequest;
 type Answers = mpsc::Sender<Result<v1::StreamingReceiveResponse, Status>>;
-/// Where clients reach a node.
+/// Returns the client address of a node.
 type Addresses = Box<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
 
 pub(super) fn serve(
@@ -38,7 +39,7 @@ pub(super) fn serve(
     let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
     tokio::spawn(async move {
         let session = service.session.clone();
-        // A node that stops waits until what it has is given back.
+        // This guard delays shutdown until the stream's leased messages are released.
         let in_order = session.open();
         let addresses: Addresses = Box::new(move |node| service.session.client_address(node));
         let clock = session.clone();
@@ -49,17 +50,17 @@ pub(super) fn serve(
     ReceiverStream::new(receiver)
 }
 
-/// Who gets what is received.
+/// The client side of one receive stream.
 struct Client {
     answers: Answers,
     addresses: Addresses,
-    /// How far the wall clocks are ahead of the cluster's time.
+    /// Returns how far the wall clock is ahead of cluster time, in milliseconds.
     skew_ms: Box<dyn Fn() -> i64 + Send + Sync>,
 }
 
 impl Client {
-    /// Until the client closes its side or is gone, or the session ends. `in_order` is dropped when
-    /// what is left has been given back.
+    /// Serves the stream until the client half-closes or disconnects, or the session ends. Drops
+    /// `in_order` after releasing the unsettled messages.
     async fn run(
         self,
         queues: impl Queues,
@@ -72,16 +73,16 @@ impl Client {
             done = self.serve(queues, requests, &mut consumer) => done,
             error = ended => Err(error),
         };
-        // What the client is to blame for has failed.
+        // Unsettled messages count as failed attempts only if the client caused the stream to end.
         let failed = done.as_ref().map_or_else(|error| error.kind == Kind::Invalid, |()| true);
         let tell = async {
             if let Err(error) = done {
-                // Whoever asked may have gone, or may not read.
+                // The client may have disconnected or stopped reading.
                 let _ = self.answers.send(Err(error::status(error, &self.addresses))).await;
             }
         };
         let leave = async {
-            // Who has said nothing yet has nothing, and nothing to say.
+            // Before the first request there is no consumer, and so nothing to release.
             if let Some(mut consumer) = consumer {
                 consumer.give_back(failed).await;
                 drop(in_order);
@@ -128,22 +129,22 @@ impl Client {
                 () = self.answers.closed() => break,
             }
         }
-        // What it has asked for is done before the rest is given back, also where it has gone.
+        // Finish pending settlements before releasing the other messages, even after a disconnect.
         while let Some(outcomes) = consumer.rest().await {
             self.settled(outcomes).await;
         }
         Ok(())
     }
 
-    /// Until the connection has taken all answers.
+    /// Waits until the connection has taken all buffered responses.
     async fn read(&self) {
-        // Where it is gone, another event says so.
+        // After a disconnect, the caller's `closed` branch ends the stream.
         if self.answers.reserve_many(ANSWERS_MAX).await.is_err() {
             future::pending().await
         }
     }
 
-    /// Returns whether the client is still there.
+    /// Sends messages to the client. Returns whether it is still connected.
     async fn deliver(&self, received: Vec<Message>) -> bool {
         let (mut messages, mut bytes) = (Vec::new(), 0);
         let skew_ms = (self.skew_ms)();
@@ -162,7 +163,7 @@ impl Client {
         messages.is_empty() || self.answer(messages, Vec::new()).await
     }
 
-    /// Returns whether the client is still there.
+    /// Sends settlement results to the client. Returns whether it is still connected.
     async fn settled(&self, outcomes: Vec<Outcome>) -> bool {
         let skew_ms = (self.skew_ms)();
         let result = |(receipt, outcome)| {
@@ -171,7 +172,7 @@ impl Client {
         self.answer(Vec::new(), outcomes.into_iter().map(result).collect()).await
     }
 
-    /// Returns whether the client is still there.
+    /// Sends one response. Returns whether the client is still connected.
     async fn answer(
         &self,
         messages: Vec<v1::IncomingMessage>,
@@ -182,7 +183,7 @@ impl Client {
     }
 }
 
-/// More credit, and what is to be settled.
+/// Applies the credit and the settlements of a request.
 fn take<Q: Queues>(consumer: &mut Consumer<Q>, request: Request) -> Result<(), Error> {
     consumer.credit(request.credit)?;
     let settlements = request.settlements.into_iter().map(|settlement| {

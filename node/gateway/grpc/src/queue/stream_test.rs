@@ -1,4 +1,4 @@
-//! A stream, over a queue that does as it is told.
+//! Tests of `StreamingReceive`, with a fake queue.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -16,12 +16,12 @@ use super::*;
 
 const BEGIN_MS: i64 = 1_000_000;
 
-/// What the stream asked, and what it is told.
+/// The fake queue's recorded calls and scripted results.
 #[derive(Default)]
 struct Told {
     says: VecDeque<Result<Vec<Message>, Error>>,
     wanted: Vec<u32>,
-    /// The numbers of receipts of each call, with the last of its actions.
+    /// For each settle call: the number of receipts and the last action.
     settled: Vec<(usize, Action)>,
     settling_fails: Option<Error>,
     attended: Vec<Instant>,
@@ -38,7 +38,7 @@ struct Script {
 
 impl Script {
     fn look<T>(&self, look: impl FnOnce(&mut Told) -> T) -> T {
-        look(&mut self.told.lock().expect("sound"))
+        look(&mut self.told.lock().expect("not poisoned"))
     }
 
     fn say(&self, says: Result<Vec<Message>, Error>) {
@@ -62,7 +62,7 @@ impl Queues for Script {
     }
 
     fn settle(&self, _: &str, settlements: Vec<Settle>) -> Settling {
-        let last = settlements.last().expect("some").action;
+        let last = settlements.last().expect("not empty").action;
         let failure = self.look(|told| {
             told.settled.push((settlements.len(), last));
             told.settling_fails.clone()
@@ -110,7 +110,7 @@ struct Stage {
     answers: mpsc::Receiver<Result<v1::StreamingReceiveResponse, Status>>,
     script: Script,
     stop: oneshot::Sender<()>,
-    /// Dropped when what the stream had is given back.
+    /// Closed once the stream has released its unsettled messages.
     in_order: oneshot::Receiver<()>,
     task: JoinHandle<()>,
 }
@@ -133,13 +133,13 @@ async fn stage(credit: u32) -> Stage {
         tokio::spawn(client.run(script.clone(), ReceiverStream::new(received), stopped, guard));
     let queue = "q".to_owned();
     let first = v1::StreamingReceiveRequest { queue, credit, ..Default::default() };
-    requests.send(Ok(first)).await.expect("the stream is read");
+    requests.send(Ok(first)).await.expect("the stream is open");
     Stage { requests, answers, script, stop, in_order, task }
 }
 
 impl Stage {
     async fn ask(&self, request: v1::StreamingReceiveRequest) {
-        self.requests.send(Ok(request)).await.expect("the stream is read");
+        self.requests.send(Ok(request)).await.expect("the stream is open");
     }
 
     async fn settle(&self, receipts: impl Iterator<Item = usize>, action: Wire) {
@@ -150,21 +150,21 @@ impl Stage {
     }
 
     async fn next(&mut self) -> v1::StreamingReceiveResponse {
-        self.answers.recv().await.expect("an answer").expect("no status")
+        self.answers.recv().await.expect("a response").expect("not an error")
     }
 
-    /// The status in the end, if there is one.
+    /// Waits for the stream to end, and returns the fake queue and the error status, if any.
     async fn ended(mut self) -> (Script, Option<Status>) {
         let mut status = None;
         while let Some(answer) = self.answers.recv().await {
             status = answer.err();
         }
-        self.in_order.await.expect_err("it is dropped");
+        self.in_order.await.expect_err("the guard is dropped");
         self.task.await.expect("no panic");
         (self.script, status)
     }
 
-    /// Time is paused: it passes only when nothing else can be done.
+    /// Waits until all tasks are idle: paused time advances only then.
     async fn rest(&self) {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -246,7 +246,7 @@ async fn a_settlement_that_fails_is_a_result_and_the_stream_goes_on() {
     let settled = script.look(|told| told.settled.clone());
     let expected = [(1_000, Action::Acknowledge), (500, Action::Acknowledge)];
     assert_eq!(settled[..2], expected);
-    // The client has left two, and what failed was not settled.
+    // The failed settlements had no effect, so two messages were still unsettled at the end.
     assert_eq!(settled[2..], [(1, Action::Acknowledge), (2, given_back(true))]);
 }
 
@@ -258,9 +258,9 @@ async fn what_a_node_that_stops_takes_back_has_not_failed() {
     stage.settle(0..1, acknowledge()).await;
     stage.next().await;
     let (other, _) = oneshot::channel();
-    std::mem::replace(&mut stage.stop, other).send(()).expect("it listens");
+    std::mem::replace(&mut stage.stop, other).send(()).expect("the receiver is alive");
     let (script, status) = stage.ended().await;
-    let status = status.expect("it says why");
+    let status = status.expect("an error status");
     assert_eq!(status.code(), tonic::Code::Unavailable);
     assert!(status.message().contains("stopping"), "{status}");
     let (settled, detached) = script.look(|told| (told.settled.clone(), told.detached));
@@ -276,10 +276,10 @@ async fn a_node_that_stops_does_not_wait_for_a_client_that_does_not_read() {
     }
     stage.rest().await;
     let (other, _) = oneshot::channel();
-    std::mem::replace(&mut stage.stop, other).send(()).expect("it listens");
-    (&mut stage.in_order).await.expect_err("it is dropped");
+    std::mem::replace(&mut stage.stop, other).send(()).expect("the receiver is alive");
+    (&mut stage.in_order).await.expect_err("the guard is dropped");
     let settled = stage.script.look(|told| told.settled.clone());
-    // Nothing was received beyond what it hasn't read.
+    // Only the one message that the client has not read was received.
     assert_eq!(settled, [(1, given_back(false))]);
 }
 
@@ -290,7 +290,7 @@ async fn a_stream_that_its_node_can_not_serve_gives_back_what_has_not_failed() {
     stage.next().await;
     stage.script.say(Err(Error::not_done_in_time("shard 1")));
     let (script, status) = stage.ended().await;
-    assert_eq!(status.expect("it says why").code(), tonic::Code::Unavailable);
+    assert_eq!(status.expect("an error status").code(), tonic::Code::Unavailable);
     assert_eq!(script.look(|told| told.settled.clone()), [(3, given_back(false))]);
 }
 
@@ -307,7 +307,7 @@ async fn an_answer_that_is_lost_is_not_the_end() {
         stage.script.say(lost());
     }
     let (_, status) = stage.ended().await;
-    assert_eq!(status.expect("it says why").code(), tonic::Code::DeadlineExceeded);
+    assert_eq!(status.expect("an error status").code(), tonic::Code::DeadlineExceeded);
 }
 
 #[tokio::test(start_paused = true)]
@@ -323,13 +323,13 @@ async fn a_stream_without_credit_is_there_whatever_else_happens() {
     let attended = stage.script.look(|told| told.attended.clone());
     assert!(attended.len() >= 7, "{attended:?}");
     let pauses = attended.windows(2).map(|two| two[1] - two[0]);
-    assert!(pauses.max().expect("some") < Duration::from_secs(1));
-    // Another one's.
-    let detail = "it is another consumer's";
+    assert!(pauses.max().expect("not empty") < Duration::from_secs(1));
+    // Another consumer has taken the exclusive queue.
+    let detail = "the queue is exclusive to another consumer";
     let conflict = Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail);
     stage.script.look(|told| told.attending_fails = Some(conflict));
     let (_, status) = stage.ended().await;
-    assert_eq!(status.expect("it says why").code(), tonic::Code::FailedPrecondition);
+    assert_eq!(status.expect("an error status").code(), tonic::Code::FailedPrecondition);
 }
 
 #[tokio::test(start_paused = true)]
@@ -342,13 +342,17 @@ async fn what_was_settled_elsewhere_makes_room_when_its_lease_is_over() {
         stage.script.say(Ok(messages(got..got + some)));
         got += stage.next().await.messages.len();
     }
-    // One of them is kept for longer.
+    // Extend one lease.
     stage.settle(5..6, Wire::Extend(Extended { lease_ms: 100_000 })).await;
     stage.next().await;
     stage.ask(v1::StreamingReceiveRequest { credit: 3, ..Default::default() }).await;
     let asked = stage.script.look(|told| told.wanted.len());
     stage.rest().await;
-    assert_eq!(stage.script.look(|told| told.wanted.len()), asked, "there is no room");
+    assert_eq!(
+        stage.script.look(|told| told.wanted.len()),
+        asked,
+        "at the limit of unsettled messages"
+    );
     stage.script.look(|told| told.time_ms += 30_001);
     stage.rest().await;
     assert_eq!(stage.script.look(|told| told.wanted[asked..].to_vec()), [3]);
