@@ -1,4 +1,4 @@
-//! The table of all APIs, and how a request becomes an answer.
+//! The table of all APIs, and the dispatch of a request to its handler.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -16,105 +16,105 @@ use crate::frame::{Frame, Outgoing};
 use crate::topic_id::ClusterId;
 use crate::{Options, admin, data, decode, groups, login};
 
-/// All of them, by what they are about.
+/// The API tables, one per module.
 const TABLES: [&[Row]; 4] = [login::APIS, data::APIS, groups::APIS, admin::APIS];
 
-/// One API: what a file of the folders `data`, `groups` and `admin` implements. It needs a line in
-/// the table of its folder.
+/// The handler of one API, implemented by a file in `data`, `groups` or `admin`. It must be listed
+/// in the `APIS` table of its module.
 pub(crate) trait Api: 'static {
-    /// Its number.
+    /// The API key.
     const KEY: ApiKey;
-    /// The oldest and the newest version that clients are told of.
+    /// The minimum and maximum advertised versions.
     const VERSIONS: (i16, i16);
-    /// Whether its requests may overtake each other.
+    /// Whether requests run serially or concurrently.
     const ORDER: Order = Order::InTurn;
-    /// What is asked.
+    /// The request type.
     type Request: Decodable;
-    /// What is answered.
+    /// The response type.
     type Answer: Answer;
 
-    /// Answers a request. With [`Order::AtOnce`] this is called in the order of the requests.
+    /// Handles a request. With [`Order::AtOnce`], the calls are made in request order.
     fn call(
         call: Call,
         request: Self::Request,
     ) -> impl Future<Output = Self::Answer> + Send + 'static;
 }
 
-/// When a request begins. Answers are in the order of requests in any case.
+/// Scheduling of a request on its connection. Responses are always sent in request order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// When those before it that are in turn as well have been answered.
+    /// Starts after all earlier serial requests have completed.
     InTurn,
-    /// When it comes.
+    /// Starts on arrival.
     AtOnce,
 }
 
-/// A request, beside what it asks.
+/// The context of a request.
 pub(crate) struct Call {
-    /// Who asks, and what they may do.
+    /// The client's identity and permissions.
     pub(crate) session: Session,
     /// Limits and settings.
     pub(crate) options: Arc<Options>,
-    /// Its version.
+    /// The API version of the request.
     pub(crate) version: i16,
-    /// What the client calls itself.
+    /// The `client.id` from the request header.
     pub(crate) client_id: Option<StrBytes>,
-    /// Where it comes from.
+    /// The client's address.
     pub(crate) from: Option<SocketAddr>,
-    /// What turns numbers of topics into their ids.
+    /// The cluster ID, which converts between topic numbers and Kafka topic IDs.
     pub(crate) cluster: ClusterId,
-    /// How long the client has to pause: for the field `throttle_time_ms` of the answer.
+    /// The time for which the client must back off: `throttle_time_ms` in the response.
     pub(crate) throttle_ms: i32,
-    /// The number that the answer has to bear.
+    /// The correlation ID, which the response must echo.
     pub(crate) correlation_id: i32,
 }
 
 impl Call {
-    /// The name of a topic; none, where no topic has this id.
+    /// Returns the name of the topic with this ID, if it exists.
     pub(crate) fn topic_name(&self, id: Uuid) -> Option<String> {
         self.session.topic_name(self.cluster.number(id)?)
     }
 }
 
-/// What is sent to a client.
+/// A response that can be encoded into a frame.
 pub(crate) trait Answer: Send {
-    /// Writes it; `false`: the client expects no answer.
+    /// Encodes the response. Returns `false` if the client expects no response.
     ///
     /// # Errors
-    /// Why the connection has to be closed.
+    /// The reason for closing the connection.
     fn write(self, version: i16, frame: &mut Frame) -> Result<bool, String>;
 }
 
 impl<T: Encodable + Send> Answer for T {
     fn write(self, version: i16, frame: &mut Frame) -> Result<bool, String> {
         let written = self.encode(frame.fields(), version);
-        written.map(|()| true).map_err(|error| format!("the answer can't be written: {error}"))
+        written.map(|()| true).map_err(|error| format!("failed to encode the response: {error}"))
     }
 }
 
-/// An answer that is under way. `None`: the client expects none.
+/// A pending response. Resolves to `None` if the client expects no response.
 pub(crate) type Answering = BoxFuture<'static, Result<Option<Outgoing>, Ended>>;
 
-/// Decodes a request, and begins with it.
+/// Decodes a request and starts its handler.
 type Begin = fn(Call, &Bytes) -> Result<Answering, String>;
 
-/// An API in the table.
+/// An entry of the API table.
 pub(crate) struct Row {
     pub(crate) key: ApiKey,
-    /// The oldest and the newest version that clients are told of.
+    /// The minimum and maximum advertised versions.
     pub(crate) versions: (i16, i16),
     pub(crate) order: Order,
-    /// None: it is a part of the login, which `login` answers by itself.
+    /// `None` for the SASL APIs, which the `login` module handles directly.
     pub(crate) begin: Option<Begin>,
 }
 
 impl Row {
-    /// The row of an API.
+    /// Creates the table entry of an API.
     pub(crate) const fn of<A: Api>() -> Self {
         Self { key: A::KEY, versions: A::VERSIONS, order: A::ORDER, begin: Some(begin::<A>) }
     }
 
-    /// One that is a part of the login.
+    /// Creates the table entry of a SASL API.
     pub(crate) const fn of_login(key: ApiKey, versions: (i16, i16)) -> Self {
         Self { key, versions, order: Order::InTurn, begin: None }
     }
@@ -134,14 +134,14 @@ fn begin<A: Api>(call: Call, bytes: &Bytes) -> Result<Answering, String> {
     }))
 }
 
-/// All rows, by the numbers of their APIs.
+/// Returns all table entries, sorted by API key.
 pub(crate) fn all() -> Vec<&'static Row> {
     let mut all: Vec<&Row> = TABLES.into_iter().flatten().collect();
     all.sort_unstable_by_key(|row| row.key as i16);
     all
 }
 
-/// The row of the API with this number.
+/// Looks up a table entry by API key.
 pub(crate) fn find(key: i16) -> Option<&'static Row> {
     TABLES.into_iter().flatten().find(|row| row.key as i16 == key)
 }

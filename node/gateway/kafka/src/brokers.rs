@@ -1,4 +1,4 @@
-//! Which nodes a client is told of, and which replicas are in sync, as this node sees them.
+//! This node's view of the live brokers and in-sync replicas, as reported to clients.
 
 use std::collections::BTreeSet;
 
@@ -9,17 +9,17 @@ use kontiki_broker::metadata::{Metadata, PartitionInfo};
 
 use crate::data::metadata::broker;
 
-/// See the module.
+/// Broker liveness and replica lag, as seen by this node.
 pub(crate) struct Brokers {
-    /// The node that answers.
+    /// The ID of this node.
     here: u32,
     listed: BTreeSet<u32>,
     down: BTreeSet<u32>,
-    /// Shard and node of replicas that are catching up.
+    /// The shard and node of each replica that is catching up.
     behind: BTreeSet<(u32, u32)>,
 }
 
-/// Where a partition is.
+/// The leader and replica sets of a partition.
 #[derive(Debug)]
 pub(crate) struct Placed {
     pub(crate) error: i16,
@@ -51,16 +51,17 @@ impl Brokers {
         }
         down.retain(|node| !reaches(*node));
         let is_cut_off = listed.intersection(&down).count() * 2 >= listed.len();
-        // A leader may be out of reach for this node alone. If it is dead, it is soon replaced.
+        // A leader may be unreachable from this node only. If it is down, it is soon replaced.
         down.retain(|node| !leaders.contains(node));
-        // Clients forget brokers that aren't listed: a node that is cut off would trap them.
+        // Clients drop brokers that are not listed, so an isolated node must list them all, or its
+        // clients could never leave it.
         if !is_cut_off {
             listed.retain(|node| !down.contains(node));
         }
         Self { here, listed, down, behind: BTreeSet::new() }
     }
 
-    /// Whether the client is told of a node.
+    /// Whether `node` is included in the broker list.
     pub(crate) fn lists(&self, node: u32) -> bool {
         self.listed.contains(&node)
     }
@@ -72,7 +73,7 @@ impl Brokers {
         let is_behind = |node: u32| {
             partition.leader != Some(node) && self.behind.contains(&(partition.shard, node))
         };
-        // A leader that the client can't reach is asked by this node.
+        // If the leader is not listed for this client, this node stands in and forwards.
         let leader = partition.leader.map(|node| if self.lists(node) { node } else { self.here });
         Placed {
             error: if leader.is_some() { 0 } else { ResponseError::LeaderNotAvailable.code() },
@@ -88,7 +89,7 @@ impl Brokers {
 mod tests {
     use super::*;
 
-    /// Brokers, replicas in sync and offline replicas, as node 1 of three tells them.
+    /// Returns the brokers, in-sync replicas and offline replicas that node 1 of 3 reports.
     fn told(leader: Option<u32>, reached: &[u32], behind: &[(u32, u32)]) -> [Vec<u32>; 3] {
         let replicas = vec![1, 2, 3];
         let partition = PartitionInfo { partition: 0, shard: 7, leader, leader_epoch: 1, replicas };
@@ -115,6 +116,6 @@ mod tests {
     fn a_node_that_is_cut_off_still_names_the_others() {
         assert_eq!(told(None, &[1], &[]), [vec![1, 2, 3], vec![1], vec![2, 3]]);
         assert_eq!(told(Some(3), &[1], &[])[0], [1, 2, 3]);
-        assert_eq!(told(Some(3), &[1, 2], &[])[0], [1, 2, 3], "a leader is always named");
+        assert_eq!(told(Some(3), &[1, 2], &[])[0], [1, 2, 3], "a leader is always listed");
     }
 }

@@ -1,23 +1,22 @@
-//! Requests, out of bytes from a stranger.
+//! Decodes requests from untrusted bytes.
 //!
-//! The codec reserves memory for as many items as an array claims to have. So it reads through
-//! [`Checked`], which doesn't let an array claim more than there are bytes left.
+//! The codec preallocates memory for an array's declared length. It therefore reads through
+//! [`Checked`], which rejects lengths that exceed the remaining bytes.
 
 use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::messages::RequestHeader;
 use kafka_protocol::protocol::Decodable;
 use kafka_protocol::protocol::buf::ByteBuf;
 
-/// What an array may claim in any case: the memory for so many items is soon given back.
+/// Array lengths up to this value are always accepted: the allocation is small and short-lived.
 const CLAIM_MIN: usize = 4_096;
-/// Fields of one request. Each takes memory, also where it has next to no bytes.
+/// Maximum number of fields per request. Even an almost empty field takes memory when decoded.
 const READS_MAX: u32 = 1_000_000;
 
-/// A message of this version; `compact`: lengths are of variable size in it, as in all newer
-/// versions.
+/// Decodes a request body. `compact`: whether `version` is a flexible version, with varint lengths.
 ///
 /// # Errors
-/// Why it is none.
+/// The reason why the bytes are not a valid request.
 pub(crate) fn message<T: Decodable>(
     bytes: &Bytes,
     version: i16,
@@ -28,33 +27,33 @@ pub(crate) fn message<T: Decodable>(
     if !checked.doubted {
         return decoded;
     }
-    // Numbers were replaced by one that no array can have as its length. Nothing has failed for
-    // that, so they are no lengths.
-    decoded.map_err(|why| format!("an array claims more than the request has ({why})"))?;
+    // Suspicious integers were replaced by an invalid array length. If decoding succeeded anyway,
+    // none of them was a length, so it is safe to decode again with the real values.
+    decoded.map_err(|why| format!("array length exceeds the request size ({why})"))?;
     checked = Checked { trusting: true, ..Checked::new(bytes.clone(), compact) };
     T::decode(&mut checked, version).map_err(|error| error.to_string())
 }
 
-/// The header of a request, and what follows it.
+/// Decodes a request header. Returns it with the remaining bytes.
 ///
 /// # Errors
-/// Why it is none.
+/// The reason why the bytes are not a valid header.
 pub(crate) fn header(bytes: Bytes, version: i16) -> Result<(RequestHeader, Bytes), String> {
-    // It has no arrays.
+    // The header contains no arrays.
     let mut checked = Checked { trusting: true, ..Checked::new(bytes, version >= 2) };
     let header = RequestHeader::decode(&mut checked, version).map_err(|error| error.to_string())?;
     Ok((header, checked.bytes))
 }
 
-/// See the module.
+/// A buffer that guards the codec against oversized array lengths.
 struct Checked {
     bytes: Bytes,
     compact: bool,
-    /// Every number is given as it is.
+    /// Whether 32-bit integers are returned unchecked.
     trusting: bool,
-    /// A number was replaced, since it could be the length of an array that claims too much.
+    /// Whether an integer was replaced because it could be an oversized array length.
     doubted: bool,
-    /// The number of variable size that is being read, and how many bits of it there are.
+    /// The value and bit count of the partially read varint.
     varint: (u64, u32),
     reads_left: u32,
 }
@@ -65,7 +64,7 @@ impl Checked {
         Self { bytes, compact, trusting: false, doubted: false, varint, reads_left: READS_MAX }
     }
 
-    /// Whether an array may have so many items, by what follows.
+    /// Whether an array of `items` elements is too long for the remaining bytes.
     fn is_too_many(&self, items: u64) -> bool {
         items > self.bytes.len().max(CLAIM_MIN) as u64
     }
@@ -85,7 +84,7 @@ impl Buf for Checked {
         self.bytes.advance(count);
     }
 
-    /// Bytes are read one by one where a length has a variable size, and of flags.
+    /// The codec reads single bytes only for varints and flags.
     fn try_get_u8(&mut self) -> Result<u8, TryGetError> {
         let (requested, available) = (1, self.remaining());
         if available == 0 {
@@ -96,7 +95,7 @@ impl Buf for Checked {
         let (value, bits) = self.varint;
         let value = value | u64::from(byte & 0x7f) << bits.min(63);
         self.varint = if byte < 0x80 { (0, 0) } else { (value, bits + 7) };
-        // Lengths are written with one added to them.
+        // Compact lengths are encoded as length + 1.
         if self.compact && byte < 0x80 && self.is_too_many(value.saturating_sub(1)) {
             let requested = usize::try_from(value).unwrap_or(usize::MAX);
             return Err(TryGetError { requested, available: self.bytes.len() });
@@ -104,7 +103,7 @@ impl Buf for Checked {
         Ok(byte)
     }
 
-    /// Lengths of arrays are such numbers in older versions, and so are many other fields.
+    /// In non-flexible versions, an `i32` may be an array length or any other field.
     fn try_get_i32(&mut self) -> Result<i32, TryGetError> {
         let available = self.remaining();
         let first = self.bytes.first_chunk().copied().filter(|_| available > 0);
@@ -142,7 +141,7 @@ mod tests {
 
     fn encoded(message: &impl Encodable, version: i16) -> Bytes {
         let mut bytes = BytesMut::new();
-        message.encode(&mut bytes, version).expect("it can be written");
+        message.encode(&mut bytes, version).expect("the message is encodable");
         bytes.freeze()
     }
 
@@ -154,7 +153,7 @@ mod tests {
         for (version, compact) in [(4, false), (12, true)] {
             assert_eq!(message(&encoded(&request, version), version, compact), Ok(request.clone()));
         }
-        // Far more than the request has bytes, and no length.
+        // An integer that far exceeds the request size but is not a length.
         let request = ProduceRequest::default().with_timeout_ms(i32::MAX);
         for (version, compact) in [(7, false), (9, true)] {
             assert_eq!(message(&encoded(&request, version), version, compact), Ok(request.clone()));
@@ -165,10 +164,10 @@ mod tests {
     fn an_array_that_claims_more_than_there_is_takes_no_memory() {
         let claims = i32::MAX.to_be_bytes();
         let error = message::<MetadataRequest>(&Bytes::copy_from_slice(&claims), 4, false);
-        assert!(error.expect_err("there is nothing in it").contains("claims more"));
+        assert!(error.expect_err("the array has no elements").contains("array length exceeds"));
         let claims = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
         assert!(message::<MetadataRequest>(&claims, 12, true).is_err());
-        // Also where it is no array that is first.
+        // The same applies to an array that is not the first field.
         let mut bytes = BytesMut::new();
         bytes.put_i32(-1);
         bytes.put_i8(0);
@@ -180,7 +179,7 @@ mod tests {
     fn a_request_has_only_so_many_fields() {
         let mut bytes = BytesMut::new();
         bytes.put_i32(3_000_000);
-        // Names without a letter.
+        // Empty topic names.
         bytes.resize(4 + 6_000_000, 0);
         assert!(message::<MetadataRequest>(&bytes.freeze(), 4, false).is_err());
     }

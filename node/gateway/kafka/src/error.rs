@@ -1,10 +1,10 @@
-//! From the broker's errors to Kafka's codes: one match, for all APIs.
+//! Maps broker errors to Kafka error codes, for all APIs.
 
 use kafka_protocol::ResponseError;
 use kontiki_broker::access::Kind as Thing;
 use kontiki_broker::{Code, Error, Kind};
 
-/// Refusals of the state machines that clients tell apart, by their numbers.
+/// Codes of the state machine rejections that have a specific Kafka error code.
 mod refusal {
     use kontiki_broker::Code;
 
@@ -22,11 +22,12 @@ mod refusal {
     pub(super) const PARTITIONS_FALL: Code = Code(227);
 }
 
-/// What clients are told that begin a transaction. librdkafka takes every other code for a failure
-/// that passes, and asks again and again.
+/// The error code for transactional requests. librdkafka treats every other code as transient and
+/// retries indefinitely.
 pub(crate) const NO_TRANSACTIONS: ResponseError = ResponseError::TransactionalIdAuthorizationFailed;
 
-/// What a client is told of a failure; `thing` is what it was about, for refusals.
+/// Returns the Kafka error code for a broker error. `thing` is the kind of resource concerned,
+/// which selects among the not-found and authorization codes.
 pub(crate) fn code(error: &Error, thing: Thing) -> ResponseError {
     match error.kind {
         Kind::Invalid => invalid(error.code),

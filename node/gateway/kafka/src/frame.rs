@@ -1,17 +1,16 @@
-//! Answers, as bytes: a size, the number of the request, and the answer. Records are in it as they
-//! were read, without a copy.
+//! Response frames: size, correlation ID and body. Record batches are included without a copy.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
 use bytes::{Buf, BufMut as _, Bytes, BytesMut};
 
-/// What is smaller is copied: a part of its own costs more than that.
+/// Smaller buffers are copied, which is cheaper than a separate I/O slice.
 const SHARED_BYTES_MIN: usize = 4 << 10;
-/// The size of what follows it.
+/// Length of the size prefix.
 const SIZE_BYTES: usize = 4;
 
-/// An answer that is being written.
+/// A response frame under construction.
 #[derive(Debug)]
 pub(crate) struct Frame {
     parts: VecDeque<Bytes>,
@@ -19,8 +18,8 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    /// The answer to the request with this number. Header version 1 has fields with tags, of which
-    /// there are none.
+    /// Starts the response for `correlation_id`. Header version 1 adds an empty set of tagged
+    /// fields.
     pub(crate) fn new(correlation_id: i32, header_version: i16) -> Self {
         let mut open = BytesMut::with_capacity(256);
         open.put_u32(0);
@@ -31,12 +30,12 @@ impl Frame {
         Self { parts: VecDeque::new(), open }
     }
 
-    /// Where fields are written to.
+    /// Returns the buffer to which fields are appended.
     pub(crate) fn fields(&mut self) -> &mut BytesMut {
         &mut self.open
     }
 
-    /// Adds bytes as they are.
+    /// Appends `bytes`, without a copy unless they are small.
     pub(crate) fn share(&mut self, bytes: Bytes) {
         if bytes.len() < SHARED_BYTES_MIN {
             self.open.extend_from_slice(&bytes);
@@ -46,11 +45,12 @@ impl Frame {
         self.parts.push_back(bytes);
     }
 
-    /// The whole answer.
+    /// Fills in the size prefix and returns the complete frame.
     pub(crate) fn finish(mut self) -> Outgoing {
         let before: usize = self.parts.iter().map(Bytes::len).sum();
         let bytes = before + self.open.len();
-        let size = u32::try_from(bytes - SIZE_BYTES).expect("answers have limits").to_be_bytes();
+        let size =
+            u32::try_from(bytes - SIZE_BYTES).expect("the response size is limited").to_be_bytes();
         match self.parts.front_mut() {
             None => self.open[..SIZE_BYTES].copy_from_slice(&size),
             Some(first) => {
@@ -63,7 +63,7 @@ impl Frame {
     }
 }
 
-/// An answer that is complete.
+/// One or more complete response frames.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     parts: VecDeque<Bytes>,
@@ -71,8 +71,8 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Bytes that follow each other, with their size in front: what logins of old clients consist
-    /// of.
+    /// Creates a size-prefixed frame without a header, as used for SASL tokens after
+    /// `SaslHandshake` version 0.
     pub(crate) fn raw(bytes: &[u8]) -> Self {
         let mut frame = Frame { parts: VecDeque::new(), open: BytesMut::new() };
         frame.open.put_u32(0);
@@ -80,7 +80,7 @@ impl Outgoing {
         frame.finish()
     }
 
-    /// Adds another answer behind it.
+    /// Appends another response.
     pub(crate) fn append(&mut self, mut other: Self) {
         self.parts.append(&mut other.parts);
         self.bytes += other.bytes;
@@ -112,7 +112,7 @@ impl Buf for Outgoing {
             count -= first.len();
             self.parts.pop_front();
         }
-        assert!(count == 0, "no more is written than there is");
+        assert!(count == 0, "cannot advance past the end of the buffer");
     }
 }
 

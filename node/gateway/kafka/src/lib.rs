@@ -1,27 +1,27 @@
-//! The gateway for Kafka clients: the protocol of Kafka 4.1, as far as it is about what a node has.
+//! The Kafka gateway: implements the Kafka 4.1 protocol for the features that Kontiki has.
 //!
-//! Requests come as frames on a connection, each with the number of an API and its version. An API
-//! is a file that implements [`Api`](api::Api), and a line in the table of its folder:
+//! Each request frame carries an API key and version. Each API is one file that implements
+//! [`Api`](api::Api), plus an entry in the table of its module:
 //!
-//! | folder | APIs |
+//! | module | APIs |
 //! |---|---|
-//! | `login` | who a client is, and what it may ask for |
+//! | `login` | authentication and API version negotiation |
 //! | `data` | records: metadata, produce, fetch, offsets |
 //! | `groups` | consumer groups |
-//! | `admin` | what tools for administrators ask for |
+//! | `admin` | topic, config and cluster administration |
 //!
-//! What all of them share:
+//! Shared modules:
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `api` | the table, and how a request becomes an answer |
-//! | `connection` | the requests of a connection: read in order, answered in order |
-//! | `frame`, `decode` | bytes of answers and requests |
-//! | `retired` | the refusal of versions that Kafka 4 has dropped |
-//! | `brokers` | which nodes are up, and which replicas in sync |
-//! | `error` | from the broker's kinds of error to Kafka's codes, once |
-//! | `topic_id`, `operations` | how topics and rights are called in this protocol |
-//! | [`options`] | every limit |
+//! | `api` | the API table and request dispatch |
+//! | `connection` | reads requests and writes responses, in order |
+//! | `frame`, `decode` | response encoding and request decoding |
+//! | `retired` | rejects the versions that Kafka 4 has removed |
+//! | `brokers` | live brokers and in-sync replicas |
+//! | `error` | maps broker errors to Kafka error codes |
+//! | `topic_id`, `operations` | Kafka's representation of topic IDs and permissions |
+//! | [`options`] | settings and limits |
 //!
 //! Format: <https://kafka.apache.org/protocol.html>; the codec is the crate `kafka-protocol`.
 
@@ -56,7 +56,7 @@ use tokio::task::JoinSet;
 pub use self::options::Options;
 use self::topic_id::ClusterId;
 
-/// What all connections of a listener share.
+/// State shared by all connections of a listener.
 struct Gateway {
     broker: Broker,
     listener: Listener,
@@ -65,21 +65,21 @@ struct Gateway {
 }
 
 impl Gateway {
-    /// What the cluster is called.
+    /// Returns the cluster ID, which is cached once it is known.
     fn cluster(&self, session: &Session) -> ClusterId {
         if let Some(known) = self.cluster.get() {
             return *known;
         }
         match session.cluster_id() {
             Some(id) => *self.cluster.get_or_init(|| ClusterId::new(&id)),
-            // There is none yet, and there are no topics.
+            // The cluster is not bootstrapped yet, so there are no topics.
             None => ClusterId::new(""),
         }
     }
 }
 
-/// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
-/// then until every connection has ended.
+/// Serves Kafka clients on the named `listener`, or on the node's default listener if `None`.
+/// Returns once `stop` is true and all connections have closed.
 pub fn serve<'a>(
     broker: Broker,
     options: &'a Options,
@@ -104,7 +104,7 @@ pub fn serve<'a>(
                 }
                 // Finished connections stay in the set until they are joined.
                 Some(_) = connections.join_next() => {}
-                // Without a sender there is nobody left to serve for.
+                // Also stops if the sender is dropped.
                 _ = stop.wait_for(|stop| *stop) => break,
             }
         }

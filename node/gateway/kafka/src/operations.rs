@@ -1,21 +1,21 @@
-//! What a client may do, as a set of bits: one for each of Kafka's operations.
+//! A client's permissions as Kafka's authorized operations bit field.
 
 use kontiki_broker::Client;
 use kontiki_broker::access::{Kind, Right};
 
-/// Rights, and the numbers of the operations that they permit.
+/// Each permission with the Kafka ACL operation codes that it grants.
 const OPERATIONS: [(Right, &[u32]); 6] = [
     (Right::Read, &[3]),
     (Right::Write, &[4]),
     (Right::Create, &[5]),
     (Right::Delete, &[6]),
-    // Also to change settings.
+    // `ALTER` and `ALTER_CONFIGS`.
     (Right::Alter, &[7, 11]),
-    // Also to see settings.
+    // `DESCRIBE` and `DESCRIBE_CONFIGS`.
     (Right::Describe, &[8, 10]),
 ];
 
-/// What the client may do with a thing.
+/// Returns the operations that `client` is authorized to perform on a resource.
 pub(crate) fn allowed(client: &Client, kind: Kind, name: &str) -> i32 {
     let granted = OPERATIONS.iter().filter(|(right, _)| client.allowed(*right, kind, name));
     granted.flat_map(|(_, bits)| *bits).fold(0, |all, bit| all | 1 << bit)

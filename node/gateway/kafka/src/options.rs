@@ -1,31 +1,32 @@
-//! Every limit of the listeners for Kafka clients.
+//! Settings and limits of the Kafka listeners.
 
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
-/// Settings of the listeners for Kafka clients. Milliseconds and bytes.
+/// Settings of the Kafka listeners. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// The largest request that brings records. A connection that announces a larger one is closed,
-    /// as Kafka does. 1 MiB ..= 1 GiB; default 100 MiB.
+    /// Maximum size of a produce request. As in Kafka, a larger request closes the connection. 1
+    /// MiB ..= 1 GiB; default 100 MiB.
     pub produce_bytes_max: usize,
-    /// The same for all other requests. 64 KiB ..= 64 MiB; default 4 MiB.
+    /// Maximum size of any request other than produce. 64 KiB ..= 64 MiB; default 4 MiB.
     pub request_bytes_max: usize,
-    /// Requests of one connection that may be unanswered; with that many, the node stops reading
-    /// it. 1 ..= 1,024; default 128.
+    /// Maximum in-flight requests per connection. At the limit, the node stops reading from the
+    /// connection. 1 ..= 1,024; default 128.
     pub unanswered_max: usize,
-    /// Bytes of the unanswered requests of one connection, at which the node stops reading it too;
-    /// one request is always read. 64 KiB ..= 1 GiB; default 32 MiB.
+    /// Maximum total size of the in-flight requests per connection. At the limit, the node stops
+    /// reading from the connection; one request is always allowed. 64 KiB ..= 1 GiB; default 32
+    /// MiB.
     pub unanswered_bytes_max: usize,
-    /// A connection on which nothing happens for this long is closed; clients open another one when
-    /// they need it. 10,000 ..= 86,400,000; default 600,000.
+    /// Idle time after which a connection is closed. Clients reconnect when needed. 10,000 ..=
+    /// 86,400,000; default 600,000.
     pub idle_ms: u64,
-    /// Create a topic that doesn't exist when a client asks for it and permits that, as producers
-    /// and consumers do by default. Default true.
+    /// Whether to create a missing topic when a client requests its metadata and allows
+    /// auto-creation, as producers and consumers do by default. Default true.
     pub create_topics: bool,
-    /// Partitions of a topic that is created so, and of one whose creator doesn't say how many.
-    /// 1 ..= 1,000; default 1.
+    /// Partition count of auto-created topics, and of topics created without a count. 1 ..= 1,000;
+    /// default 1.
     pub partitions: u32,
 }
 
@@ -47,7 +48,7 @@ impl Options {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
-    /// The first one that is out of it.
+    /// The first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const KIB: u64 = 1 << 10;
         const MIB: u64 = 1 << 20;
@@ -71,7 +72,7 @@ mod tests {
     fn the_defaults_are_valid_and_a_setting_out_of_range_is_named() {
         assert_eq!(Options::default().validate(), Ok(()));
         let options = Options { partitions: 0, ..Options::default() };
-        let error = options.validate().expect_err("a topic has partitions");
+        let error = options.validate().expect_err("a topic needs at least one partition");
         assert_eq!(error.to_string(), "kafka.partitions = 0: must be 1 to 1000");
     }
 }

@@ -1,6 +1,6 @@
-//! Versions that Kafka 4 has dropped, of the APIs that old clients use without asking for versions
-//! first. Each partition is refused with `UNSUPPORTED_VERSION`: after a closed connection, they
-//! would try for ever. The codec doesn't have these versions.
+//! API versions that Kafka 4 has removed, but that old clients send without calling `ApiVersions`
+//! first. Each partition gets `UNSUPPORTED_VERSION`, because these clients retry forever if the
+//! connection is just closed. The codec does not support these versions.
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use kafka_protocol::ResponseError;
@@ -9,15 +9,15 @@ use kafka_protocol::messages::ApiKey;
 use self::Field::{Fixed, Records, Text};
 use crate::frame::{Frame, Outgoing};
 
-/// Bounds the answer, which may be larger than its request.
+/// Size limit of the response, which may be larger than the request.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// An offset or a time of -1.
+/// An offset or timestamp of -1.
 const UNKNOWN: &[u8] = &[0xff; 8];
-/// An empty array, no records, or no pause.
+/// An empty array, an empty record set, or a throttle time of 0.
 const ZERO: &[u8] = &[0; 4];
 const EMPTY_TEXT: &[u8] = &[0; 2];
 
-/// A field of a request that is skipped.
+/// A request field to skip.
 #[derive(Clone, Copy)]
 enum Field {
     Fixed(usize),
@@ -25,21 +25,22 @@ enum Field {
     Records,
 }
 
-/// All of these requests and answers are an array of topics, each with an array of partitions.
+/// The wire layout of a removed version. Each request and response is an array of topics, each with
+/// an array of partitions.
 #[derive(Default)]
 pub(crate) struct Layout {
-    /// In the request: before the topics, and after the number of each partition.
+    /// The request fields before the topics, and after each partition index.
     request: (&'static [Field], &'static [Field]),
-    /// In the answer: before and after the topics.
+    /// The response bytes before and after the topics.
     around_topics: (&'static [u8], &'static [u8]),
-    /// In the answer: before and after the code of each partition.
+    /// The response bytes before and after each partition's error code.
     around_code: (&'static [&'static [u8]], &'static [&'static [u8]]),
-    /// The request begins with `acks`.
+    /// Whether the request starts with `acks`.
     has_acks: bool,
 }
 
 impl Layout {
-    /// `None`: it is not one of these versions.
+    /// Returns the layout of a removed version, or `None` for any other version.
     pub(crate) fn of(key: ApiKey, version: i16) -> Option<Self> {
         let pause = if version >= 1 { ZERO } else { &[] };
         let plain = Self::default();
@@ -72,7 +73,8 @@ impl Layout {
         })
     }
 
-    /// The answer to a whole request. `None`: it can't be read, or the client expects no answer.
+    /// Builds the error response. Returns `None` if the request is malformed or the client expects
+    /// no response.
     pub(crate) fn refuse(&self, correlation_id: i32, mut request: &[u8]) -> Option<Outgoing> {
         let request = &mut request;
         skip(request, &[Fixed(8), Text])?;
@@ -104,11 +106,11 @@ fn copy_number(request: &mut &[u8], answer: &mut BytesMut) -> Option<i32> {
     (answer.len() <= ANSWER_BYTES_MAX).then_some(number)
 }
 
-/// Returns the bytes of the fields.
+/// Skips `fields` and returns their bytes.
 fn skip<'a>(request: &mut &'a [u8], fields: &[Field]) -> Option<&'a [u8]> {
     let whole = *request;
     for field in fields {
-        // A negative length is null.
+        // A negative length means null.
         let bytes = match field {
             Fixed(bytes) => *bytes,
             Text => usize::try_from(request.try_get_i16().ok()?).unwrap_or(0),
@@ -125,10 +127,10 @@ mod tests {
 
     #[test]
     fn a_request_that_is_cut_off_or_wants_no_answer_gets_none() {
-        let layout = Layout::of(ApiKey::Produce, 0).expect("it is retired");
+        let layout = Layout::of(ApiKey::Produce, 0).expect("the version is retired");
         let partition = [0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 5];
         let request = |acks| [&[0; 11][..], &[acks], ZERO, &partition, &[0, 0, 0, 1, 9]].concat();
-        let mut answer = layout.refuse(0, &request(1)).expect("it is whole");
+        let mut answer = layout.refuse(0, &request(1)).expect("the request is complete");
         let answer = answer.copy_to_bytes(answer.remaining());
         assert_eq!(answer[8..], [&partition[..], &[0, 35], UNKNOWN].concat());
         assert!((0..request(1).len()).all(|end| layout.refuse(0, &request(1)[..end]).is_none()));

@@ -1,31 +1,31 @@
-//! Topics have numbers in a cluster, and UUIDs in this protocol: the first half is the cluster's,
-//! the second half the topic's number.
+//! Converts between topic numbers and Kafka topic IDs. A topic ID is a UUID: the high 64 bits of
+//! the cluster ID, then the topic number.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
 
-/// What belongs to a cluster in the ids of its topics, and how the cluster itself is called.
+/// The cluster ID, which also provides the prefix of all topic IDs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ClusterId(u128);
 
 impl ClusterId {
-    /// From how the broker writes it: 32 hexadecimal digits.
+    /// Parses the broker's format: 32 hexadecimal digits.
     pub(crate) fn new(text: &str) -> Self {
         Self(u128::from_str_radix(text, 16).unwrap_or_default())
     }
 
-    /// As Kafka writes it: 22 characters.
+    /// Returns Kafka's format: 22 base64 characters.
     pub(crate) fn text(self) -> String {
         URL_SAFE_NO_PAD.encode(self.0.to_be_bytes())
     }
 
-    /// The id of the topic with this number.
+    /// Returns the Kafka topic ID for a topic number.
     pub(crate) fn topic(self, number: u64) -> Uuid {
         Uuid::from_u64_pair(self.half(), number)
     }
 
-    /// The number of a topic; none, where it is another cluster's.
+    /// Returns the topic number in `id`, or `None` if `id` belongs to another cluster.
     pub(crate) fn number(self, id: Uuid) -> Option<u64> {
         let (half, number) = id.as_u64_pair();
         (half == self.half()).then_some(number)

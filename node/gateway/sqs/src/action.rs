@@ -1,8 +1,8 @@
-//! The actions of both services, by name.
+//! The SQS and SNS actions.
 
 use kontiki_broker::access::Right;
 
-/// Whose action a request asks for.
+/// The AWS service that an action belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
     Sqs,
@@ -30,7 +30,7 @@ macro_rules! actions {
     };
 }
 
-// Each with the right that it needs to its queue or exchange, and whether it has a result.
+// Columns: action, required permission on its queue or exchange, whether it returns a result.
 actions! { Sqs:
     AddPermission Alter false,
     CancelMessageMoveTask Read true,
@@ -73,13 +73,13 @@ actions! { Sns:
 }
 
 impl Sqs {
-    /// Its name in policies: a batch counts as the action of its entries.
+    /// Returns the action's name in policies. A batch action uses the name of its single form.
     pub(crate) fn permission(self) -> &'static str {
         self.row().0.trim_end_matches("Batch")
     }
 }
 
-/// An action of either service.
+/// An SQS or SNS action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Sqs(Sqs),
@@ -102,7 +102,7 @@ impl Action {
         self.row().1
     }
 
-    /// Whether its XML has an element for a result.
+    /// Whether the action's XML response has a result element.
     pub(crate) fn has_result(self) -> bool {
         self.row().2
     }

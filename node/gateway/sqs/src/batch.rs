@@ -1,4 +1,4 @@
-//! What the batch actions of both services share: entries with ids, and an outcome for each.
+//! Shared code of the SQS and SNS batch actions: entries with IDs, and one outcome per entry.
 
 use crate::fault::{Code, Fault};
 use crate::names::is_plain;
@@ -7,7 +7,7 @@ use crate::wire::{Input, Member, Writer};
 const ENTRIES_MAX: usize = 10;
 const ID_BYTES_MAX: usize = 80;
 
-/// What the lists of a batch action are called.
+/// The member names of a batch action's request and result lists.
 pub(crate) struct Batch {
     pub entries: Member,
     pub successful: Member,
@@ -15,7 +15,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// One of SQS, by what the Query form calls its elements.
+    /// Describes an SQS batch action, given its element names in the Query protocol.
     pub(crate) const fn of_sqs(request: &'static str, result: &'static str) -> Self {
         Self {
             entries: Member::new("Entries", request),
@@ -24,7 +24,7 @@ impl Batch {
         }
     }
 
-    /// The ids of the entries, and the entries.
+    /// Validates the batch and returns its entry IDs and entries.
     pub(crate) fn read<'a>(
         &self,
         input: Input<'a>,
@@ -57,7 +57,8 @@ impl Batch {
         Ok((ids, entries))
     }
 
-    /// Writes the outcome of each entry; `fields` writes what a success has beside its id.
+    /// Writes the outcome of each entry. `fields` writes a successful entry's fields other than
+    /// `Id`.
     pub(crate) fn write<T>(
         &self,
         out: &mut Writer,
@@ -81,7 +82,7 @@ impl Batch {
     }
 }
 
-/// Checks the size of all messages of a batch.
+/// Checks the total size of the messages in a batch.
 pub(crate) fn check_bytes(bytes: usize, max: usize) -> Result<(), Fault> {
     if bytes <= max {
         return Ok(());
@@ -91,7 +92,7 @@ pub(crate) fn check_bytes(bytes: usize, max: usize) -> Result<(), Fault> {
     )))
 }
 
-/// Checks the size of one message with its attributes.
+/// Checks the size of one message, including its attributes.
 pub(crate) fn check_message_bytes(bytes: usize, max: usize) -> Result<(), Fault> {
     if bytes <= max {
         return Ok(());

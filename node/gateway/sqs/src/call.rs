@@ -1,5 +1,4 @@
-//! What an action is given, and how it gets to its queue: past the cluster's rules and the queue's
-//! policy.
+//! The context of an action, and queue authorization by cluster rules and queue policy.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -18,14 +17,14 @@ use crate::options::Options;
 use crate::policy::{Effect, Question};
 use crate::wire::Input;
 
-/// How long a send or a publish may take: requests can't say.
+/// Timeout of a send or publish. The protocol has no parameter for it.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS_DEFAULT as u64);
 
-/// No policy denies these to an administrator, or nobody could correct it.
+/// Actions that a policy cannot deny to an administrator, so that a bad policy can be fixed.
 const REPAIRS: [Sqs; 4] =
     [Sqs::GetQueueUrl, Sqs::GetQueueAttributes, Sqs::SetQueueAttributes, Sqs::RemovePermission];
 
-/// A request whose caller and action are known.
+/// An authenticated request with its parsed action and parameters.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
     pub gateway: &'a Gateway,
@@ -36,10 +35,10 @@ pub(crate) struct Call<'a> {
     pub input: Input<'a>,
 }
 
-/// A queue that the caller may use for one action.
+/// A queue on which the caller is authorized to perform one action.
 pub(crate) struct Queue<'a> {
     pub info: QueueInfo,
-    /// The caller's session, with the right that the queue's policy has added.
+    /// The caller's session, including any permission that the queue's policy grants.
     pub session: Cow<'a, Session>,
 }
 
@@ -48,18 +47,18 @@ impl<'a> Call<'a> {
         &self.gateway.options
     }
 
-    /// Scheme and host by which the client has reached this node.
+    /// Returns the scheme and host that the client used to reach this node.
     pub(crate) fn origin(&self) -> Result<String, Fault> {
         let header = |name| self.head.headers.get(name).and_then(|value| value.to_str().ok());
         let of_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
         let is_host = |host: &&str| (1..=260).contains(&host.len()) && host.bytes().all(of_host);
-        let wrong = || Code::InvalidAddress.with("The header Host must be HOST or HOST:PORT.");
+        let wrong = || Code::InvalidAddress.with("The Host header must be HOST or HOST:PORT.");
         let host = header(HOST.as_str()).filter(is_host).ok_or_else(wrong)?;
         let is_secure = self.is_encrypted || header("x-forwarded-proto") == Some("https");
         Ok(format!("{}://{host}", if is_secure { "https" } else { "http" }))
     }
 
-    /// The queue of the parameter `QueueUrl`, or of the request's path.
+    /// Authorizes `action` on the queue named by `QueueUrl`, or else by the request path.
     pub(crate) fn queue(&self, action: Sqs) -> Result<Queue<'a>, Fault> {
         let path = Some(self.head.uri.path()).filter(|path| *path != "/");
         let url =
@@ -67,7 +66,8 @@ impl<'a> Call<'a> {
         self.queue_named(&self.options().name_in_url(url)?, action, None)
     }
 
-    /// A queue by its name. `topic` is the ARN of the topic that is to send to it, if any.
+    /// Authorizes `action` on the queue `name`. `topic` is the ARN of the SNS topic that would send
+    /// to the queue, if any.
     pub(crate) fn queue_named(
         &self,
         name: &str,
@@ -94,12 +94,12 @@ impl<'a> Call<'a> {
             }
             Some(Effect::Allow | Effect::Deny) | None => Cow::Borrowed(self.session),
         };
-        // Before `info` is looked at: a caller without the right isn't told which queues exist.
+        // Authorize before using `info`, so that unauthorized callers cannot probe for queues.
         self.check(&session, right, Kind::Queue, name)?;
         Ok(Queue { info: info?, session })
     }
 
-    /// The decision of a queue's policy on the caller's action; `None`: no statement applies.
+    /// Evaluates a queue's policy for the caller. Returns `None` if no statement applies.
     pub(crate) fn effect(
         &self,
         queue: &QueueInfo,
@@ -112,7 +112,7 @@ impl<'a> Call<'a> {
         self.gateway.policies.of(queue, options)?.decide(&question)
     }
 
-    /// Checks a right before something is read from the catalog on the caller's behalf.
+    /// Checks a permission before the catalog is read on the caller's behalf.
     pub(crate) fn check(
         &self,
         session: &Session,

@@ -1,5 +1,5 @@
-//! Errors as SQS and SNS name them. SDKs choose the exception, and whether to retry, by these names
-//! and statuses.
+//! SQS and SNS errors. SDKs use the error code and HTTP status to choose the exception and to
+//! decide whether to retry.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -8,17 +8,17 @@ use kontiki_broker::{Code as Native, Error, Kind};
 
 use crate::action::Service;
 
-/// Characters of a client's value that an error repeats.
+/// Maximum number of characters of client input that an error message quotes.
 const SHOWN_MAX: usize = 300;
 
 macro_rules! codes {
     ($($code:ident $status:literal $($column:ident $text:literal)*,)*) => {
-        /// What went wrong.
+        /// An SQS or SNS error code.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Code { $($code,)* }
 
         impl Code {
-            /// The HTTP status.
+            /// Returns the HTTP status.
             pub(crate) fn status(self) -> u16 {
                 match self { $(Self::$code => $status,)* }
             }
@@ -33,8 +33,8 @@ macro_rules! codes {
     };
 }
 
-// Each with its status, and with what it is called where that is not its name: as a code of `sqs`
-// or `sns`, and as a `shape` in JSON.
+// Columns: code, HTTP status, and any differing names: the `sqs` or `sns` error code, and the JSON
+// `shape`.
 codes! {
     AccessDenied 403 shape "AccessDeniedException" sns "AuthorizationError",
     BadDigest 400,
@@ -78,7 +78,7 @@ impl Code {
         Fault { code: self, message: message.into() }
     }
 
-    /// Its name in XML, in `x-amzn-query-error`, and in the failed entries of a batch.
+    /// Returns the code as used in XML, in `x-amzn-query-error` and in failed batch entries.
     pub(crate) fn name(self, service: Service) -> &'static str {
         match service {
             Service::Sqs => self.spelled("sqs"),
@@ -86,7 +86,7 @@ impl Code {
         }
     }
 
-    /// Its name in the `__type` of JSON.
+    /// Returns the shape name for the `__type` field of a JSON error.
     pub(crate) fn shape(self) -> &'static str {
         self.spelled("shape")
     }
@@ -95,13 +95,13 @@ impl Code {
         self.status() < 500
     }
 
-    /// Whose fault it is.
+    /// Returns the error type: `Sender` or `Receiver`.
     pub(crate) fn side(self) -> &'static str {
         if self.is_senders() { "Sender" } else { "Receiver" }
     }
 }
 
-/// A request, or an entry of a batch, that has failed.
+/// The error of a failed request or batch entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub code: Code,
@@ -117,7 +117,7 @@ impl Fault {
         Code::InvalidParameterValue.with(message)
     }
 
-    /// A parameter can't have this value.
+    /// Creates the error for an invalid parameter value.
     pub(crate) fn value(parameter: &str, value: impl Display, reason: impl Display) -> Self {
         let value = value.to_string();
         let value = shown(&value);
@@ -126,7 +126,7 @@ impl Fault {
         ))
     }
 
-    /// An attribute of a queue can't have the value that was given.
+    /// Creates the error for an invalid queue attribute value.
     pub(crate) fn attribute(name: &str, reason: impl Display) -> Self {
         let message = format!("Invalid value for the parameter {name}. Reason: {reason}.");
         Code::InvalidAttributeValue.with(message)
@@ -156,7 +156,7 @@ impl From<Error> for Fault {
     }
 }
 
-/// As much of a client's text as an error repeats.
+/// Truncates client input for quoting in an error message.
 pub(crate) fn shown(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(SHOWN_MAX) {
         Some((end, _)) => format!("{}...", &text[..end]).into(),

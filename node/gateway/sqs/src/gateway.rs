@@ -1,4 +1,4 @@
-//! What all connections of a listener share.
+//! State shared by all connections of a listener.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -13,17 +13,17 @@ use crate::names;
 use crate::options::{Auth, Options};
 use crate::policy::Policies;
 
-/// See the module.
+/// The SQS and SNS gateway of one listener.
 pub(crate) struct Gateway {
     pub broker: Broker,
     pub listener: Listener,
     pub options: Options,
     pub memory: Arc<Memory>,
-    /// Has every right. Only for reading the catalog and the origins of dead letters: a queue's
-    /// policy has to be read before it is known what the caller may do.
+    /// A session with all permissions, only for reading the catalog and the source queues of
+    /// dead-lettered messages. A queue's policy must be read before the caller can be authorized.
     pub catalog: Session,
     pub policies: Policies,
-    /// Held while a policy or a subscription is read, changed and written back.
+    /// Serializes read-modify-write updates of policies and subscriptions.
     pub editing: Mutex<()>,
     cluster: OnceLock<String>,
     seed: [u8; 16],
@@ -33,7 +33,7 @@ pub(crate) struct Gateway {
 impl Gateway {
     pub(crate) fn new(broker: Broker, listener: Listener, options: Options) -> Self {
         let mut seed = [0; 16];
-        SystemRandom::new().fill(&mut seed).expect("the system has random bytes");
+        SystemRandom::new().fill(&mut seed).expect("the system random number generator works");
         Self {
             memory: broker.memory(),
             catalog: broker.session(listener.clone(), Client::anonymous()),
@@ -48,20 +48,20 @@ impl Gateway {
         }
     }
 
-    /// Whether requests must be signed. No setting opens a cluster that has users.
+    /// Whether requests must be signed. Always true if access control is enabled.
     pub(crate) fn needs_signatures(&self) -> bool {
         self.options.auth == Auth::Sigv4 || self.broker.door().is_closed()
     }
 
-    /// An id for a request or a notification.
+    /// Returns a unique ID for a request or notification.
     pub(crate) fn unique_id(&self) -> Uuid {
         names::uuid(&self.seed, &self.ids.fetch_add(1, Ordering::Relaxed).to_be_bytes())
     }
 
-    /// The `MessageId` of a stored message. Programs keep these ids to notice repetitions, so they
+    /// Returns the `MessageId` of a stored message. Applications deduplicate by these IDs, so they
     /// must differ between clusters and survive a restore.
     pub(crate) fn message_id(&self, native: &[u8]) -> Uuid {
-        // Where there is a message, there is a cluster.
+        // A message exists, so the cluster is bootstrapped and has an ID.
         let cluster = self.cluster.get_or_init(|| self.catalog.origin_id().unwrap_or_default());
         names::uuid(cluster.as_bytes(), native)
     }

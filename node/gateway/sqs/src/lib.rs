@@ -1,20 +1,20 @@
-//! The gateway for clients of SQS and SNS: their HTTP requests, translated to use cases of the
-//! broker. An SQS queue is a queue, an SNS topic is an exchange; nothing is stored here.
+//! The SQS and SNS gateway: translates HTTP requests into broker calls. An SQS queue is a Kontiki
+//! queue, and an SNS topic is an exchange. The gateway stores nothing itself.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `request` | the way from a request to its response |
-//! | `signature` | who has signed a request |
+//! | `request` | request handling, from body to response |
+//! | `signature` | Signature Version 4 verification |
 //! | `wire` | JSON and Query/XML behind one reader and one writer |
-//! | `action`, `fault` | the tables of actions and of errors |
-//! | `gateway`, `call` | what all connections share; what an action is given |
+//! | `action`, `fault` | the tables of actions and error codes |
+//! | `gateway`, `call` | per-listener state; per-request context |
 //! | `policy` | queue policies |
-//! | `names` | URLs, ARNs and ids |
+//! | `names` | URLs, ARNs and IDs |
 //! | `message` | attributes, receipt handles and notifications |
-//! | `sqs`, `sns`, `batch` | the actions, and what their batches share |
-//! | [`options`] | every setting |
+//! | `sqs`, `sns`, `batch` | the actions, and shared code for batch actions |
+//! | [`options`] | settings |
 
-// The futures of use cases are nested deeply.
+// The broker's futures are deeply nested.
 #![recursion_limit = "256"]
 
 mod action;
@@ -46,8 +46,8 @@ use tokio::sync::watch;
 use self::gateway::Gateway;
 pub use self::options::{Auth, Options};
 
-/// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
-/// then until every connection has ended.
+/// Serves SQS and SNS clients on the named `listener`, or on the node's default listener if `None`.
+/// Returns once `stop` is true and all connections have closed.
 pub fn serve<'a>(
     broker: Broker,
     options: &'a Options,

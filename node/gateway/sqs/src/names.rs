@@ -1,4 +1,4 @@
-//! What queues, topics and messages are called in these protocols: names, URLs, ARNs and ids.
+//! Names, URLs, ARNs and IDs of queues, topics and messages.
 
 use std::borrow::Cow;
 
@@ -9,19 +9,20 @@ use uuid::Uuid;
 use crate::fault::{Code, Fault, shown};
 use crate::options::Options;
 
-/// The end of the name of a FIFO queue or topic.
+/// The name suffix of FIFO queues and topics.
 pub(crate) const FIFO: &str = ".fifo";
-/// All but the unreserved characters of RFC 3986.
+/// All characters except the unreserved ones of RFC 3986.
 pub(crate) const RESERVED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-/// Whether it has 1 to `max` letters, digits, hyphens and underscores.
+/// Whether `name` consists of 1 to `max` letters, digits, hyphens and underscores.
 pub(crate) fn is_plain(name: &str, max: usize) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     (1..=max).contains(&name.len()) && name.bytes().all(allowed)
 }
 
-/// Whether it is a plain name that ends with `.fifo` exactly if `fifo`. The end counts in `max`.
+/// Whether `name` is valid and has the `.fifo` suffix if and only if `fifo` is set. The suffix
+/// counts toward `max`.
 pub(crate) fn is_name(name: &str, fifo: bool, max: usize) -> bool {
     let stem = if fifo { name.strip_suffix(FIFO) } else { Some(name) };
     name.len() <= max && stem.is_some_and(|stem| is_plain(stem, max))
@@ -31,19 +32,20 @@ pub(crate) fn is_account(text: &str) -> bool {
     text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// A UUID that is always the same for the same two parts.
+/// Derives a deterministic UUID from a namespace and a name.
 pub(crate) fn uuid(space: &[u8], name: &[u8]) -> Uuid {
     let digest = Md5::new().chain_update(space).chain_update([0]).chain_update(name).finalize();
     uuid::Builder::from_md5_bytes(digest.into()).into_uuid()
 }
 
 impl Options {
-    /// The ARN of a queue (`sqs`) or topic (`sns`).
+    /// Returns the ARN of a queue (`sqs`) or topic (`sns`).
     pub(crate) fn arn(&self, service: &str, name: &str) -> String {
         format!("arn:aws:{service}:{}:{}:{name}", self.region, self.account)
     }
 
-    /// The name in an ARN of this account. The region doesn't count: programs put in their own.
+    /// Extracts the name from an ARN of this account. The region is ignored, because applications
+    /// use their own.
     pub(crate) fn name_in_arn<'a>(&self, service: &str, arn: &'a str) -> Result<&'a str, String> {
         match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
             ["arn", _, of, _, account, name] if of == service && account == self.account => {
@@ -53,12 +55,12 @@ impl Options {
         }
     }
 
-    /// Queues that were made over other protocols can have any name, so it is escaped.
+    /// Returns a queue's URL. The name is escaped, because other protocols allow any queue name.
     pub(crate) fn queue_url(&self, origin: &str, name: &str) -> String {
         format!("{origin}/{}/{}", self.account, utf8_percent_encode(name, RESERVED))
     }
 
-    /// The name at the end of a queue's URL or path. The host doesn't count: a cluster has many.
+    /// Extracts the queue name from a URL or path. The host is ignored, because a cluster has many.
     pub(crate) fn name_in_url<'a>(&self, url: &'a str) -> Result<Cow<'a, str>, Fault> {
         let path = match url.split_once("://") {
             Some((_, rest)) => rest.split_once('/').map_or("", |(_, path)| path),

@@ -1,30 +1,30 @@
-//! Every setting of the listeners for clients of SQS and SNS.
+//! Settings of the SQS and SNS listeners.
 
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
-/// Settings of the listeners for clients of SQS and SNS. Milliseconds and bytes.
+/// Settings of the SQS and SNS listeners. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// `sigv4`: requests must be signed with the access key of a user. `off`: signatures are not
-    /// checked; not possible with `access.enabled`. Default `auto`: `sigv4` with `access.enabled`,
-    /// else `off`.
+    /// Request authentication. `sigv4`: requests must be signed with a user's access key. `off`:
+    /// signatures are not checked; not allowed with `access.enabled`. Default `auto`: `sigv4` if
+    /// `access.enabled` is true, otherwise `off`.
     pub auth: Auth,
-    /// The region in ARNs. Clients may sign for any region. Default `us-east-1`.
+    /// The region used in ARNs. Clients may sign for any region. Default `us-east-1`.
     pub region: String,
-    /// The account in queue URLs and ARNs: 12 digits. Default `000000000000`.
+    /// The account ID used in queue URLs and ARNs: 12 digits. Default `000000000000`.
     pub account: String,
-    /// What to do with a queue attribute that SQS doesn't have: `refuse` it as SQS does, or
-    /// `ignore` it. Default `refuse`.
+    /// Handling of queue attributes that SQS does not define: `refuse` rejects the request, as SQS
+    /// does; `ignore` skips the attribute. Default `refuse`.
     pub unknown_attributes: UnknownAttributes,
-    /// The largest body of a request. Escaping can make it several times as large as its messages.
-    /// 64 KiB ..= 64 MiB; default 8 MiB.
+    /// Maximum size of a request body. Escaping can make a body several times larger than its
+    /// messages. 64 KiB ..= 64 MiB; default 8 MiB.
     pub request_bytes_max: usize,
-    /// How long the body of a request may take to arrive. 1,000 ..= 600,000; default 30,000.
+    /// Timeout for receiving a request body. 1,000 ..= 600,000; default 30,000.
     pub body_ms: u64,
-    /// A connection without a request for this long is closed, at the latest after twice the time.
-    /// 60,000 ..= 86,400,000; default 300,000.
+    /// Idle time after which a connection is closed; closing may take up to twice this time. 60,000
+    /// ..= 86,400,000; default 300,000.
     pub idle_ms: u64,
 }
 
@@ -32,21 +32,21 @@ pub struct Options {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Auth {
-    /// As `access.enabled` says.
+    /// Signatures are required if `access.enabled` is true.
     Auto,
-    /// With Signature Version 4.
+    /// Signature Version 4 is required.
     Sigv4,
     /// Signatures are not checked.
     Off,
 }
 
-/// What to do with a queue attribute that SQS doesn't have.
+/// Handling of queue attributes that SQS does not define.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UnknownAttributes {
-    /// Answer `InvalidAttributeName`.
+    /// Reject the request with `InvalidAttributeName`.
     Refuse,
-    /// Go on without it.
+    /// Skip the attribute.
     Ignore,
 }
 
@@ -72,7 +72,7 @@ impl Options {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
-    /// The first one that is out of it.
+    /// The first setting that is invalid.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         let rows = [
             ("request_bytes_max", self.request_bytes_max as u64, 64 << 10, 64 << 20),
@@ -94,7 +94,7 @@ impl Options {
     /// Checks `auth` against `access.enabled`.
     ///
     /// # Errors
-    /// This listener would let everybody into a cluster that has users.
+    /// `auth` is `off` although access control is enabled.
     pub fn validate_with_access(&self, enabled: bool) -> Result<(), InvalidOption> {
         if enabled && self.auth == Auth::Off {
             let expected = "\"auto\" or \"sigv4\" while access.enabled is true";

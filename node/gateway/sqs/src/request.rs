@@ -1,4 +1,5 @@
-//! The way from a request to its response: body, signature, parameters, action.
+//! Handles a request: reads the body, verifies the signature, parses the parameters and runs the
+//! action.
 
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ async fn answer(gateway: &Gateway, peer: &Peer, request: Request<Incoming>) -> R
     let mut out = Writer::new(form);
     let done = perform(gateway, peer, &head, body, &mut out).await;
     let id = gateway.unique_id().to_string();
-    // No header repeats anything that the client has sent.
+    // Response headers never echo client input.
     let mut response = Response::builder()
         .header(header::CONTENT_TYPE, form.content_type())
         .header("x-amzn-requestid", &id);
@@ -51,7 +52,7 @@ async fn answer(gateway: &Gateway, peer: &Peer, request: Request<Incoming>) -> R
         }
     };
     let body = evictable(bytes, &gateway.memory, peer);
-    response.body(body).expect("status and headers are our own")
+    response.body(body).expect("the status and headers contain no client input")
 }
 
 async fn perform(
@@ -62,14 +63,14 @@ async fn perform(
     out: &mut Writer,
 ) -> Result<(), Fault> {
     if head.method != Method::POST && head.method != Method::GET {
-        return Err(Code::MethodNotAllowed.with("SQS and SNS take GET and POST."));
+        return Err(Code::MethodNotAllowed.with("Only the GET and POST methods are supported."));
     }
     let limits = BodyLimits {
         bytes_max: gateway.options.request_bytes_max,
         rejects_early: true,
         timeout: Duration::from_millis(gateway.options.body_ms),
         memory_factor: 2,
-        // Receives and deletes must get through to a full node.
+        // Receives and deletes must succeed even when the node is out of memory.
         small_bytes: 4 << 10,
     };
     let body = read_body(body, &gateway.memory, limits).await;
@@ -95,12 +96,14 @@ async fn perform(
 fn body_fault(error: BodyError, options: &Options) -> Fault {
     let (max, ms) = (options.request_bytes_max, options.body_ms);
     match error {
-        BodyError::TooLarge => Code::RequestEntityTooLarge
-            .with(format!("The request is larger than sqs.request_bytes_max, {max} bytes.")),
-        BodyError::Timeout => {
-            Code::RequestTimeout.with(format!("The body took longer than sqs.body_ms, {ms} ms."))
+        BodyError::TooLarge => Code::RequestEntityTooLarge.with(format!(
+            "The request body exceeds the limit of {max} bytes (sqs.request_bytes_max)."
+        )),
+        BodyError::Timeout => Code::RequestTimeout
+            .with(format!("The request body was not received within {ms} ms (sqs.body_ms).")),
+        BodyError::Read(error) => {
+            Code::Serialization.with(format!("Failed to read the request body: {error}."))
         }
-        BodyError::Read(error) => Code::Serialization.with(format!("The body is broken: {error}.")),
         BodyError::Memory(error) => error.into(),
     }
 }
@@ -136,11 +139,11 @@ fn authenticate(
     Ok(client)
 }
 
-/// RFC 1864.
+/// Verifies the `Content-MD5` header, if present (RFC 1864).
 fn check_digest(head: &Parts, body: &[u8]) -> Result<(), Fault> {
     match head.headers.get("content-md5") {
         Some(given) if *given != BASE64_STANDARD.encode(Md5::digest(body)) => {
-            Err(Code::BadDigest.with("The header Content-MD5 does not match the body."))
+            Err(Code::BadDigest.with("The Content-MD5 header does not match the request body."))
         }
         Some(_) | None => Ok(()),
     }
@@ -156,7 +159,7 @@ fn action(head: &Parts, input: Input<'_>) -> Result<Action, Fault> {
         let missing = "This is the endpoint for SQS and SNS. The request must contain the \
                        parameter Action or the header X-Amz-Target.";
         let name = input.text("Action")?.ok_or_else(|| Code::MissingAction.with(missing))?;
-        // Both services have an action AddPermission.
+        // Both services have an `AddPermission` action; the API version identifies SNS.
         let is_sns = input.text("Version")? == Some("2010-03-31");
         (name, if is_sns { sns(name) } else { sqs(name).or_else(|| sns(name)) })
     };

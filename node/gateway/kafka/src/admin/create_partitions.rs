@@ -1,4 +1,4 @@
-//! `CreatePartitions`: more of them for topics that exist.
+//! `CreatePartitions`: adds partitions to existing topics.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -39,7 +39,7 @@ async fn add(call: &Call, topic: &CreatePartitionsTopic, only: bool) -> Result<u
     let total = u32::try_from(topic.count).unwrap_or(0);
     let added = call.session.add_partitions(&topic.name, total, only).await;
     added.map_err(|error| match error.code {
-        // As many as there are.
+        // The requested count does not add any partitions.
         Code::INVALID_FIELD => Refusal::new(ResponseError::InvalidPartitions, error.to_string()),
         _ => Refusal::of_topic(error),
     })

@@ -1,4 +1,4 @@
-//! `CreateTopics`: topics, with their settings.
+//! `CreateTopics`: creates topics with their configs.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +18,12 @@ use super::{Refusal, told};
 use crate::api::{Api, Call};
 use crate::groups::text;
 
-/// Topics of one request that are created at a time.
+/// Maximum number of topics that one request creates concurrently.
 const AT_A_TIME: usize = 8;
 
 pub(crate) struct CreateTopics;
 
-/// What there is then.
+/// A newly created topic.
 struct Created {
     id: u64,
     partitions: u32,
@@ -46,7 +46,7 @@ impl Api for CreateTopics {
         let topics = stream::iter(request.topics).map(|topic| async move {
             let created = match placing {
                 Ok(_) if named[&topic.name] > 1 => {
-                    let why = format!("{} is named more than once", topic.name.0);
+                    let why = format!("duplicate topic {} in the request", topic.name.0);
                     Err(Refusal::new(ResponseError::InvalidRequest, why))
                 }
                 Ok(placing) => create(call, placing, &topic, only).await,
@@ -70,7 +70,7 @@ async fn create(
     let mut asked = Vec::with_capacity(topic.configs.len());
     for config in &topic.configs {
         let value = config.value.as_ref().ok_or_else(|| {
-            let why = format!("{} has no value", config.name);
+            let why = format!("config {} has no value", config.name);
             Refusal::new(ResponseError::InvalidConfig, why)
         })?;
         asked.push((config.name.as_str(), Change::Set(value)));
@@ -89,7 +89,7 @@ async fn create(
     Ok(Created { id, partitions, settings: shown::of_topic(&settings, placing.quorum()) })
 }
 
-/// How many are asked for.
+/// Validates and returns the requested partition count.
 fn partitions(topic: &CreatableTopic, placing: &Placing, default: u32) -> Result<u32, Refusal> {
     let wrong = |why: String| Err(Refusal::new(ResponseError::InvalidPartitions, why));
     if !topic.assignments.is_empty() {
@@ -100,7 +100,10 @@ fn partitions(topic: &CreatableTopic, placing: &Placing, default: u32) -> Result
             topic.assignments.iter().map(|assignment| assignment.partition_index).collect();
         let count = i32::try_from(numbers.len()).unwrap_or(i32::MAX);
         if topic.assignments.len() != numbers.len() || !numbers.iter().copied().eq(0..count) {
-            return wrong("partitions are to be assigned once each, from 0 on".to_owned());
+            return wrong(
+                "partitions must be numbered consecutively from 0, with one assignment each"
+                    .to_owned(),
+            );
         }
         return Ok(count.cast_unsigned());
     }
@@ -108,7 +111,9 @@ fn partitions(topic: &CreatableTopic, placing: &Placing, default: u32) -> Result
     match topic.num_partitions {
         -1 => Ok(default),
         count @ 1.. => Ok(count.cast_unsigned()),
-        count => wrong(format!("{count} partitions: ask for at least 1, or for -1")),
+        count => wrong(format!(
+            "invalid partition count {count}: must be at least 1, or -1 for the default"
+        )),
     }
 }
 
@@ -134,7 +139,7 @@ fn answer(
             .with_value(Some(text(one.value)))
             .with_config_source(one.source as i8)
     };
-    // Where it was only checked there is no id.
+    // A validate-only request creates no topic, so there is no ID.
     let id = if created.id == 0 { uuid::Uuid::nil() } else { placing.cluster.topic(created.id) };
     answer
         .with_topic_id(id)

@@ -1,4 +1,4 @@
-//! `DeleteRecords`: those before an offset.
+//! `DeleteRecords`: deletes the records before an offset.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsTopic;
@@ -33,7 +33,7 @@ impl Api for DeleteRecords {
             let partitions = topic.partitions.iter().map(|partition| {
                 let shown = DeleteRecordsPartitionResult::default()
                     .with_partition_index(partition.partition_index);
-                match outcomes.next().expect("there is one for each partition") {
+                match outcomes.next().expect("each partition has an outcome") {
                     _ if partition.offset < -1 => {
                         shown.with_error_code(ResponseError::OffsetOutOfRange.code())
                     }
@@ -54,9 +54,9 @@ fn targets(topic: &DeleteRecordsTopic) -> impl Iterator<Item = Target> {
         topic: topic.name.to_string(),
         partition: partition.partition_index.cast_unsigned(),
         before: match partition.offset {
-            // Everything that there is.
+            // Delete all records.
             -1 => None,
-            // One that can't be deletes nothing.
+            // An invalid negative offset deletes nothing.
             offset => Some(u64::try_from(offset).unwrap_or(0)),
         },
     })

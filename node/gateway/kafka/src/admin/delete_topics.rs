@@ -1,4 +1,4 @@
-//! `DeleteTopics`: by name or, in newer versions, by id.
+//! `DeleteTopics`: deletes topics by name or, in newer versions, by ID.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -45,14 +45,14 @@ impl Api for DeleteTopics {
     }
 }
 
-/// The name of a topic that is known by its id.
+/// Resolves a topic ID to the topic's name.
 fn find(call: &Call, id: uuid::Uuid) -> Result<TopicName, Refusal> {
     let number = Placing::of(&call.session)?.cluster.number(id).unwrap_or(0);
     let found = call.session.metadata(Which::Identified(vec![number]));
     let found = found.map_err(Refusal::of_topic)?.topics.into_iter().next();
     let found = found.filter(|topic| topic.outcome.is_ok());
     found.map(|topic| text(topic.topic).into()).ok_or_else(|| {
-        let why = format!("no topic has the id {id}: list the topics");
+        let why = format!("topic with ID {id} does not exist");
         Refusal::new(ResponseError::UnknownTopicId, why)
     })
 }

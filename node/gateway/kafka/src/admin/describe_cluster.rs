@@ -1,4 +1,4 @@
-//! `DescribeCluster`: its nodes.
+//! `DescribeCluster`: the cluster ID and the brokers.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -14,7 +14,7 @@ use crate::groups::text;
 use crate::operations;
 use crate::topic_id::ClusterId;
 
-/// Those that clients talk to; the others, controllers, are the same nodes here.
+/// The broker endpoint type. There are no separate controller endpoints.
 const BROKERS: i8 = 1;
 
 pub(crate) struct DescribeCluster;
@@ -31,7 +31,7 @@ impl Api for DescribeCluster {
         let found = match request.endpoint_type {
             BROKERS => call.session.metadata(Which::Named(Vec::new())).map_err(Refusal::of_cluster),
             _ => {
-                let why = "clients connect to brokers here: there are no controllers beside them";
+                let why = "controller endpoints are not supported: connect to a broker instead";
                 Err(Refusal::new(ResponseError::MismatchedEndpointType, why))
             }
         };
@@ -51,7 +51,7 @@ impl Api for DescribeCluster {
         let nodes = nodes.filter(|one| request.include_fenced_brokers || !one.is_fenced);
         answer
             .with_cluster_id(text(ClusterId::new(&found.cluster_id).text()))
-            // Any node does what a controller is asked for.
+            // Any node can handle controller requests.
             .with_controller_id(broker(call.session.node().0))
             .with_brokers(nodes.collect())
     }

@@ -1,5 +1,5 @@
-//! `ElectLeaders`: hands partitions to the nodes that should lead them. A shard has one leader for
-//! all of its partitions.
+//! `ElectLeaders`: transfers leadership to the preferred leaders. All partitions of a shard have
+//! the same leader.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::{Refusal, told};
 use crate::api::{Api, Call};
 use crate::groups::text;
 
-/// The kind of election that may make a node the leader that lacks acknowledged records.
+/// The unclean election type, which may elect a replica that lacks acknowledged records.
 const UNCLEAN: i8 = 1;
 
 pub(crate) struct ElectLeaders;
@@ -30,7 +30,7 @@ impl Api for ElectLeaders {
         let is_unclean = call.version >= 1 && request.election_type == UNCLEAN;
         let (partitions, preferred) = match find(&call.session, &request).await {
             Ok(found) => found,
-            // The oldest version says it of no partition.
+            // Version 0 has no top-level error code.
             Err(refusal) if call.version >= 1 => {
                 return answer.with_error_code(refusal.code.code());
             }
@@ -43,7 +43,7 @@ impl Api for ElectLeaders {
                 Some(partition) => elections.elect(&partition, is_unclean).await,
                 None => {
                     let code = ResponseError::UnknownTopicOrPartition;
-                    Err(Refusal::new(code, "there is no such partition"))
+                    Err(Refusal::new(code, "partition does not exist"))
                 }
             };
             let needless = |refusal: &Refusal| refusal.code == ResponseError::ElectionNotNeeded;
@@ -68,10 +68,11 @@ impl Api for ElectLeaders {
     }
 }
 
-/// A partition that is asked for: its topic, its number, and what it is, if it exists.
+/// A requested partition: topic, partition number, and its metadata if it exists.
 type Asked = (String, i32, Option<PartitionInfo>);
 
-/// The partitions, and the nodes that should lead shards and don't.
+/// Returns the requested partitions, and the preferred leader of each shard that is currently led
+/// by another node.
 async fn find(
     session: &Session,
     request: &ElectLeadersRequest,
@@ -101,7 +102,7 @@ async fn find(
     Ok((asked.collect(), preferred))
 }
 
-/// The elections of one request: one for each shard, at most.
+/// The elections of one request: at most one per shard.
 struct Elections<'a> {
     session: &'a Session,
     preferred: BTreeMap<u32, NodeId>,
@@ -111,15 +112,14 @@ struct Elections<'a> {
 impl Elections<'_> {
     async fn elect(&mut self, partition: &PartitionInfo, is_unclean: bool) -> Result<(), Refusal> {
         let needless = || {
-            let why = "the right node leads it already";
+            let why = "leader election is not needed for this partition";
             Err(Refusal::new(ResponseError::ElectionNotNeeded, why))
         };
         if is_unclean {
             if partition.leader.is_some() {
                 return needless();
             }
-            let why = "no node ever leads that may lack acknowledged records: start the nodes that \
-                       are away";
+            let why = "unclean leader election is not supported: start the nodes that are down";
             return Err(Refusal::new(ResponseError::EligibleLeadersNotAvailable, why));
         }
         let shard = partition.shard;

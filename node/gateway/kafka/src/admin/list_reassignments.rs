@@ -1,4 +1,4 @@
-//! `ListPartitionReassignments`: partitions that are on their way to other nodes.
+//! `ListPartitionReassignments`: the partitions that are being moved to other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,7 +79,8 @@ fn of_topic(
     (!partitions.is_empty()).then(|| shown.with_partitions(partitions))
 }
 
-/// What moves is what comes, and what has a vote still and will leave.
+/// Describes a shard's reassignment: moving nodes that are not voters yet are being added; those
+/// that are still voters are being removed.
 fn of_shard(shard: &ShardDescription) -> OngoingPartitionReassignment {
     let brokers = |nodes: &mut dyn Iterator<Item = NodeId>| -> Vec<BrokerId> {
         let distinct: BTreeSet<NodeId> = nodes.collect();

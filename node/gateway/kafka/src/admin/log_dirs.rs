@@ -1,4 +1,4 @@
-//! `DescribeLogDirs`: how much a node has of each partition. Clients ask every node.
+//! `DescribeLogDirs`: the size of each partition on this node. Clients query every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::api::{Api, Call};
 use crate::error::code;
 use crate::groups::text;
 
-/// A node has one folder, and keeps to itself where that is.
+/// Placeholder name of the node's only log directory; the real path is not exposed.
 const FOLDER: &str = "data";
 
 pub(crate) struct DescribeLogDirs;
@@ -46,7 +46,7 @@ impl Api for DescribeLogDirs {
     }
 }
 
-/// The partitions that are asked for, by topic.
+/// The requested partitions, by topic.
 struct Wanted(BTreeMap<String, BTreeSet<i32>>);
 
 impl Wanted {

@@ -1,10 +1,10 @@
-//! What tools for administrators ask for: a file for each API.
+//! The admin APIs, one file per API.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `configs` | settings of topics and nodes, under the names that they have in Kafka |
-//! | `transactions` | that there are none |
-//! | `placing` | what may be asked of the cluster, which decides where partitions are |
+//! | `configs` | topic and broker configs, under their Kafka names |
+//! | `transactions` | the transaction APIs, which report that transactions are not supported |
+//! | `placement` | validation of replication factors and replica assignments |
 
 mod configs;
 mod create_partitions;
@@ -30,7 +30,7 @@ use crate::api::Row;
 use crate::error;
 use crate::groups::text;
 
-/// The APIs of this folder.
+/// The admin APIs.
 pub(crate) const APIS: &[Row] = &[
     Row::of::<create_topics::CreateTopics>(),
     Row::of::<delete_topics::DeleteTopics>(),
@@ -55,12 +55,12 @@ pub(crate) const APIS: &[Row] = &[
     Row::of::<transactions::commit_offsets::TxnOffsetCommit>(),
 ];
 
-/// Why something wasn't done.
+/// The error of a failed admin operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Refusal {
-    /// For programs.
+    /// The Kafka error code.
     code: ResponseError,
-    /// For people.
+    /// The error message.
     why: String,
 }
 
@@ -69,10 +69,10 @@ impl Refusal {
         Self { code, why: why.into() }
     }
 
-    /// A failure of the broker that is about such a thing.
+    /// Converts a broker error. `thing` is the kind of resource that the error concerns.
     fn of(error: &Error, thing: Thing) -> Self {
         let code = if error.kind == Kind::Throttled && error.code.is_of_a_state_machine() {
-            // Nobody who tries again has more luck.
+            // A limit that retrying cannot overcome.
             ResponseError::PolicyViolation
         } else if error.kind == Kind::Conflict {
             ResponseError::InvalidRequest
@@ -82,18 +82,18 @@ impl Refusal {
         Self::new(code, error.to_string())
     }
 
-    /// One that is about a topic.
+    /// Converts a broker error that concerns a topic.
     fn of_topic(error: Error) -> Self {
         Self::of(&error, Thing::Topic)
     }
 
-    /// One that is about the cluster.
+    /// Converts a broker error that concerns the cluster.
     fn of_cluster(error: Error) -> Self {
         Self::of(&error, Thing::Cluster)
     }
 }
 
-/// Code and text for an answer.
+/// Returns the error code and error message fields of a response.
 fn told<T>(outcome: &Result<T, Refusal>) -> (i16, Option<StrBytes>) {
     match outcome {
         Ok(_) => (0, None),

@@ -1,5 +1,5 @@
-//! The cluster decides how many replicas partitions have, and where. Whoever asks for what is so
-//! anyway gets it.
+//! Replica placement. The cluster chooses the number and location of replicas; a client's choice is
+//! accepted only if the cluster satisfies it anyway.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,13 @@ use kontiki_broker::metadata::Which;
 use super::Refusal;
 use crate::topic_id::ClusterId;
 
-/// What a client says where it doesn't choose.
+/// The replication factor that means "use the default".
 const ANY: i16 = -1;
 
-/// What the cluster decides.
+/// The cluster's replica placement parameters.
 pub(super) struct Placing {
     pub(super) cluster: ClusterId,
-    /// How many replicas each partition has.
+    /// The replication factor of every partition.
     pub(super) replicas: u32,
     nodes: BTreeSet<u32>,
 }
@@ -30,25 +30,25 @@ impl Placing {
         Ok(Self { cluster, replicas: found.replicas, nodes })
     }
 
-    /// How many replicas have a write on disk when it is acknowledged.
+    /// Returns the number of replicas that must store a write before it is acknowledged.
     pub(super) fn quorum(&self) -> u32 {
         self.replicas / 2 + 1
     }
 
-    /// Whether partitions have at least so many replicas.
+    /// Checks that partitions have at least the requested number of replicas.
     pub(super) fn check_replicas(&self, asked: i16) -> Result<(), Refusal> {
         let replicas = self.replicas;
         if asked == ANY || (1..=replicas).contains(&u32::try_from(asked).unwrap_or(0)) {
             return Ok(());
         }
         let why = format!(
-            "replication factor {asked}: every partition of this cluster has {replicas} replicas; \
-             ask for 1 to {replicas}, or for -1"
+            "invalid replication factor {asked}: all partitions in this cluster have {replicas} \
+             replicas; use 1 to {replicas}, or -1 for the default"
         );
         Err(Refusal::new(ResponseError::InvalidReplicationFactor, why))
     }
 
-    /// Whether these nodes have a replica of a partition, whichever it is.
+    /// Checks that every partition is certain to have a replica on each requested node.
     pub(super) fn check_nodes(&self, asked: &[BrokerId]) -> Result<(), Refusal> {
         let distinct: BTreeSet<u32> = asked.iter().map(|node| node.0.cast_unsigned()).collect();
         let everywhere = self.replicas as usize >= self.nodes.len();
@@ -59,7 +59,8 @@ impl Placing {
         if is_so {
             return Ok(());
         }
-        let why = "the cluster chooses the nodes of a new partition: leave the assignment out";
+        let why = "manual replica assignment is not supported: omit it, and the cluster chooses \
+                   the nodes";
         Err(Refusal::new(ResponseError::InvalidReplicaAssignment, why))
     }
 }
@@ -86,6 +87,6 @@ mod tests {
         assert!(has(placing(3, 3), &[3, 1]));
         assert!(!has(placing(3, 3), &[3, 3]) && !has(placing(3, 3), &[4]));
         assert!(!has(placing(3, 3), &[]));
-        assert!(!has(placing(3, 5), &[1]), "other nodes may get it");
+        assert!(!has(placing(3, 5), &[1]), "the partition may be placed on other nodes");
     }
 }

@@ -1,4 +1,4 @@
-//! `DescribeProducers`: the idempotent producers that partitions remember. Clients ask the leader.
+//! `DescribeProducers`: the idempotent producer state of partitions. Clients query the leader.
 
 use kafka_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
@@ -42,7 +42,7 @@ impl Api for DescribeProducers {
     }
 }
 
-/// None of them is in a transaction.
+/// Converts a producer's state; no producer has an open transaction.
 fn producer(producer: RememberedProducer) -> ProducerState {
     ProducerState::default()
         .with_producer_id(ProducerId(producer.id.cast_signed()))

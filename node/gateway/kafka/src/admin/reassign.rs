@@ -21,7 +21,7 @@ use crate::api::{Api, Call};
 
 pub(crate) struct AlterPartitionReassignments;
 
-/// The nodes that are to have a partition; `None`: those that had it before it began to move.
+/// The target replicas of a partition; `None` cancels the reassignment in progress.
 type Wish = Option<BTreeSet<NodeId>>;
 
 impl Api for AlterPartitionReassignments {
@@ -60,7 +60,7 @@ fn wish(partition: &ReassignablePartition) -> Wish {
     Some(nodes.iter().map(|node| NodeId(node.0.cast_unsigned())).collect())
 }
 
-/// Moves the shards of these partitions: an outcome for each partition of each topic.
+/// Moves the shards of the requested partitions. Returns one outcome per partition, by topic.
 async fn move_shards(
     session: &Session,
     request: &AlterPartitionReassignmentsRequest,
@@ -100,7 +100,7 @@ async fn move_shards(
 }
 
 fn unknown() -> Refusal {
-    Refusal::new(ResponseError::UnknownTopicOrPartition, "there is no such partition")
+    Refusal::new(ResponseError::UnknownTopicOrPartition, "partition does not exist")
 }
 
 async fn carry_out(
@@ -113,19 +113,22 @@ async fn carry_out(
     let mut wishes = wishes.into_iter();
     let (Some(wish), None) = (wishes.next(), wishes.next()) else {
         return Err(impossible(format!(
-            "it is in shard {number} with other partitions of this request, and they move \
-             together: name the same nodes for all of them"
+            "all partitions of shard {number} move together: specify the same replicas for each of \
+             them"
         )));
     };
     let nodes: Vec<NodeId> = match wish {
         None if shard.moving.is_empty() => {
-            let why = format!("shard {number}, which it is in, is not being moved");
+            let why = format!("no reassignment is in progress for this partition (shard {number})");
             return Err(Refusal::new(ResponseError::NoReassignmentInProgress, why));
         }
         None => shard.voters.clone(),
         Some(nodes) if nodes.len() != shard.replicas_wanted as usize => {
             let (asked, wanted) = (nodes.len(), shard.replicas_wanted);
-            let why = format!("{asked} replicas: every partition of this cluster has {wanted}");
+            let why = format!(
+                "invalid replica count {asked}: all partitions in this cluster have {wanted} \
+                 replicas"
+            );
             return Err(Refusal::new(ResponseError::InvalidReplicationFactor, why));
         }
         Some(nodes) => nodes.into_iter().collect(),

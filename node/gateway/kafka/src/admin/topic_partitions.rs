@@ -1,4 +1,4 @@
-//! `DescribeTopicPartitions`: topics by name, and their partitions, in pages.
+//! `DescribeTopicPartitions`: paginated topic and partition metadata, ordered by topic name.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use crate::groups::text;
 use crate::operations;
 use crate::topic_id::ClusterId;
 
-/// Partitions in one page, at most.
+/// Maximum number of partitions per page.
 const PAGE: i32 = 2_000;
 
 pub(crate) struct DescribeTopicPartitions;
@@ -46,11 +46,11 @@ impl Api for DescribeTopicPartitions {
         let names: BTreeSet<String> =
             request.topics.iter().map(|topic| topic.name.to_string()).collect();
         let mut left = usize::try_from(request.response_partition_limit.clamp(1, PAGE))
-            .expect("it is more than 0");
+            .expect("the limit is at least 1");
         let found = match find(&call.session, names, &from, left) {
             Ok(found) => found,
             Err(error) => {
-                // Only topics can bear a code.
+                // The response has error codes only per topic.
                 let told = code(&error, Thing::Topic).code();
                 let topics = request.topics.into_iter().map(|topic| {
                     let shown = DescribeTopicPartitionsResponseTopic::default();
@@ -84,8 +84,8 @@ impl Api for DescribeTopicPartitions {
     }
 }
 
-/// Topics by name, from one on: all of these, or enough of all topics for a page and the place
-/// where the next one begins.
+/// Returns topics in name order, starting at `from`: all of `names` or, if `names` is empty, enough
+/// topics to fill a page and find the next cursor.
 fn find(
     session: &Session,
     names: BTreeSet<String>,
@@ -98,7 +98,7 @@ fn find(
     }
     let first = if from.is_empty() { Vec::new() } else { vec![from.to_owned()] };
     let mut found = session.metadata(Which::Named(first))?;
-    // It may have been deleted since.
+    // The cursor's topic may have been deleted since the previous page.
     found.topics.retain(|topic| topic.outcome.is_ok());
     let (mut name, partitions_max) = (from.to_owned(), partitions + 1);
     let mut left = partitions_max;
@@ -108,7 +108,7 @@ fn find(
         let last = topics.as_slice().last().map(|topic| topic.topic.clone());
         found.topics.extend(topics.filter(|topic| !topic.is_queue));
         let of = |topic: &TopicInfo| topic.outcome.as_ref().map_or(0, |(_, all)| all.len());
-        // The first one may have been shown in part.
+        // The previous page may already have covered part of the first topic.
         let so_many: usize = found.topics.iter().skip(1).map(of).sum();
         left = partitions_max.saturating_sub(so_many);
         match last {
@@ -118,7 +118,7 @@ fn find(
     }
 }
 
-/// How topics are shown.
+/// Builds the topic entries of the response.
 struct Shown<'a> {
     session: &'a Session,
     cluster: ClusterId,
@@ -131,7 +131,7 @@ impl<'a> Shown<'a> {
         Self { session, cluster: ClusterId::new(&found.cluster_id), brokers }
     }
 
-    /// A topic with its partitions from one number to another.
+    /// Describes a topic with its partitions `first..last`.
     fn topic(
         &self,
         topic: TopicInfo,
@@ -167,7 +167,7 @@ impl<'a> Shown<'a> {
             .with_isr_nodes(placed.in_sync)
             .with_offline_replicas(placed.offline)
             .with_replica_nodes(placed.replicas)
-            // Java's client wants lists, and not nothing.
+            // The Java client requires empty lists instead of null.
             .with_eligible_leader_replicas(Some(Vec::new()))
             .with_last_known_elr(Some(Vec::new()))
     }

@@ -1,7 +1,7 @@
-//! One connection: its requests are read in order, begun in order, and answered in order; several
-//! may be under way.
+//! A client connection. Requests are read and started in order, and responses are sent in the same
+//! order; several requests may be in flight.
 //!
-//! `read` turns bytes into requests, `write` sends the answers.
+//! `read` decodes the requests, `write` sends the responses.
 
 mod read;
 mod write;
@@ -23,21 +23,21 @@ use crate::api::Answering;
 use crate::frame::Outgoing;
 use crate::login::Caller;
 
-/// What is under way has this long to end when the client has closed its side.
+/// Grace period for in-flight requests after the client has closed its side.
 const LINGER: Duration = Duration::from_secs(5);
 
-/// Why a connection is closed by this side.
+/// The reason why the node closes a connection.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Ended(pub(crate) String);
 
-/// A request that has begun.
+/// A request whose handler has been started.
 struct Begun {
     bytes: usize,
     answer: Answering,
 }
 
-/// Requests have begun when they come here.
+/// Only awaits the responses: the reader has already started the requests.
 struct Await;
 
 impl Serve<Begun, Result<Option<Outgoing>, Ended>> for Await {
@@ -54,13 +54,13 @@ impl Serve<Begun, Result<Option<Outgoing>, Ended>> for Await {
     }
 }
 
-/// Until one of both sides closes it.
+/// Serves a connection until either side closes it.
 pub(crate) async fn serve(gateway: Arc<Gateway>, connection: Connection) {
     let line = connection.line().clone();
     let caller = match Caller::new(&gateway, line.clone()).await {
         Ok(caller) => caller,
         Err(error) => {
-            tracing::debug!(from = ?line.from(), %error, "a connection is closed");
+            tracing::debug!(from = ?line.from(), %error, "Kafka connection rejected");
             return;
         }
     };
@@ -81,7 +81,7 @@ pub(crate) async fn serve(gateway: Arc<Gateway>, connection: Connection) {
     });
     let stopped = async {
         gateway.broker.stopped().await;
-        Ended("the node is stopping".to_owned())
+        Ended("node is shutting down".to_owned())
     };
     let served = answers::serve(requests, Await, stopped, bounds, Order::AsAsked, answers);
     let written = write::answers(writer, answered, gateway.broker.memory());
@@ -96,6 +96,6 @@ pub(crate) async fn serve(gateway: Arc<Gateway>, connection: Connection) {
         } => Ok(()),
     };
     if let Err(why) = ended {
-        tracing::info!(from = ?line.from(), %why, "a connection of a Kafka client is closed");
+        tracing::info!(from = ?line.from(), %why, "Kafka connection closed");
     }
 }

@@ -1,4 +1,4 @@
-//! From the bytes of a connection to requests that have begun.
+//! Reads requests from a connection and starts their handlers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,38 +17,39 @@ use crate::api::{self, Call, Order, Row};
 use crate::login::{Caller, api_versions};
 use crate::{Gateway, decode, retired};
 
-/// The largest request of somebody who has yet to prove who they are.
+/// Maximum request size before authentication.
 const STRANGER_BYTES_MAX: usize = 64 << 10;
-/// A client whose connection ends together with the refusal of its login may not read the reason.
+/// Delay before closing the connection after a failed authentication. Without it, the client may
+/// not read the error.
 const REFUSAL_LINGER: Duration = Duration::from_millis(500);
-/// Number, version, and number of the request.
+/// Size of the API key, API version and correlation ID.
 const HEAD_BYTES: usize = 8;
-/// Memory for a request is taken in steps of so many bytes, as they come.
+/// Memory for a request is reserved as its bytes arrive, in steps of this size or more.
 const STEP_BYTES: usize = 1 << 20;
-/// How often it is waited for memory for the rest of a request.
+/// Maximum number of retries to reserve memory for the rest of a request.
 const ROUNDS: usize = 10;
-/// What a small request takes when it is decoded, for each of its bytes.
+/// Estimated bytes of memory per wire byte of a decoded small request.
 const DECODED: usize = 8;
 
-/// See the module.
+/// The request reader of one connection.
 pub(super) struct Requests {
     gateway: Arc<Gateway>,
     reader: ReadHalf<Connection>,
     caller: Caller,
     memory: Arc<Memory>,
-    /// Resolves when the last request that has to be in turn has been answered.
+    /// Resolves when the latest serial request has completed.
     turn: Option<oneshot::Receiver<()>>,
-    /// The client has to pause until then.
+    /// Reading is paused until this time.
     muted: Option<Instant>,
     /// No further request is read.
     closed: bool,
-    /// Told when the client has closed its side.
+    /// Notified when the client has closed its side.
     left: Arc<Notify>,
-    /// Every request that is under way has one.
+    /// Cloned by each in-flight request, so that the reference count shows whether any exist.
     alive: Arc<()>,
 }
 
-/// What every request begins with.
+/// The fixed-size prefix of every request header.
 #[derive(Debug, Clone, Copy)]
 struct Head {
     key: i16,
@@ -80,7 +81,8 @@ impl Requests {
         Self { gateway, reader, caller, memory, turn, muted, closed, left, alive }
     }
 
-    /// The next request; `None`: the client has closed its side, or nobody listens to it any more.
+    /// Reads and starts the next request. Returns `None` if the client has closed its side or
+    /// reading has been stopped.
     pub(super) async fn next(&mut self) -> Option<Result<Begun, Ended>> {
         if let Some(until) = self.muted.take() {
             sleep_until(until).await;
@@ -103,24 +105,24 @@ impl Requests {
     async fn read(&mut self) -> Result<Option<Begun>, Ended> {
         let Some(size) = self.size().await? else { return Ok(None) };
         if self.caller.expects_token() {
-            within(size, STRANGER_BYTES_MAX, "a login")?;
+            within(size, STRANGER_BYTES_MAX, "SASL")?;
             let (token, _share) = self.body(&[], size, Purpose::Small).await?;
             let answer = self.caller.token(&token).await?;
             return Ok(Some(ready(answer)));
         }
         if size < HEAD_BYTES {
-            return Err(Ended(format!("a request of {size} bytes can't be one")));
+            return Err(Ended(format!("request of {size} bytes is shorter than a request header")));
         }
         let mut head = [0; HEAD_BYTES];
         self.fill(&mut head).await?;
         let Head { key, version, correlation_id } = Head::of(&head);
         let row = api::find(key);
-        let row = row.ok_or_else(|| Ended(format!("API {key} is not offered")))?;
+        let row = row.ok_or_else(|| Ended(format!("API key {key} is not supported")))?;
         let (limit, purpose) = self.limit(row)?;
         within(size, limit, &format!("{:?}", row.key))?;
         let (bytes, share) = self.body(&head, size, purpose).await?;
         if let Some(layout) = retired::Layout::of(row.key, version) {
-            let why = || Ended(format!("{:?} version {version} is too old", row.key));
+            let why = || Ended(format!("{:?} version {version} is no longer supported", row.key));
             let refusal = ready(layout.refuse(correlation_id, &bytes).ok_or_else(why)?);
             return Ok(Some(Begun { bytes: size, ..refusal }));
         }
@@ -134,7 +136,8 @@ impl Requests {
         self.begin(row, version, bytes, share).await.map(Some)
     }
 
-    /// How large a request may be.
+    /// Returns the size limit and memory category of a request. Fails if the API requires
+    /// authentication and the client has not authenticated.
     fn limit(&self, row: &Row) -> Result<(usize, Purpose), Ended> {
         let options = &self.gateway.options;
         match (self.caller.is_known(), row.key) {
@@ -143,7 +146,7 @@ impl Requests {
             (false, ApiKey::ApiVersions) => Ok((STRANGER_BYTES_MAX, Purpose::Small)),
             (false, _) if row.begin.is_none() => Ok((STRANGER_BYTES_MAX, Purpose::Small)),
             (false, key) => {
-                let why = format!("{key:?} came before a login: this node wants to know who calls");
+                let why = format!("authentication required for {key:?}");
                 Err(Ended(why))
             }
         }
@@ -157,7 +160,7 @@ impl Requests {
         share: Vec<Share>,
     ) -> Result<Begun, Ended> {
         let size = bytes.len();
-        let wrong = |why| Ended(format!("{:?} version {version} can't be read: {why}", row.key));
+        let wrong = |why| Ended(format!("failed to decode {:?} version {version}: {why}", row.key));
         let (header, body) =
             decode::header(bytes, row.key.request_header_version(version)).map_err(wrong)?;
         let Some(begin) = row.begin else {
@@ -187,11 +190,11 @@ impl Requests {
             (self.turn.replace(next), done)
         });
         let answer = async move {
-            // Given back when it is answered.
+            // Released when the request completes.
             let _kept = (alive, share);
             let Some((before, _done)) = turn else { return answer.await };
             if let Some(before) = before {
-                // It resolves when its other half is dropped.
+                // Resolves when the previous serial request drops its sender.
                 let _ = before.await;
             }
             answer.await
@@ -199,7 +202,7 @@ impl Requests {
         Ok(Begun { bytes: size, answer: Box::pin(answer) })
     }
 
-    /// How many bytes the next request has; `None`: there is none, and the client is gone.
+    /// Reads the size prefix of the next request. Returns `None` if the client has disconnected.
     async fn size(&mut self) -> Result<Option<usize>, Ended> {
         let mut size = [0; 4];
         let mut filled = 0;
@@ -212,7 +215,7 @@ impl Requests {
         }
         let size = i32::from_be_bytes(size);
         let size =
-            usize::try_from(size).map_err(|_| Ended(format!("a request of {size} bytes")))?;
+            usize::try_from(size).map_err(|_| Ended(format!("invalid request size {size}")))?;
         Ok(Some(size))
     }
 
@@ -227,19 +230,20 @@ impl Requests {
         Ok(())
     }
 
-    /// Some bytes. Ends a connection on which there are none, and nothing is under way.
+    /// Reads at least one byte, or none at EOF. Fails after the idle timeout, unless requests are
+    /// in flight.
     async fn some(&mut self, buffer: &mut impl BufMut) -> Result<usize, Ended> {
         let idle = Duration::from_millis(self.gateway.options.idle_ms);
         loop {
             match timeout(idle, self.reader.read_buf(buffer)).await {
                 Ok(read) => return read.map_err(|error| Ended(error.to_string())),
                 Err(_) if Arc::strong_count(&self.alive) > 1 => {}
-                Err(_) => return Err(Ended("it was idle for kafka.idle_ms".to_owned())),
+                Err(_) => return Err(Ended("idle timeout exceeded (kafka.idle_ms)".to_owned())),
             }
         }
     }
 
-    /// A request of so many bytes, of which the first are known. Memory is taken as they come.
+    /// Reads a request of `size` bytes that starts with `head`, reserving memory as bytes arrive.
     async fn body(
         &mut self,
         head: &[u8],
@@ -269,7 +273,7 @@ impl Requests {
         }
     }
 
-    /// Room for so many bytes. A client whose request there is no room for isn't read any further.
+    /// Reserves `bytes` of memory. The connection is not read while memory is unavailable.
     async fn room(&self, bytes: usize, purpose: Purpose, first: bool) -> Result<Share, Ended> {
         if purpose == Purpose::Small {
             return Ok(self.memory.hold(bytes * DECODED));
@@ -278,7 +282,7 @@ impl Requests {
         loop {
             match self.memory.room(bytes, purpose).await {
                 Ok(share) => return Ok(share),
-                // Whoever holds nothing may wait as long as it takes.
+                // The first reservation holds no memory yet, so it may wait indefinitely.
                 Err(error) if error.kind == Kind::Throttled && (first || rounds < ROUNDS) => {
                     rounds += 1;
                 }
@@ -288,13 +292,13 @@ impl Requests {
     }
 }
 
-/// An answer that is there already.
+/// Wraps a response that is already complete.
 fn ready(answer: crate::frame::Outgoing) -> Begun {
     Begun { bytes: 0, answer: Box::pin(async { Ok(Some(answer)) }) }
 }
 
 fn gone() -> Ended {
-    Ended("it ended within a request".to_owned())
+    Ended("client disconnected in the middle of a request".to_owned())
 }
 
 fn within(size: usize, limit: usize, what: &str) -> Result<(), Ended> {
@@ -302,11 +306,14 @@ fn within(size: usize, limit: usize, what: &str) -> Result<(), Ended> {
         return Ok(());
     }
     Err(Ended(format!(
-        "{what} of {size} bytes: at most {limit} are taken, see [kafka] of the configuration"
+        "{what} request of {size} bytes exceeds the limit of {limit} bytes (see [kafka] in the \
+         configuration)"
     )))
 }
 
 fn unsupported(row: &Row, version: i16) -> Ended {
     let (key, (oldest, newest)) = (row.key, row.versions);
-    Ended(format!("{key:?} version {version} is not offered, but {oldest} to {newest}"))
+    Ended(format!(
+        "{key:?} version {version} is not supported (supported versions: {oldest} to {newest})"
+    ))
 }

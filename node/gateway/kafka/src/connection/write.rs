@@ -1,4 +1,4 @@
-//! Sends the answers of a connection.
+//! Sends the responses of a connection.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -12,13 +12,14 @@ use tokio::time::Instant;
 use super::Ended;
 use crate::frame::Outgoing;
 
-/// Answers are sent together up to so many bytes.
+/// Ready responses are coalesced into one write until it reaches this size.
 const TOGETHER_BYTES: usize = 64 << 10;
 
-/// An answer, or why there is no other one.
+/// A response, or the reason for closing the connection.
 type Answered = Result<Result<Option<Outgoing>, Ended>, Ended>;
 
-/// What waits for the client: it is given up where memory is short and the client doesn't read.
+/// Response bytes that the client has not read. Under memory pressure, a connection whose client
+/// does not read is closed.
 #[derive(Debug, Default)]
 struct Waiting {
     bytes: Mutex<Option<(usize, Instant)>>,
@@ -41,7 +42,7 @@ impl Unread for Waiting {
     }
 }
 
-/// Until there are no more answers, or the client is gone.
+/// Writes responses until there are no more, or the client disconnects.
 pub(super) async fn answers(
     writer: WriteHalf<Connection>,
     answers: mpsc::Receiver<Answered>,
@@ -52,7 +53,7 @@ pub(super) async fn answers(
     tokio::select! {
         ended = send(writer, answers, &waiting) => ended,
         () = waiting.given_up.notified() => {
-            let why = "memory is short, and it doesn't read its answers";
+            let why = "memory is low and the client is not reading its responses";
             Err(Ended(why.to_owned()))
         }
     }
@@ -81,13 +82,13 @@ async fn send(
             *waiting.state() = Some((outgoing.remaining(), Instant::now()));
             let written = writer.write_buf(&mut outgoing).await;
             if written.map_err(|error| Ended(error.to_string()))? == 0 {
-                return Err(Ended("it takes no bytes".to_owned()));
+                return Err(Ended("the socket accepts no more data".to_owned()));
             }
         }
         *waiting.state() = None;
         writer.flush().await.map_err(|error| Ended(error.to_string()))?;
         after?;
     }
-    // Encrypted connections say that they end.
+    // Shutting down sends the TLS `close_notify` alert.
     writer.shutdown().await.map_err(|error| Ended(error.to_string()))
 }

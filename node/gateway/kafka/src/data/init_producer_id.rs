@@ -1,4 +1,4 @@
-//! `InitProducerId`: the id of an idempotent producer. Transactions are refused.
+//! `InitProducerId`: allocates the ID of an idempotent producer. Transactional IDs are rejected.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProducerId};
@@ -11,7 +11,7 @@ pub(crate) struct InitProducerId;
 
 impl Api for InitProducerId {
     const KEY: ApiKey = ApiKey::InitProducerId;
-    /// Version 6 is for transactions in two phases, which Kafka hasn't finished.
+    /// Version 6 adds two-phase commit, which is not yet stable in Kafka.
     const VERSIONS: (i16, i16) = (0, 5);
     type Request = InitProducerIdRequest;
     type Answer = InitProducerIdResponse;
@@ -24,12 +24,12 @@ impl Api for InitProducerId {
         if request.transactional_id.is_some() {
             return refused(ResponseError::TransactionalIdAuthorizationFailed);
         }
-        // As in Kafka, a producer without transactions gets a new id, whatever it had.
+        // As in Kafka, a non-transactional producer always gets a new ID.
         match call.session.init_producer(None).await {
             Ok((id, epoch)) => answer
                 .with_producer_id(ProducerId(id.cast_signed()))
                 .with_producer_epoch(i16::try_from(epoch).unwrap_or(i16::MAX)),
-            // Whoever has no id yet asks again.
+            // Producers retry on this error code.
             Err(error) if error.is_retryable() => refused(ResponseError::CoordinatorNotAvailable),
             Err(error) => refused(code(&error, Thing::Cluster)),
         }

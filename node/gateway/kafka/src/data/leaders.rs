@@ -1,5 +1,5 @@
-//! Who leads partitions, for clients who have asked another node (KIP-951): so they need no
-//! metadata to go on.
+//! Leader hints for clients that sent a request to a non-leader (KIP-951). The hints save them a
+//! metadata refresh.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +10,14 @@ use kontiki_broker::metadata::{NodeInfo, Which};
 
 use super::metadata::{broker, epoch, host_and_port};
 
-/// See the module.
+/// The current leaders of a set of partitions.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     known: BTreeMap<(String, u32), (BrokerId, i32)>,
     nodes: Vec<NodeInfo>,
 }
 
-/// A node that leads one of them.
+/// The address of a leader.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Endpoint {
     pub(super) node: BrokerId,
@@ -27,7 +27,7 @@ pub(super) struct Endpoint {
 }
 
 impl Leaders {
-    /// Those of all partitions of some topics, as this node knows them.
+    /// Looks up the leaders of all partitions of `topics` in this node's metadata.
     pub(super) fn of(session: &Session, topics: BTreeSet<String>) -> Self {
         if topics.is_empty() {
             return Self::default();
@@ -39,7 +39,7 @@ impl Leaders {
         for topic in found.topics {
             for partition in topic.outcome.map(|(_, partitions)| partitions).unwrap_or_default() {
                 let Some(leader) = partition.leader else { continue };
-                // Clients take no notice of a leader whose epoch isn't known.
+                // Clients ignore a leader hint without an epoch.
                 if partition.leader_epoch == 0 || !found.nodes.iter().any(|it| it.node == leader) {
                     continue;
                 }
@@ -50,12 +50,12 @@ impl Leaders {
         Self { known, nodes: found.nodes }
     }
 
-    /// The leader of a partition, and its epoch.
+    /// Returns the leader and leader epoch of a partition.
     pub(super) fn get(&self, topic: &str, partition: u32) -> Option<(BrokerId, i32)> {
         self.known.get(&(topic.to_owned(), partition)).copied()
     }
 
-    /// Where these nodes are.
+    /// Returns the addresses of `nodes`.
     pub(super) fn endpoints(&self, nodes: &BTreeSet<BrokerId>) -> Vec<Endpoint> {
         let wanted = self.nodes.iter().filter(|node| nodes.contains(&broker(node.node)));
         let endpoint = |node: &NodeInfo| {

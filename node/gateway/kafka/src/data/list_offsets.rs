@@ -1,4 +1,4 @@
-//! `ListOffsets`: where logs begin and end, and offsets by time.
+//! `ListOffsets`: the earliest and latest offsets, and offset lookup by timestamp.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
@@ -35,7 +35,7 @@ impl Api for ListOffsets {
         for topic in request.topics {
             let answer = |asked: &ListOffsetsPartition| match at(asked.timestamp) {
                 Some(_) => response(call.version, asked, outcomes.next().unwrap_or_else(missing)),
-                // There is nothing in any tier but the first.
+                // There is no tiered storage, so there is no such offset.
                 None => ListOffsetsPartitionResponse::default()
                     .with_partition_index(asked.partition_index),
             };
@@ -48,11 +48,11 @@ impl Api for ListOffsets {
     }
 }
 
-/// Asks the broker, as many at a time as it takes.
+/// Runs the queries, in chunks of the broker's partition limit.
 pub(super) async fn find(session: &Session, queries: Vec<Query>) -> Vec<Result<Found, Error>> {
     let mut outcomes = Vec::with_capacity(queries.len());
     for part in queries.chunks(bounds::PARTITIONS_MAX) {
-        // It is asked seldom: no reason to send clients around.
+        // This request is rare, so forward it instead of redirecting the client.
         match session.list_offsets(part.to_vec(), Routing::Forward).await {
             Ok(found) => outcomes.extend(found),
             Err(error) => outcomes.extend(vec![Err(error); part.len()]),
@@ -61,15 +61,15 @@ pub(super) async fn find(session: &Session, queries: Vec<Query>) -> Vec<Result<F
     outcomes
 }
 
-/// The broker answers each query.
+/// The fallback for a missing outcome. The broker returns one outcome per query.
 pub(super) fn missing() -> Result<Found, Error> {
-    Err(Error::internal("a partition has no answer"))
+    Err(Error::internal("no result for a requested partition"))
 }
 
-/// Which offset a number stands for that isn't a time; none, where there can't be one.
+/// Converts a timestamp or negative sentinel into a query; `None` if it is not supported.
 fn at(timestamp: i64) -> Option<At> {
     match timestamp {
-        // Nothing is uncommitted, and everything is on this tier.
+        // Without transactions or tiered storage, the stable and local variants are the same.
         -1 => Some(At::Latest),
         -2 | -4 => Some(At::Earliest),
         -3 => Some(At::Newest),
@@ -79,7 +79,7 @@ fn at(timestamp: i64) -> Option<At> {
 }
 
 fn query(topic: &str, asked: &ListOffsetsPartition) -> Option<Query> {
-    // No partition has a number as large as a negative one becomes.
+    // A negative index wraps to a partition number that does not exist.
     let partition = asked.partition_index.cast_unsigned();
     Some(Query { topic: topic.to_owned(), partition, at: at(asked.timestamp)? })
 }
@@ -99,7 +99,8 @@ fn response(
         Ok(found) => found,
         Err(error) => return response.with_error_code(error.code()),
     };
-    // Records may be of earlier epochs, and clients order positions by epoch first.
+    // Only the latest offset gets the current epoch: records may be from earlier epochs, and
+    // clients compare positions by epoch first.
     let is_end = at(asked.timestamp) == Some(At::Latest);
     let epoch = if version >= 4 && is_end { epoch(found.leader_epoch) } else { -1 };
     let Some((offset, timestamp_ms)) = found.offset else { return response };
@@ -109,7 +110,7 @@ fn response(
         .with_leader_epoch(epoch)
 }
 
-/// What clients try again.
+/// Replaces transient error codes that clients do not expect here with one that they retry.
 pub(super) fn retried(error: ResponseError) -> ResponseError {
     const UNKNOWN_HERE: [ResponseError; 3] = [
         ResponseError::ThrottlingQuotaExceeded,

@@ -1,5 +1,5 @@
-//! `Metadata`: nodes, topics, and who leads which partition. Topics that don't exist are created
-//! here, where the client permits it.
+//! `Metadata`: brokers, topics and partition leaders. Missing topics are auto-created if the client
+//! allows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,10 +26,10 @@ use crate::error::code;
 use crate::operations;
 use crate::topic_id::ClusterId;
 
-/// How long a client waits for the leaders of a topic that was created for it.
+/// Maximum wait for the leaders of an auto-created topic.
 const LEADERS: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// Topics that are created at a time for one request.
+/// Maximum number of topics that one request creates concurrently.
 const CREATED_AT_A_TIME: usize = 8;
 
 pub(crate) struct Metadata;
@@ -46,7 +46,8 @@ impl Api for Metadata {
         match found(&call, &request).await {
             Ok((found, unknown)) => filled(answer, &call, &request, found, unknown),
             Err(error) => {
-                // Only the newest version can say so; others see no nodes, and ask again.
+                // Only version 13 and later have a top-level error code. Older clients see no
+                // brokers and retry.
                 let told = code(&error, Thing::Cluster).code();
                 answer.with_error_code(if call.version >= 13 { told } else { 0 })
             }
@@ -54,7 +55,7 @@ impl Api for Metadata {
     }
 }
 
-/// What a request is about: names, and ids of those topics that are asked for by id.
+/// The topics of a request, by name and by ID.
 struct Asked {
     all: bool,
     names: Vec<String>,
@@ -63,7 +64,7 @@ struct Asked {
 
 impl Asked {
     fn of(version: i16, topics: Option<&[MetadataRequestTopic]>) -> Self {
-        // Before version 1, no topics were all topics.
+        // In version 0, an empty list means all topics.
         let all = topics.is_none_or(|topics| version == 0 && topics.is_empty());
         let mut names = BTreeSet::new();
         let mut ids = BTreeSet::new();
@@ -77,7 +78,7 @@ impl Asked {
     }
 }
 
-/// What there is, and ids that no topic has.
+/// Returns the metadata, and the requested topic IDs that do not exist.
 async fn found(
     call: &Call,
     request: &MetadataRequest,
@@ -86,7 +87,7 @@ async fn found(
     let asked = Asked::of(call.version, request.topics.as_deref());
     if asked.all {
         let mut found = session.metadata(Which::All)?;
-        // Clients would try to read them.
+        // Hide queues, or clients would try to consume them as topics.
         found.topics.retain(|topic| !topic.is_queue);
         return Ok((found, Vec::new()));
     }
@@ -97,7 +98,7 @@ async fn found(
     let mut unknown = Vec::new();
     if !asked.ids.is_empty() {
         let cluster = ClusterId::new(&found.cluster_id);
-        // Numbers of topics begin with 1.
+        // Topic numbers start at 1, so 0 matches no topic.
         let numbers = asked.ids.iter().map(|id| cluster.number(*id).unwrap_or(0)).collect();
         let identified = session.metadata(Which::Identified(numbers))?.topics;
         for (id, topic) in asked.ids.into_iter().zip(identified) {
@@ -110,7 +111,7 @@ async fn found(
     Ok((found, unknown))
 }
 
-/// Creates the topics that don't exist, and waits a while for their leaders.
+/// Creates the missing topics and waits briefly for their leaders.
 async fn create(call: &Call, found: &mut metadata::Metadata) {
     let missing = |topic: &&TopicInfo| {
         topic.outcome.as_ref().is_err_and(|error| error.kind == Kind::NotFound)
@@ -149,7 +150,8 @@ async fn create(call: &Call, found: &mut metadata::Metadata) {
             for topic in &mut found.topics {
                 let Some(looked) = now.remove(&topic.topic) else { continue };
                 *topic = looked;
-                // Somebody else may have created it with other partitions: then it is there.
+                // Report a creation error only if the topic is still missing: another client may
+                // have created it with a different partition count.
                 if let (Err(why), Some(Some(error))) =
                     (&mut topic.outcome, created.get(&topic.topic))
                 {
@@ -188,7 +190,7 @@ fn filled(
     let topics = found.topics.into_iter().map(|topic| shown.topic(topic, version));
     answer
         .with_cluster_id(Some(StrBytes::from_string(cluster.text())))
-        // Any node does what a controller is asked for.
+        // Any node can handle controller requests.
         .with_controller_id(broker(here))
         .with_brokers(nodes.map(node).collect())
         .with_topics(topics.chain(unknown.into_iter().map(not_there)).collect())
@@ -200,7 +202,7 @@ fn not_there(id: Uuid) -> MetadataResponseTopic {
     MetadataResponseTopic::default().with_name(None).with_topic_id(id).with_error_code(told)
 }
 
-/// How topics are shown.
+/// Builds the topic entries of the response.
 struct Shown<'a> {
     cluster: ClusterId,
     brokers: Brokers,
@@ -249,17 +251,17 @@ impl Shown<'_> {
     }
 }
 
-/// A term as a leader epoch; a node that doesn't know it says 0, clients -1.
+/// Converts a Raft term to a leader epoch. An unknown term (0) becomes -1.
 pub(crate) fn epoch(term: u64) -> i32 {
     if term == 0 { -1 } else { i32::try_from(term).unwrap_or(i32::MAX) }
 }
 
-/// A node's number.
+/// Converts a node ID to a broker ID.
 pub(crate) fn broker(node: u32) -> BrokerId {
     BrokerId(node.cast_signed())
 }
 
-/// A node's address in two parts.
+/// Splits an address into host and port.
 pub(crate) fn host_and_port(address: &str) -> (StrBytes, i32) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     let host = host.trim_start_matches('[').trim_end_matches(']');

@@ -1,6 +1,6 @@
-//! Records: a file for each API.
+//! The produce, fetch, offset and metadata APIs, one file per API.
 //!
-//! `leaders` is what clients are told who have asked another node than the leader.
+//! `leaders` provides leader hints for clients that sent a request to a non-leader.
 
 mod fetch;
 mod init_producer_id;
@@ -14,7 +14,7 @@ use kafka_protocol::ResponseError;
 
 use crate::api::Row;
 
-/// The APIs of this folder.
+/// The data APIs.
 pub(crate) const APIS: &[Row] = &[
     Row::of::<produce::Produce>(),
     Row::of::<fetch::Fetch>(),
@@ -24,8 +24,8 @@ pub(crate) const APIS: &[Row] = &[
     Row::of::<offset_for_leader_epoch::OffsetForLeaderEpoch>(),
 ];
 
-/// Whether a client knows the leader as it is: `told` is the epoch that it has heard of, -1 where
-/// it doesn't say.
+/// Checks the client's leader epoch against the current Raft term. A negative epoch skips the
+/// check.
 fn check_epoch(told: i32, term: u64) -> Result<(), ResponseError> {
     let now = i32::try_from(term).unwrap_or(i32::MAX);
     match told {

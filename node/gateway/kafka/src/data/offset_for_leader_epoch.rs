@@ -1,5 +1,5 @@
-//! `OffsetForLeaderEpoch`: where the records of a leader epoch end. Clients ask after a change of
-//! leaders whether what they have read is still there; here, it always is.
+//! `OffsetForLeaderEpoch`: the end offset of a leader epoch. Clients use it after a leader change
+//! to detect log truncation, which never affects records that they have read here.
 
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{
@@ -37,7 +37,7 @@ impl Api for OffsetForLeaderEpoch {
                     partition: asked.partition.cast_unsigned(),
                     at,
                 };
-                // The first one says which epoch is the current one.
+                // The first query provides the current leader epoch.
                 let wanted = u64::try_from(asked.leader_epoch).unwrap_or(0);
                 queries.extend([of(At::Latest), of(At::EpochEnd(wanted))]);
             }
@@ -66,8 +66,8 @@ fn response(
     let found = latest.and_then(|latest| Ok((latest, end?)));
     let found = found.map_err(|error| retried(code(&error, Thing::Topic)));
     let found = found.and_then(|(latest, end)| {
-        // An empty partition has no epochs. Clients would take "no end" for a truncated log, and
-        // reset their position.
+        // An empty partition has no epochs. Clients would treat a missing end offset as log
+        // truncation and reset their position.
         let end = Found { offset: end.offset.or(latest.offset), ..end };
         check_epoch(asked.current_leader_epoch, latest.leader_epoch).map(|()| end)
     });

@@ -1,4 +1,4 @@
-//! `Produce`: appends record batches, which are stored as they came.
+//! `Produce`: appends record batches, which are stored as received.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -22,15 +22,15 @@ use crate::api::{Answer, Api, Call, Order};
 use crate::error::code;
 use crate::frame::Frame;
 
-/// Version 0 to 2 have record formats of before Kafka 0.11. They are named since some clients
-/// compress nothing where they aren't, and refused when they are used, as Kafka 4 does.
+/// Versions 0 to 2 use the record formats from before Kafka 0.11. As in Kafka 4, they are
+/// advertised, because some clients otherwise disable compression, but rejected when used.
 const VERSIONS: (i16, i16) = (0, 13);
-/// The first version whose clients are told who leads: others find a leader by asking around, and
-/// some of them give up instead.
+/// The first version with leader hints. Older requests are forwarded, because those clients need a
+/// metadata refresh to find the leader, and some give up instead.
 const LEADERS_SINCE: i16 = 10;
-/// The first version with a text.
+/// The first version with an error message.
 const TEXT_SINCE: i16 = 8;
-/// The first version with ids in place of names.
+/// The first version that identifies topics by ID instead of name.
 const IDS_SINCE: i16 = 13;
 
 pub(crate) struct Produce;
@@ -48,7 +48,7 @@ impl Api for Produce {
         for topic in topic_data {
             asked.add(&call, acks, topic.name, topic.topic_id, topic.partition_data);
         }
-        // They take their places in their partitions here, in the order of the requests.
+        // Submit the batches before returning the future, so that they keep the request order.
         let wanted = std::mem::take(&mut asked.records);
         let begun: Vec<_> = split(wanted, bounds::PARTITIONS_MAX)
             .into_iter()
@@ -79,7 +79,7 @@ fn write(
     };
     let told = call.version >= LEADERS_SINCE;
     produce::Request {
-        // Clients that want to know the leader alone also want to know offsets.
+        // `acks=1` also needs the offsets, so it is handled like `acks=all`.
         acks: if acks == 0 { Acks::None } else { Acks::Quorum },
         timeout: Duration::from_millis(timeout_ms.into()),
         routing: if told { call.session.routing() } else { Routing::Forward },
@@ -87,7 +87,7 @@ fn write(
     }
 }
 
-/// In parts of so many.
+/// Splits `all` into chunks of at most `most` items.
 fn split<T>(mut all: Vec<T>, most: usize) -> Vec<Vec<T>> {
     let mut parts = Vec::with_capacity(1);
     while !all.is_empty() {
@@ -97,7 +97,7 @@ fn split<T>(mut all: Vec<T>, most: usize) -> Vec<Vec<T>> {
     parts
 }
 
-/// Why nothing was written to a partition.
+/// The error of a failed write to one partition.
 #[derive(Debug, Clone)]
 struct Refusal {
     code: ResponseError,
@@ -112,8 +112,7 @@ impl Refusal {
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
-        // Nothing was done, and the client may try again: this is the code for it that every client
-        // takes so.
+        // Nothing was written, and every client treats this code as safe to retry.
         let throttled = error.kind == Kind::Throttled;
         let code =
             if throttled { ResponseError::NotEnoughReplicas } else { code(&error, Thing::Topic) };
@@ -121,17 +120,17 @@ impl From<Error> for Refusal {
     }
 }
 
-/// A topic of the request, as the answer has it.
+/// A requested topic, with the data needed for the response.
 struct Topic {
     name: TopicName,
     id: Uuid,
-    /// What it is called in the broker.
+    /// The topic name, resolved from the ID if necessary.
     known_as: String,
-    /// Their numbers; what is refused already isn't asked for.
+    /// Partition numbers, each with its error if it was rejected before reaching the broker.
     partitions: Vec<(i32, Option<Refusal>)>,
 }
 
-/// What a request asks for.
+/// A validated produce request.
 #[derive(Default)]
 struct Asked {
     topics: Vec<Topic>,
@@ -156,11 +155,11 @@ impl Asked {
                 return Some(Refusal::new(ResponseError::InvalidRequiredAcks, text));
             }
             if known_as.is_none() {
-                let text = "no topic has this id: it was deleted";
+                let text = "topic with this ID does not exist: it may have been deleted";
                 return Some(Refusal::new(ResponseError::UnknownTopicId, text));
             }
             let (Ok(partition), Some(batch)) = (u32::try_from(data.index), data.records) else {
-                let text = "a partition without records";
+                let text = "records are missing or the partition index is negative";
                 return Some(Refusal::new(ResponseError::InvalidRecord, text));
             };
             let data = Data::Batch(batch);
@@ -177,7 +176,7 @@ impl Asked {
         for mut topic in self.topics {
             let outcome = |(_, refusal): &mut (i32, Option<Refusal>)| match refusal.take() {
                 Some(refusal) => Err(refusal),
-                None => outcomes.next().expect("what was asked for has an answer"),
+                None => outcomes.next().expect("each submitted partition has an outcome"),
             };
             let outcomes = topic.partitions.iter_mut().map(outcome).collect();
             topics.push((topic, outcomes));
@@ -215,7 +214,7 @@ impl Asked {
     }
 }
 
-/// Who leads what this node doesn't, for clients that understand it.
+/// Looks up leader hints for redirected partitions, if the request version supports them.
 fn leaders(
     session: &Session,
     version: i16,
@@ -264,11 +263,11 @@ fn response(
     }
 }
 
-/// What a producer is told.
+/// The outcome of a produce request.
 pub(crate) enum Written {
-    /// Nothing, as it wanted.
+    /// `acks=0` succeeded: no response is sent.
     Silently,
-    /// Nothing, and something has failed: it learns of it by the end of the connection.
+    /// `acks=0` failed: closing the connection is the only way to report the error.
     Failed(String),
     Told(ProduceResponse),
 }

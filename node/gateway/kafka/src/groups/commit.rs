@@ -1,4 +1,4 @@
-//! `OffsetCommit`: how far a group has come.
+//! `OffsetCommit`: stores the committed offsets of a group.
 
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{
@@ -65,7 +65,7 @@ fn offsets(topic: &OffsetCommitRequestTopic) -> impl Iterator<Item = Offset> {
     })
 }
 
-/// What is said of one offset: it is about the topic, or about its metadata.
+/// Returns the error code for one partition. Errors concern its topic or its offset metadata.
 fn told(outcome: Result<(), Error>) -> i16 {
     match outcome {
         Ok(()) => 0,

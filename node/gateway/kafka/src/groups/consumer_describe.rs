@@ -1,4 +1,4 @@
-//! `ConsumerGroupDescribe`: groups in which the cluster shares partitions out.
+//! `ConsumerGroupDescribe`: describes groups that use server-side assignment (KIP-848).
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::{
@@ -59,8 +59,8 @@ async fn describe(call: &Call, group: GroupId) -> DescribedGroup {
         }
     };
     if description.kind != Kind::Consumer {
-        // Clients ask for it in the other way then.
-        let why = "the members of this group share partitions out among themselves";
+        // On this code, clients fall back to `DescribeGroups`.
+        let why = "the group does not use the consumer group protocol";
         let told = shown.with_error_code(ResponseError::GroupIdNotFound.code());
         return told.with_error_message(Some(text(why)));
     }
@@ -93,7 +93,7 @@ fn member(session: &Session, cluster: ClusterId, member: Described, version: i16
         .with_subscribed_topic_regex(subscription.pattern.map(|pattern| text(pattern.text)))
         .with_assignment(assignment(session, cluster, &member.assignment))
         .with_target_assignment(assignment(session, cluster, &member.target));
-    // It isn't one of those that share partitions out among themselves.
+    // Member type 1: the consumer protocol, not the classic one.
     if version >= 1 { shown.with_member_type(1) } else { shown }
 }
 

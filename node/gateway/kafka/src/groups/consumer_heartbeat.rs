@@ -1,5 +1,4 @@
-//! `ConsumerGroupHeartbeat`: takes part in a group in which the cluster shares partitions out
-//! (KIP-848).
+//! `ConsumerGroupHeartbeat`: membership in a group that uses server-side assignment (KIP-848).
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as Owned;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -37,7 +36,7 @@ impl Api for ConsumerGroupHeartbeat {
             .with_member_epoch(request.member_epoch);
         match beat(&call, &request).await {
             Ok((cluster, beaten)) => {
-                // A client that says everything about itself has lost what it knew.
+                // A full request means that the client has lost its state, so send the assignment.
                 let says_all = request.member_epoch == 0
                     || request.rebalance_timeout_ms >= 0 && request.topic_partitions.is_some();
                 let assignment = (says_all || beaten.changed).then(|| {
@@ -58,7 +57,7 @@ impl Api for ConsumerGroupHeartbeat {
     }
 }
 
-/// What the ids of topics begin with.
+/// Returns the cluster ID, from which topic IDs are derived.
 pub(super) fn cluster(session: &Session) -> Result<ClusterId, Error> {
     Ok(ClusterId::new(&session.metadata(Which::Named(Vec::new()))?.cluster_id))
 }
@@ -100,14 +99,14 @@ async fn beat(
     let answer =
         call.session.ask_group(group, Ask::Heartbeat(heartbeat), call.session.routing()).await?;
     let Answer::Beaten(beaten) = answer else {
-        return Err(Error::internal(format!("a heartbeat was answered with {answer:?}")));
+        return Err(Error::internal(format!("unexpected response to a heartbeat: {answer:?}")));
     };
     Ok((cluster, beaten))
 }
 
 fn partitions(cluster: ClusterId, topics: &[Owned]) -> Partitions {
     let of = |topic: &Owned| {
-        // What belongs to no topic of this cluster is nobody's.
+        // Topic IDs from other clusters map to 0, which matches no topic.
         let topic_id = TopicId(cluster.number(topic.topic_id).unwrap_or(0));
         let at = move |number: &i32| TopicPartition {
             topic: topic_id,

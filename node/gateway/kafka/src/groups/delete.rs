@@ -1,4 +1,4 @@
-//! `DeleteGroups`: groups without members, with their offsets.
+//! `DeleteGroups`: deletes empty groups and their offsets.
 
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{ApiKey, DeleteGroupsRequest, DeleteGroupsResponse};

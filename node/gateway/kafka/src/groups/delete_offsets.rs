@@ -1,4 +1,4 @@
-//! `OffsetDelete`: forgets how far a group without members has come in some partitions.
+//! `OffsetDelete`: deletes committed offsets of an empty group.
 
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,

@@ -1,7 +1,7 @@
-//! `DescribeGroups`: who the members of groups are, and what they have.
+//! `DescribeGroups`: the members of groups and their assignments.
 //!
-//! Groups in which the cluster shares partitions out are shown as if one of their members did it:
-//! most tools only know that.
+//! Groups with server-side assignment are described as classic groups, because most tools support
+//! only those.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
@@ -46,13 +46,13 @@ impl Api for DescribeGroups {
     }
 }
 
-/// What a state is called here.
+/// Returns the classic protocol's name for a group state.
 pub(super) fn state(state: State) -> &'static str {
     match state {
         State::Empty => "Empty",
         State::Joining => "PreparingRebalance",
         State::Syncing => "CompletingRebalance",
-        // Members read on meanwhile.
+        // Members keep consuming during reconciliation.
         State::Reconciling | State::Stable => "Stable",
     }
 }
@@ -110,10 +110,10 @@ fn assigned(session: &Session, partitions: &Partitions) -> Bytes {
     bytes(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))
 }
 
-/// What Kafka's consumers say to each other has its version in front.
+/// Encodes a consumer protocol message, prefixed with its version.
 fn bytes(said: &impl Encodable) -> Bytes {
     const VERSION: i16 = 0;
     let mut bytes = BytesMut::from(&VERSION.to_be_bytes()[..]);
-    said.encode(&mut bytes, VERSION).expect("version 0 has these fields");
+    said.encode(&mut bytes, VERSION).expect("version 0 supports these fields");
     bytes.freeze()
 }

@@ -1,4 +1,4 @@
-//! What members of groups are told of failures.
+//! Maps group errors to Kafka error codes.
 
 use kafka_protocol::ResponseError;
 use kontiki_broker::access::Kind as Thing;
@@ -6,7 +6,7 @@ use kontiki_broker::{Code, Error, Kind};
 
 use crate::error;
 
-/// The code of a failure that is about a group.
+/// Returns the Kafka error code for a failed group operation.
 pub(super) fn code(failure: &Error) -> ResponseError {
     match (failure.code, failure.kind) {
         (Code::GROUP_UNKNOWN_MEMBER, _) => ResponseError::UnknownMemberId,

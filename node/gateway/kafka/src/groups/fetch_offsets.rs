@@ -1,4 +1,4 @@
-//! `OffsetFetch`: where members begin.
+//! `OffsetFetch`: returns the committed offsets of a group.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::api::{Api, Call};
 
 pub(crate) struct OffsetFetch;
 
-/// Topics with the numbers of their partitions; `None`: all that there is.
+/// Requested topics with their partition numbers; `None`: all committed offsets.
 type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
 
 impl Api for OffsetFetch {
@@ -50,7 +50,7 @@ impl Api for OffsetFetch {
             }
             Err(error) => {
                 let told = code(&error).code();
-                // Version 1 has no other place for it.
+                // Version 1 has error codes only per partition.
                 let topics = wanted.into_iter().flatten().map(|(name, numbers)| {
                     let failed = |number: i32| {
                         OffsetFetchResponsePartition::default()
@@ -75,7 +75,7 @@ async fn of_group(call: &Call, group: OffsetFetchRequestGroup) -> OffsetFetchRes
         topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
     });
     if let Ok(epoch) = u32::try_from(group.member_epoch) {
-        // A member that was left behind isn't to read from where others have come to.
+        // Validate the member epoch with an empty commit, so that a stale member gets no offsets.
         let member = owned(&group.member_id).unwrap_or_default();
         let by = Committer { member, epoch: Some(epoch), ..Committer::default() };
         let ask = Ask::Commit { by, partitions: Partitions::default() };
@@ -97,7 +97,7 @@ async fn of_group(call: &Call, group: OffsetFetchRequestGroup) -> OffsetFetchRes
     }
 }
 
-/// What is committed, by topic, in the order of the request.
+/// Returns the committed offsets by topic, in request order.
 async fn read(
     call: &Call,
     group: &StrBytes,
@@ -124,7 +124,7 @@ async fn read(
     Ok(topics.into_iter().map(|(name, positions)| (text(name).into(), positions)).collect())
 }
 
-/// Offset, leader epoch and metadata; -1 where nothing is committed.
+/// Returns partition, offset, leader epoch and metadata; -1 if nothing is committed.
 fn parts(position: Position) -> (i32, i64, i32, Option<StrBytes>) {
     let number = position.partition.cast_signed();
     let Some(committed) = position.committed else { return (number, -1, -1, Some(text(""))) };

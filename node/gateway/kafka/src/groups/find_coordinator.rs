@@ -1,4 +1,4 @@
-//! `FindCoordinator`: the node that keeps a group.
+//! `FindCoordinator`: the node that coordinates a group.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -11,10 +11,10 @@ use crate::api::{Api, Call, Order};
 use crate::data::metadata::{broker, host_and_port};
 use crate::error::NO_TRANSACTIONS;
 
-const NO_TRANSACTIONS_WHY: &str = "there are no transactions here: leave transactional.id out; an \
-                                   idempotent producer stores each record once without it";
+const NO_TRANSACTIONS_WHY: &str = "transactions are not supported: remove transactional.id; an \
+                                   idempotent producer avoids duplicates without it";
 
-/// What a key is the name of.
+/// Coordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
@@ -49,15 +49,18 @@ fn find(call: &Call, key_type: i8, key: StrBytes) -> Coordinator {
     let found = match key_type {
         GROUP => match session.group_coordinator(&key) {
             Ok(Some(node)) => Ok(node),
-            Ok(None) => Err((ResponseError::CoordinatorNotAvailable, "it has no leader now")),
+            Ok(None) => Err((
+                ResponseError::CoordinatorNotAvailable,
+                "the group's shard currently has no leader",
+            )),
             Err(error) => return refused(key, code(&error), &error.to_string()),
         },
         TRANSACTION => Err((no_transactions(call.version), NO_TRANSACTIONS_WHY)),
-        _ => Err((ResponseError::InvalidRequest, "only groups have coordinators here")),
+        _ => Err((ResponseError::InvalidRequest, "only group coordinators are supported")),
     };
     match found {
         Ok(node) => {
-            // One that the client can't reach is asked by this node.
+            // If the coordinator has no address for this client, this node stands in and forwards.
             let (node, address) = match session.client_address(node) {
                 Some(address) => (node, address),
                 None => {
@@ -73,8 +76,9 @@ fn find(call: &Call, key_type: i8, key: StrBytes) -> Coordinator {
     }
 }
 
-/// Java's client shows the reason only with a code that it doesn't expect. librdkafka always does,
-/// but it gives up at the other code alone; it uses old versions.
+/// Chooses the code that makes clients fail with the error message. The Java client shows the
+/// message only for an unexpected code. librdkafka, which uses old versions, always shows it, but
+/// stops retrying only on [`NO_TRANSACTIONS`].
 fn no_transactions(version: i16) -> ResponseError {
     if version <= 2 { NO_TRANSACTIONS } else { ResponseError::UnsupportedVersion }
 }

@@ -1,4 +1,4 @@
-//! `Heartbeat`: a member is still there, and hears whether it has to join again.
+//! `Heartbeat`: keeps a member's session alive and signals when it must rejoin.
 
 use kafka_protocol::messages::{ApiKey, HeartbeatRequest, HeartbeatResponse};
 use kontiki_broker::groups::coordinator::{Ask, Beat};

@@ -1,4 +1,4 @@
-//! `JoinGroup`: takes part in a group whose members share partitions out among themselves.
+//! `JoinGroup`: membership in a classic group, which uses client-side assignment.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -14,7 +14,7 @@ pub(crate) struct JoinGroup;
 impl Api for JoinGroup {
     const KEY: ApiKey = ApiKey::JoinGroup;
     const VERSIONS: (i16, i16) = (0, 9);
-    // It waits for others, perhaps for minutes.
+    // A join waits for the other members, possibly for minutes.
     const ORDER: Order = Order::AtOnce;
     type Request = JoinGroupRequest;
     type Answer = JoinGroupResponse;
@@ -24,7 +24,7 @@ impl Api for JoinGroup {
         let answer = JoinGroupResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
             .with_generation_id(-1)
-            // Before version 7, it can't be left out.
+            // The protocol name is not nullable before version 7.
             .with_protocol_name((version < 7).then(|| text("")))
             .with_member_id(member);
         let group = request.group_id.0.clone();
@@ -42,7 +42,7 @@ impl Api for JoinGroup {
 
 fn join(call: &Call, request: JoinGroupRequest) -> Join {
     let ms = |ms: i32| u32::try_from(ms).unwrap_or(0);
-    // Version 0 has one time for both.
+    // Version 0 has no rebalance timeout, so the session timeout applies.
     let rebalance = if call.version == 0 { -1 } else { request.rebalance_timeout_ms };
     let rebalance = if rebalance < 0 { request.session_timeout_ms } else { rebalance };
     let protocols = request.protocols.into_iter().map(|protocol| Protocol {

@@ -1,4 +1,4 @@
-//! `LeaveGroup`: members go, one or several.
+//! `LeaveGroup`: removes one or more members from a group.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -21,7 +21,7 @@ impl Api for LeaveGroup {
     async fn call(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
         let answer = LeaveGroupResponse::default().with_throttle_time_ms(call.throttle_ms);
         let members = match call.version {
-            // One member, which is the client itself.
+            // Up to version 2, the request names only the client itself.
             ..=2 => vec![MemberIdentity::default().with_member_id(request.member_id)],
             3.. => request.members,
         };

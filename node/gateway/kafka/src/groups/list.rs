@@ -1,4 +1,4 @@
-//! `ListGroups`: those that this node coordinates; clients ask every node.
+//! `ListGroups`: the groups that this node coordinates. Clients query every node.
 
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{ApiKey, ListGroupsRequest, ListGroupsResponse};
@@ -9,7 +9,7 @@ use super::error::code;
 use super::text;
 use crate::api::{Api, Call};
 
-/// Groups that are asked for at a time.
+/// Number of groups to read from the broker per call.
 const PAGE: u32 = 1_000;
 
 pub(crate) struct ListGroups;

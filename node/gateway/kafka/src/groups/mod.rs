@@ -1,6 +1,7 @@
-//! Consumer groups: a file for each API.
+//! The consumer group APIs, one file per API.
 //!
-//! A client asks who coordinates its group, and connects there. Other nodes say that they don't.
+//! A client finds its group's coordinator and connects to it. Other nodes respond with
+//! `NOT_COORDINATOR`.
 
 mod commit;
 mod consumer_describe;
@@ -21,7 +22,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::{Call, Row};
 
-/// The APIs of this folder.
+/// The consumer group APIs.
 pub(crate) const APIS: &[Row] = &[
     Row::of::<find_coordinator::FindCoordinator>(),
     Row::of::<join::JoinGroup>(),
@@ -38,7 +39,7 @@ pub(crate) const APIS: &[Row] = &[
     Row::of::<consumer_describe::ConsumerGroupDescribe>(),
 ];
 
-/// A text for an answer.
+/// Converts text to the codec's string type.
 pub(crate) fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
 }
@@ -47,7 +48,7 @@ fn owned(text: &Option<StrBytes>) -> Option<String> {
     text.as_ref().map(|text| text.to_string())
 }
 
-/// Who a member is, as it is shown to people.
+/// Returns a member's instance ID, client ID and host, for group descriptions.
 fn about(call: &Call, instance: &Option<StrBytes>) -> kontiki_broker::groups::coordinator::About {
     kontiki_broker::groups::coordinator::About {
         instance: owned(instance),

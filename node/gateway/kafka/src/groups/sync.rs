@@ -1,4 +1,4 @@
-//! `SyncGroup`: the leader of a group says who gets what, and everybody hears it.
+//! `SyncGroup`: the group leader submits the assignments, and each member receives its own.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, SyncGroupRequest, SyncGroupResponse};

@@ -1,7 +1,7 @@
-//! `ApiVersions`: what a client may ask for.
+//! `ApiVersions`: the supported APIs and their version ranges.
 //!
-//! What is told is one release of Kafka, 4.1: clients conclude from single numbers which release it
-//! is.
+//! The ranges match a single Kafka release, 4.1, because clients infer the release from individual
+//! version numbers.
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
@@ -27,7 +27,7 @@ impl Api for ApiVersions {
             client_id = call.client_id.as_deref().unwrap_or_default(),
             client = %request.client_software_name,
             version = %request.client_software_version,
-            "a Kafka client has connected"
+            "Kafka client connected"
         );
         ApiVersionsResponse::default()
             .with_api_keys(api::all().into_iter().map(version).collect())
@@ -42,11 +42,11 @@ fn version(row: &Row) -> ApiVersion {
         .with_max_version(row.versions.1)
 }
 
-/// The answer to a version that isn't known: the oldest one, which every client can read, with the
-/// versions of this API alone (KIP-511).
+/// Builds the response to an unsupported `ApiVersions` version. It uses version 0, which every
+/// client can decode, and lists only the range of this API (KIP-511).
 ///
 /// # Errors
-/// It can't be written.
+/// The response cannot be encoded.
 pub(crate) fn unsupported(correlation_id: i32) -> Result<Outgoing, String> {
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())

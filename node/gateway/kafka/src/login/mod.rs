@@ -1,5 +1,5 @@
-//! Who a client is: nobody has to say where access isn't restricted, a certificate says it, or a
-//! login with SASL does, whose mechanisms are in `sasl`.
+//! Client authentication: anonymous if access control is disabled, by TLS client certificate, or by
+//! SASL. The mechanisms are in `sasl`.
 
 pub(crate) mod api_versions;
 mod sasl;
@@ -27,47 +27,49 @@ use crate::connection::Ended;
 use crate::frame::{Frame, Outgoing};
 use crate::{Gateway, decode};
 
-/// The APIs of this folder.
+/// The APIs that are available before authentication.
 pub(crate) const APIS: &[Row] = &[
     Row::of::<ApiVersions>(),
     Row::of_login(ApiKey::SaslHandshake, (0, 1)),
     Row::of_login(ApiKey::SaslAuthenticate, (0, 2)),
 ];
 
-/// Somebody who has been let in.
+/// An authenticated client.
 struct Known {
     session: Session,
-    /// What they may do was looked up in this state of users, roles and rules.
+    /// The access control epoch (version of users, roles and rules) at which the permissions were
+    /// resolved.
     epoch: Option<u64>,
-    /// They have to log in again then: seconds since 1970.
+    /// Expiry of the authentication, in seconds since the Unix epoch.
     until: Option<u64>,
 }
 
-/// How far a login has come.
+/// The state of SASL authentication.
 enum Login {
-    /// There is none under way.
+    /// No exchange is in progress.
     Idle,
-    /// `raw`: old clients send what belongs to it without a header.
+    /// An exchange is in progress. `raw`: tokens have no request header (`SaslHandshake` version
+    /// 0).
     UnderWay { exchange: Exchange, raw: bool },
-    /// It has failed: nothing more is read.
+    /// Authentication has failed; no further requests are read.
     Refused,
 }
 
-/// Whoever is on a connection.
+/// The authentication state of a connection.
 pub(crate) struct Caller {
     gateway: Arc<Gateway>,
     line: Line,
     known: Option<Known>,
     login: Login,
-    /// The latest login, for [`Caller::revoked`].
+    /// The most recently authenticated client, for [`Caller::revoked`].
     client: watch::Sender<Client>,
 }
 
 impl Caller {
-    /// Somebody who has just connected.
+    /// Creates the state of a new connection, and authenticates it if SASL is not required.
     ///
     /// # Errors
-    /// They have as many connections as they may, or their certificate is of no use.
+    /// The user's connection limit is reached, or the client certificate is rejected.
     pub(crate) async fn new(gateway: &Arc<Gateway>, line: Line) -> Result<Self, Error> {
         let gateway = Arc::clone(gateway);
         let client = watch::Sender::new(Client::anonymous());
@@ -87,7 +89,7 @@ impl Caller {
         self.line.from().map(|from| from.ip())
     }
 
-    /// Where it is connected from.
+    /// Returns the client's address.
     pub(crate) fn from(&self) -> Option<SocketAddr> {
         self.line.from()
     }
@@ -96,7 +98,7 @@ impl Caller {
         self.line.belongs_to(&entry.client)?;
         self.client.send_replace(entry.client.clone());
         let session = self.gateway.broker.session(self.gateway.listener.clone(), entry.client);
-        // The rights may have changed since they were looked up.
+        // `epoch: None` forces a refresh: permissions may have changed since authentication.
         self.known = Some(Known { session, epoch: None, until: entry.until });
         Ok(())
     }
@@ -108,35 +110,35 @@ impl Caller {
         revoked(self.gateway.broker.door().clone(), self.client.subscribe())
     }
 
-    /// Whether it has proved to be somebody.
+    /// Whether the client is authenticated.
     pub(crate) fn is_known(&self) -> bool {
         self.known.is_some()
     }
 
-    /// Whether the next bytes belong to a login, and have no header.
+    /// Whether the next frame is a raw SASL token without a request header.
     pub(crate) fn expects_token(&self) -> bool {
         matches!(self.login, Login::UnderWay { raw: true, .. })
     }
 
-    /// Whether a login has failed.
+    /// Whether authentication has failed.
     pub(crate) fn is_refused(&self) -> bool {
         matches!(self.login, Login::Refused)
     }
 
-    /// The session for the next request, and how long the client has to pause after it.
+    /// Returns the session for the next request, and the throttle time to apply after it.
     ///
     /// # Errors
-    /// It has to log in again.
+    /// The client must authenticate again.
     pub(crate) fn session(&mut self) -> Result<(Session, Duration), Ended> {
         let broker = &self.gateway.broker;
         let Some(known) = &mut self.known else {
-            // Only `ApiVersions` comes as far as here without a login.
+            // Only `ApiVersions` gets here without authentication.
             let session = broker.session(self.gateway.listener.clone(), Client::anonymous());
             return Ok((session, Duration::ZERO));
         };
         let now_s = u64::try_from(known.session.wall_ms() / 1_000).unwrap_or_default();
         if known.until.is_some_and(|until| until <= now_s) {
-            return Err(Ended("its login is no longer valid".to_owned()));
+            return Err(Ended("authentication has expired".to_owned()));
         }
         let epoch = Some(broker.door().epoch());
         if epoch != known.epoch {
@@ -148,10 +150,10 @@ impl Caller {
         Ok((known.session.clone(), known.session.pace()))
     }
 
-    /// A request of a login.
+    /// Handles a `SaslHandshake` or `SaslAuthenticate` request.
     ///
     /// # Errors
-    /// It can't be read.
+    /// The request cannot be decoded, or authentication is temporarily unavailable.
     pub(crate) async fn login(
         &mut self,
         key: ApiKey,
@@ -198,16 +200,16 @@ impl Caller {
         response
     }
 
-    /// What belongs to a login of an old client: without a header, and so is the answer.
+    /// Handles a raw SASL token. Neither the token nor the response has a header.
     ///
     /// # Errors
-    /// The login has failed: there is no other way to say so than to close the connection.
+    /// Authentication has failed. Closing the connection is the only way to report that.
     pub(crate) async fn token(&mut self, bytes: &Bytes) -> Result<Outgoing, Ended> {
         let reply = self.step(bytes).await.map_err(|error| Ended(error.detail))?;
         Ok(Outgoing::raw(&reply))
     }
 
-    /// What the mechanism says to what the client has sent.
+    /// Passes a client message to the SASL mechanism and returns its reply.
     async fn step(&mut self, bytes: &Bytes) -> Result<Bytes, Error> {
         let Login::UnderWay { exchange, raw } = std::mem::replace(&mut self.login, Login::Refused)
         else {
@@ -226,7 +228,7 @@ impl Caller {
         }
     }
 
-    /// How long the login is valid; 0 is for ever.
+    /// Returns the remaining session lifetime; 0: unlimited.
     fn lifetime_ms(&self) -> i64 {
         let Some(Known { session, until: Some(until), .. }) = &self.known else { return 0 };
         let until_ms = i64::try_from(until.saturating_mul(1_000)).unwrap_or(i64::MAX);

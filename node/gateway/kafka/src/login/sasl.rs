@@ -1,4 +1,4 @@
-//! The mechanisms by which clients log in: what each of them says, and in which order.
+//! The SASL mechanisms and their message exchanges.
 
 use std::net::IpAddr;
 
@@ -6,19 +6,19 @@ use bytes::Bytes;
 use kontiki_broker::access::{Credentials, Door, Entry, Scram, ScramHash};
 use kontiki_broker::{Code, Error, Kind};
 
-/// A way to prove who one is.
+/// A SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mechanism {
-    /// Name and password as they are (RFC 4616).
+    /// User name and cleartext password (RFC 4616).
     Plain,
-    /// A proof that one knows the password.
+    /// Challenge-response proof of the password (RFC 5802).
     Scram(ScramHash),
     /// A bearer token (RFC 7628).
     Token,
 }
 
 impl Mechanism {
-    /// Those that a node takes.
+    /// Returns the mechanisms that this node supports.
     pub(super) fn offered(door: &Door) -> Vec<Self> {
         let always = [Self::Plain, Self::Scram(ScramHash::Sha256), Self::Scram(ScramHash::Sha512)];
         always.into_iter().chain(door.takes_tokens().then_some(Self::Token)).collect()
@@ -34,20 +34,20 @@ impl Mechanism {
     }
 }
 
-/// A login that waits for the next message of its client.
+/// A SASL exchange that is waiting for the next client message.
 pub(super) struct Exchange {
     door: Door,
     from: Option<IpAddr>,
     mechanism: Mechanism,
-    /// What SCRAM has come to.
+    /// The SCRAM state, after the first message.
     scram: Option<Box<Scram>>,
 }
 
-/// What a message has led to.
+/// The result of processing a client message.
 pub(super) enum Step {
-    /// Another one is needed.
+    /// Another client message is required.
     More { reply: Bytes, exchange: Exchange },
-    /// The client is let in.
+    /// The client is authenticated.
     Done { reply: Bytes, entry: Entry },
 }
 
@@ -56,10 +56,10 @@ impl Exchange {
         Self { door: door.clone(), from, mechanism, scram: None }
     }
 
-    /// Takes a message of the client.
+    /// Processes a client message.
     ///
     /// # Errors
-    /// It isn't let in.
+    /// Authentication has failed.
     pub(super) async fn step(self, message: &Bytes) -> Result<Step, Error> {
         let Self { door, from, mechanism, scram } = self;
         let credentials = match (mechanism, scram) {
@@ -84,13 +84,14 @@ impl Exchange {
 }
 
 fn wrong(expected: &str) -> Error {
-    let detail = format!("the login can't be read: expected {expected}");
+    let detail = format!("malformed SASL message: expected {expected}");
     Error::new(Kind::Denied, Code::NOT_AUTHENTICATED, detail)
 }
 
-/// Somebody's name and password. The first name is for whom they act, and has to be their own.
+/// Parses a PLAIN message into user name and password. The authorization identity must be empty or
+/// equal to the user name.
 fn plain(message: &[u8]) -> Result<(&str, &str), Error> {
-    let expected = "a name and a password, each after a byte 0";
+    let expected = "a user name and a password, each preceded by a NUL byte";
     let text = std::str::from_utf8(message).map_err(|_| wrong(expected))?;
     let mut parts = text.splitn(3, '\0');
     match (parts.next(), parts.next(), parts.next()) {
@@ -101,13 +102,14 @@ fn plain(message: &[u8]) -> Result<(&str, &str), Error> {
     }
 }
 
-/// The token: fields are separated by a byte 1, and this one is called `auth`.
+/// Extracts the token from the `auth` field of an OAUTHBEARER message. Fields are separated by
+/// `0x01`.
 fn bearer(message: &[u8]) -> Result<&str, Error> {
     let text = std::str::from_utf8(message).ok();
     let field = text.and_then(|text| text.split('\x01').find_map(|it| it.strip_prefix("auth=")));
     let token = field.and_then(|field| field.split_once(' '));
     let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-    token.map(|(_, token)| token.trim()).ok_or_else(|| wrong("auth=Bearer and a token"))
+    token.map(|(_, token)| token.trim()).ok_or_else(|| wrong("auth=Bearer followed by a token"))
 }
 
 #[cfg(test)]
@@ -116,8 +118,11 @@ mod tests {
 
     #[test]
     fn plain_has_a_name_and_a_password_with_any_characters() {
-        assert_eq!(plain(b"\0ann\0a:b").expect("it is right"), ("ann", "a:b"));
-        assert_eq!(plain(b"ann\0ann\0x").expect("for herself"), ("ann", "x"));
+        assert_eq!(plain(b"\0ann\0a:b").expect("the message is valid"), ("ann", "a:b"));
+        assert_eq!(
+            plain(b"ann\0ann\0x").expect("the authorization identity matches"),
+            ("ann", "x")
+        );
         for bad in [&b"bob\0ann\0x"[..], b"ann", b"\0ann", b"\0\xff\0x"] {
             assert!(plain(bad).is_err(), "{bad:?}");
         }
@@ -126,7 +131,7 @@ mod tests {
     #[test]
     fn a_token_is_in_the_field_auth() {
         let message = b"n,a=ann,\x01host=one\x01port=9092\x01auth=Bearer x.y.z\x01\x01";
-        assert_eq!(bearer(message).expect("it is there"), "x.y.z");
+        assert_eq!(bearer(message).expect("the message has a token"), "x.y.z");
         assert!(bearer(b"n,,\x01auth=Basic x\x01\x01").is_err());
         assert!(bearer(b"n,,\x01\x01").is_err());
     }

@@ -1,4 +1,4 @@
-//! Topics, their settings, and the cluster, as tools see them.
+//! Tests of the admin APIs for topics and the cluster.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub(super) fn topic(name: &str) -> TopicName {
     text(name).into()
 }
 
-/// A topic to be created, with the defaults.
+/// Returns a topic definition with default partition count and replication factor.
 pub(super) fn new(name: &str) -> CreatableTopic {
     CreatableTopic::default()
         .with_name(topic(name))
@@ -67,9 +67,9 @@ async fn topics_are_created_and_deleted_in_every_version() {
         assert_eq!((created.error_code, &created.error_message), (0, &None), "{created:?}");
         if version >= 5 {
             assert_eq!((created.num_partitions, created.replication_factor), (3, 1));
-            let configs = created.configs.as_ref().expect("they are shown");
+            let configs = created.configs.as_ref().expect("the response has configs");
             let retention = configs.iter().find(|one| &*one.name == "retention.ms");
-            let retention = retention.expect("it is shown");
+            let retention = retention.expect("retention.ms is listed");
             assert_eq!((retention.value.as_deref(), retention.config_source), (Some("5000"), 1));
         }
         let again = &create(&mut client, version, vec![wanted]).await[0];
@@ -212,7 +212,7 @@ async fn topics_come_in_pages() {
         validate_only: false,
         if_not_exists: false,
     };
-    node.session().create_queue(queue).await.expect("it is created");
+    node.session().create_queue(queue).await.expect("the queue is created");
     for names in [vec![], vec!["c", "a", "b"]] {
         for limit in 1..=7 {
             let wanted = names.iter().map(|name| {
@@ -226,12 +226,12 @@ async fn topics_come_in_pages() {
             loop {
                 let page = client.ask(0, &request).await;
                 let of_page = page.topics.iter().flat_map(|topic| {
-                    let name = topic.name.as_ref().expect("it has one").to_string();
+                    let name = topic.name.as_ref().expect("the topic has a name").to_string();
                     assert_eq!(topic.error_code, 0);
                     topic.partitions.iter().map(move |one| (name.clone(), one.partition_index))
                 });
                 let of_page: Vec<_> = of_page.collect();
-                assert!(of_page.len() <= usize::try_from(limit).expect("it is small"));
+                assert!(of_page.len() <= usize::try_from(limit).expect("the limit is positive"));
                 seen.extend(of_page);
                 let Some(next) = page.next_cursor else { break };
                 let cursor =
@@ -263,7 +263,7 @@ async fn leaders_and_places_are_as_they_should_be_on_one_node() {
         let codes: Vec<i16> = found.partition_result.iter().map(|one| one.error_code).collect();
         assert_eq!(codes, [84, 3], "version {version}");
         let all = client.ask(version, &request.with_topic_partitions(None)).await;
-        assert!(all.replica_election_results.is_empty(), "nothing is to be done");
+        assert!(all.replica_election_results.is_empty(), "no election is needed");
     }
     for version in 0..=1 {
         let to = |number: i32, nodes: Option<Vec<i32>>| {

@@ -1,4 +1,4 @@
-//! Connections, versions, and metadata.
+//! Tests of connections, version negotiation and metadata.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ async fn clients_are_told_what_they_may_ask_for_in_every_version() {
     let mut client = node.connect().await;
     for version in 0..=4 {
         let answer = client.ask(version, &ApiVersionsRequest::default()).await;
-        let metadata = answer.api_keys.iter().find(|api| api.api_key == 3).expect("it is offered");
+        let metadata =
+            answer.api_keys.iter().find(|api| api.api_key == 3).expect("Metadata is supported");
         assert_eq!((answer.error_code, metadata.min_version, metadata.max_version), (0, 0, 13));
     }
 }
@@ -32,13 +33,17 @@ async fn clients_are_told_what_they_may_ask_for_in_every_version() {
 async fn a_version_from_the_future_is_answered_in_the_oldest_one() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
-    // API 18 in version 99, request 7, and bytes that nobody can read.
+    // API key 18, version 99, correlation ID 7, and an undecodable body.
     client.write(&[0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0xff]).await;
-    let mut answer = client.read().await.expect("an answer").split_off(4);
+    let mut answer = client.read().await.expect("a response").split_off(4);
     let answer = ApiVersionsResponse::decode(&mut answer, 0).expect("version 0");
     assert_eq!(answer.error_code, 35);
     assert_eq!((answer.api_keys[0].api_key, answer.api_keys[0].max_version), (18, 4));
-    assert_eq!(client.ask(4, &ApiVersionsRequest::default()).await.error_code, 0, "it goes on");
+    assert_eq!(
+        client.ask(4, &ApiVersionsRequest::default()).await.error_code,
+        0,
+        "still connected"
+    );
 }
 
 #[tokio::test]
@@ -56,7 +61,7 @@ async fn a_topic_is_created_when_a_client_asks_for_it() {
         let (broker, address) = (&answer.brokers[0], node.address);
         assert_eq!((&*broker.host, broker.port), ("127.0.0.1", address.port().into()));
     }
-    // By its id.
+    // Look up by topic ID.
     let id = client.ask(12, &named("orders")).await.topics[0].topic_id;
     let by_id = MetadataRequestTopic::default().with_name(None).with_topic_id(id);
     let other = by_id.clone().with_topic_id(uuid::Uuid::from_u128(5));
@@ -64,10 +69,10 @@ async fn a_topic_is_created_when_a_client_asks_for_it() {
     let answer = client.ask(12, &request).await;
     let told: Vec<_> = answer.topics.iter().map(|it| (it.name.is_some(), it.error_code)).collect();
     assert_eq!(told, [(true, 0), (false, 100)]);
-    // All of them.
+    // List all topics.
     let answer = client.ask(12, &MetadataRequest::default().with_topics(None)).await;
     assert_eq!(answer.topics.len(), 1);
-    assert_eq!(answer.cluster_id.expect("it has one").len(), 22);
+    assert_eq!(answer.cluster_id.expect("the cluster has an ID").len(), 22);
 }
 
 #[tokio::test]
@@ -75,7 +80,7 @@ async fn a_queue_is_no_topic_for_kafka_clients() {
     let node = TestNode::start(Options::default()).await;
     let (queue, settings) = ("jobs".to_owned(), BTreeMap::new());
     let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-    node.session().create_queue(create).await.expect("it is created");
+    node.session().create_queue(create).await.expect("the queue is created");
     let mut client = node.connect().await;
     assert_eq!(client.ask(12, &named("jobs")).await.topics[0].error_code, 17);
     let all = client.ask(12, &MetadataRequest::default().with_topics(None)).await;
@@ -88,7 +93,7 @@ async fn names_that_cannot_be_are_refused() {
     let mut client = node.connect().await;
     assert_eq!(client.ask(12, &named("a b")).await.topics[0].error_code, 17);
     assert_eq!(client.ask(12, &named("a.b")).await.topics[0].error_code, 0);
-    assert_eq!(client.ask(12, &named("a_b")).await.topics[0].error_code, 17, "it is as a.b");
+    assert_eq!(client.ask(12, &named("a_b")).await.topics[0].error_code, 17, "collides with a.b");
 }
 
 #[tokio::test]
@@ -104,10 +109,12 @@ async fn bad_requests_end_their_own_connection_alone() {
         client.write(bad).await;
         assert!(client.read().await.is_none(), "{bad:?}");
     }
-    // A size that nobody has to send.
+    // An oversized request is rejected before its body is sent.
     let mut client = node.connect().await;
     let head = [&(5_i32 << 20).to_be_bytes()[..], &metadata].concat();
-    tokio::io::AsyncWriteExt::write_all(&mut client.stream, &head).await.expect("it is read");
+    tokio::io::AsyncWriteExt::write_all(&mut client.stream, &head)
+        .await
+        .expect("the write succeeds");
     assert!(client.read().await.is_none());
     assert_eq!(good.ask(4, &ApiVersionsRequest::default()).await.error_code, 0);
 }

@@ -1,4 +1,4 @@
-//! Settings, as tools see and change them; and transactions, which they can't begin.
+//! Tests of the config APIs, and of the rejection of transactions.
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -37,15 +37,15 @@ async fn describe(
     result.configs
 }
 
-/// Value, source, and the names that it has where it comes from.
+/// Returns the value, source and synonyms of a config.
 fn value<'a>(
     configs: &'a [DescribeConfigsResourceResult],
     name: &str,
 ) -> (&'a str, i8, Vec<(&'a str, i8)>) {
     let one = configs.iter().find(|one| *one.name == *name);
-    let one = one.unwrap_or_else(|| panic!("{name} is not shown"));
+    let one = one.unwrap_or_else(|| panic!("config {name} is missing"));
     let synonyms = one.synonyms.iter().map(|one| (one.name.as_str(), one.source)).collect();
-    (one.value.as_deref().expect("it has a value"), one.config_source, synonyms)
+    (one.value.as_deref().expect("the config has a value"), one.config_source, synonyms)
 }
 
 async fn set(client: &mut Client, version: i16, name: &str, operation: i8, value: &str) -> i16 {
@@ -95,7 +95,7 @@ async fn settings_of_topics_are_shown_and_changed_in_every_version() {
         let sources = vec![("retention.ms", 1), ("log.retention.ms", 5)];
         assert_eq!(value(&shown, "retention.ms"), ("9000", 1, sources));
 
-        // What isn't named gets its default.
+        // `AlterConfigs` resets the configs that it does not list.
         let config = alter_configs_request::AlterableConfig::default()
             .with_name(text("compression.type"))
             .with_value(Some(text("zstd")));
@@ -107,7 +107,7 @@ async fn settings_of_topics_are_shown_and_changed_in_every_version() {
         let only = all.clone().with_validate_only(true);
         assert_eq!(client.ask(version.min(2), &only).await.responses[0].error_code, 0);
         let shown = describe(&mut client, version, TOPIC, "orders").await;
-        assert_eq!(value(&shown, "compression.type").1, 5, "it was only checked");
+        assert_eq!(value(&shown, "compression.type").1, 5, "validate_only changes nothing");
         assert_eq!(client.ask(version.min(2), &all).await.responses[0].error_code, 0);
         let shown = describe(&mut client, version, TOPIC, "orders").await;
         assert_eq!(value(&shown, "compression.type").0, "zstd");
@@ -177,7 +177,7 @@ async fn who_begins_a_transaction_is_told_that_there_are_none() {
             None => (found.error_code, found.error_message),
         };
         assert_eq!(code, if version <= 2 { REFUSED } else { 35 }, "version {version}");
-        assert!(why.expect("there is a reason").contains("transactional.id"));
+        assert!(why.expect("the error has a message").contains("transactional.id"));
     }
     for version in 0..=5 {
         let topics = vec![

@@ -1,4 +1,4 @@
-//! Consumer groups, as clients see them.
+//! Tests of the consumer group APIs.
 
 use bytes::Bytes;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -35,7 +35,7 @@ fn orders() -> TopicName {
     text("orders").into()
 }
 
-/// A node with a topic, and a client.
+/// Starts a node with one topic, and connects a client.
 async fn begin() -> (TestNode, Client) {
     let node = TestNode::start(Options { partitions: 3, ..Options::default() }).await;
     let mut client = node.connect().await;
@@ -69,7 +69,7 @@ fn commit(name: &str, generation: i32, member: &str) -> OffsetCommitRequest {
         .with_topics(vec![topic.with_partitions(vec![partition])])
 }
 
-/// What is committed for partitions 1 and 2.
+/// Returns the committed offsets of partitions 1 and 2.
 async fn committed(client: &mut Client, version: i16, name: &str) -> Vec<i64> {
     let (request, numbers) = (OffsetFetchRequest::default(), vec![1, 2]);
     if version >= 8 {
@@ -99,7 +99,10 @@ async fn a_member_joins_commits_and_leaves_in_every_version() {
         let joined = match version {
             ..=3 => first,
             4.. => {
-                assert_eq!(first.error_code, 79, "version {version}: it is given an id first");
+                assert_eq!(
+                    first.error_code, 79,
+                    "version {version}: MEMBER_ID_REQUIRED comes first"
+                );
                 join(&mut client, version, &name, &first.member_id).await
             }
         };
@@ -163,7 +166,7 @@ async fn tools_see_groups_and_delete_them() {
     assert_eq!((old.error_code, *old.node_id), (0, 1));
 
     let joined = join(&mut client, 3, "tools", "").await;
-    // Somebody who only has offsets.
+    // A group with committed offsets but no members.
     let done = client.ask(9, &commit("plain", -1, "")).await;
     assert_eq!(done.topics[0].partitions[0].error_code, 0);
     for version in 0..=5 {
@@ -202,7 +205,7 @@ async fn the_cluster_shares_partitions_out_if_it_is_asked_to() {
             .with_topic_partitions(Some(Vec::new()));
         let joined = client.ask(version, &joins).await;
         assert_eq!((joined.error_code, joined.member_epoch), (0, 1));
-        let assigned = joined.assignment.expect("it has something").topic_partitions;
+        let assigned = joined.assignment.expect("the member has an assignment").topic_partitions;
         assert_eq!(assigned[0].partitions, [0, 1, 2]);
 
         let owned = TopicPartitions::default()
@@ -214,7 +217,7 @@ async fn the_cluster_shares_partitions_out_if_it_is_asked_to() {
             .with_member_epoch(1);
         let beaten =
             client.ask(version, &beat.clone().with_topic_partitions(Some(vec![owned]))).await;
-        assert_eq!((beaten.error_code, beaten.assignment), (0, None), "there is no news");
+        assert_eq!((beaten.error_code, beaten.assignment), (0, None), "assignment unchanged");
 
         let done = client.ask(9, &commit(&name, 1, "me")).await;
         assert_eq!(done.topics[0].partitions[0].error_code, 0);
@@ -223,7 +226,7 @@ async fn the_cluster_shares_partitions_out_if_it_is_asked_to() {
         assert_eq!((&*described.group_state, described.members.len()), ("Stable", 1));
         let request = DescribeGroupsRequest::default().with_groups(vec![group(&name)]);
         let described = &client.ask(5, &request).await.groups[0];
-        assert!(!described.members[0].member_assignment.is_empty(), "older tools see it as well");
+        assert!(!described.members[0].member_assignment.is_empty(), "DescribeGroups shows it too");
 
         let leaves = client.ask(version, &beat.with_member_epoch(-1)).await;
         assert_eq!((leaves.error_code, leaves.member_epoch), (0, -1));
@@ -262,7 +265,7 @@ async fn names_and_pattern_of_a_subscription_change_independently() {
             .with_topic_partitions(Some(Vec::new()));
         let beaten = client.ask(1, &beat).await;
         epoch = beaten.member_epoch;
-        assert_eq!(beaten.assignment.expect("it is told").topic_partitions.len(), topics);
+        assert_eq!(beaten.assignment.expect("an assignment").topic_partitions.len(), topics);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Who may connect, and what they may do.
+//! Tests of authentication and authorization.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,9 +15,9 @@ use tempfile::TempDir;
 use super::node::{Client, TestNode};
 use crate::Options;
 
-/// A node with one administrator, root.
+/// Starts a node with access control and one administrator, `root`.
 async fn closed() -> (TestNode, TempDir) {
-    let folder = tempfile::tempdir().expect("a folder can be made");
+    let folder = tempfile::tempdir().expect("temp directory is created");
     let access = testing::root_access(folder.path());
     (TestNode::start_with(Options::default(), access).await, folder)
 }
@@ -39,10 +39,12 @@ async fn whoever_does_not_log_in_gets_no_further_than_versions() {
     assert_eq!(client.ask(4, &ApiVersionsRequest::default()).await.error_code, 0);
     client.send(12, &MetadataRequest::default()).await;
     assert!(client.read().await.is_none());
-    // More than strangers may send.
+    // Exceeds the size limit for unauthenticated requests.
     let mut client = node.connect().await;
     let head = [&(100_000_i32).to_be_bytes()[..], &[0, 36, 0, 2, 0, 0, 0, 0]].concat();
-    tokio::io::AsyncWriteExt::write_all(&mut client.stream, &head).await.expect("it is read");
+    tokio::io::AsyncWriteExt::write_all(&mut client.stream, &head)
+        .await
+        .expect("the write succeeds");
     assert!(client.read().await.is_none());
 }
 
@@ -58,8 +60,8 @@ async fn a_password_lets_its_user_in() {
     assert_eq!(handshake(&mut client, "PLAIN").await, 0);
     let refused = step(&mut client, &b"\0root\0battery staple"[..]).await;
     assert_eq!(refused.error_code, 58);
-    assert!(!refused.error_message.expect("it says why").contains("staple"));
-    assert!(client.read().await.is_none(), "it is closed");
+    assert!(!refused.error_message.expect("the error has a message").contains("staple"));
+    assert!(client.read().await.is_none(), "the connection is closed");
 }
 
 #[tokio::test]
@@ -74,7 +76,7 @@ async fn clients_of_before_2018_log_in_without_headers() {
     assert_eq!(client.ask(4, &MetadataRequest::default()).await.brokers.len(), 1);
 }
 
-/// The client's half of SCRAM-SHA-256.
+/// Computes the SCRAM-SHA-256 client-final message and the expected server-final message.
 fn proof(password: &str, first_bare: &str, server_first: &str) -> (String, String) {
     use ring::{digest, hmac, pbkdf2};
     let field = |name: &str| server_first.split(',').find_map(|it| it.strip_prefix(name)).unwrap();

@@ -1,4 +1,4 @@
-//! A node in memory, and clients that talk to it over sockets.
+//! Protocol tests against an in-memory node, over sockets.
 
 mod admin;
 mod basics;

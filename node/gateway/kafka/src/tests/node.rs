@@ -1,4 +1,4 @@
-//! The node, and a client that speaks as it is told.
+//! The test node, and a minimal Kafka client.
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -26,8 +26,8 @@ pub(super) struct TestNode {
 }
 
 fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
-    i64::try_from(since.as_millis()).expect("it is before the year 292 million")
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is after 1970");
+    i64::try_from(since.as_millis()).expect("the time fits in an i64")
 }
 
 impl Deref for TestNode {
@@ -46,8 +46,8 @@ impl TestNode {
     pub(super) async fn start_with(options: Options, access: access::Options) -> Self {
         let limits = AcceptOptions::new(64, 60_000);
         let bound = Acceptor::bind("kafka", "127.0.0.1:0", limits, Connections::default()).await;
-        let acceptor = bound.expect("there is a free port");
-        let address = acceptor.address().expect("it is bound");
+        let acceptor = bound.expect("a port is free");
+        let address = acceptor.address().expect("the listener is bound");
         let mut start = Start { access, ..testing::start(&Disk::new(), now_ms()) };
         start.spec.listeners.insert(KAFKA_LISTENER.to_owned(), address.to_string());
         start.spec.rack = Some("a".to_owned());
@@ -61,19 +61,19 @@ impl TestNode {
     }
 
     pub(super) async fn connect(&self) -> Client {
-        let stream = TcpStream::connect(self.address).await.expect("it listens");
+        let stream = TcpStream::connect(self.address).await.expect("the node is listening");
         Client { stream, next: 0 }
     }
 }
 
-/// A client.
+/// A Kafka client that sends arbitrary requests.
 pub(super) struct Client {
     pub(super) stream: TcpStream,
     next: i32,
 }
 
 impl Client {
-    /// Asks, and waits for the answer.
+    /// Sends a request and waits for the response.
     pub(super) async fn ask<R>(&mut self, version: i16, request: &R) -> R::Response
     where
         R: Request + HeaderVersion,
@@ -83,7 +83,7 @@ impl Client {
         self.answer::<R>(version).await
     }
 
-    /// Asks, and doesn't wait.
+    /// Sends a request without waiting for the response.
     pub(super) async fn send<R: Request + HeaderVersion>(&mut self, version: i16, request: &R) {
         let mut frame = BytesMut::new();
         let header = RequestHeader::default()
@@ -97,30 +97,30 @@ impl Client {
         self.write(&frame).await;
     }
 
-    /// Sends bytes with their size in front.
+    /// Sends a size-prefixed frame.
     pub(super) async fn write(&mut self, frame: &[u8]) {
-        let size = i32::try_from(frame.len()).expect("it is small").to_be_bytes();
-        self.stream.write_all(&[&size, frame].concat()).await.expect("it is read");
+        let size = i32::try_from(frame.len()).expect("the frame is small").to_be_bytes();
+        self.stream.write_all(&[&size, frame].concat()).await.expect("the write succeeds");
     }
 
-    /// The next answer, which is to a request of this kind.
+    /// Reads the next response, which must belong to a request of type `R`.
     pub(super) async fn answer<R>(&mut self, version: i16) -> R::Response
     where
         R: Request,
         R::Response: HeaderVersion,
     {
-        let mut frame = self.read().await.expect("there is an answer");
+        let mut frame = self.read().await.expect("the connection is open");
         let header_version = R::Response::header_version(version);
         ResponseHeader::decode(&mut frame, header_version).expect("a header");
-        let response = R::Response::decode(&mut frame, version).expect("an answer");
-        assert!(!frame.has_remaining(), "{} bytes are left", frame.remaining());
+        let response = R::Response::decode(&mut frame, version).expect("a valid response");
+        assert!(!frame.has_remaining(), "{} trailing bytes", frame.remaining());
         response
     }
 
-    /// The next bytes with a size in front; `None`: the node has closed the connection.
+    /// Reads the next size-prefixed frame. Returns `None` if the node has closed the connection.
     pub(super) async fn read(&mut self) -> Option<Bytes> {
         let size = tokio::time::timeout(Duration::from_secs(60), self.stream.read_u32()).await;
-        let size = size.expect("it answers in time").ok()?;
+        let size = size.expect("the node responds in time").ok()?;
         let mut frame = BytesMut::with_capacity(size as usize).limit(size as usize);
         while frame.has_remaining_mut() {
             self.stream.read_buf(&mut frame).await.ok().filter(|read| *read > 0)?;

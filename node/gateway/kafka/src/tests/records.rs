@@ -1,4 +1,4 @@
-//! Records: what one client writes, another one reads, whatever they speak.
+//! Tests of produce, fetch and offset lookup across protocol versions.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn topic() -> TopicName {
     StrBytes::from_static_str(TOPIC).into()
 }
 
-/// A node with the topic, and a client.
+/// Starts a node with the test topic, and connects a client.
 async fn ready() -> (TestNode, Client) {
     let node = TestNode::start(Options::default()).await;
     let create = Create {
@@ -42,7 +42,7 @@ async fn ready() -> (TestNode, Client) {
         if_not_exists: false,
         queue: None,
     };
-    node.session().create_topic(create).await.expect("it is created");
+    node.session().create_topic(create).await.expect("the topic is created");
     let client = node.connect().await;
     (node, client)
 }
@@ -53,7 +53,9 @@ fn batch(values: &[&str], compression: Compression, producer: Option<Producer>) 
     let headers = [Header::new("color", "red")];
     for (at, value) in (0..).zip(values) {
         let time = 1_700_000_000_000 + at;
-        builder.push(time, Some(b"key"), Some(value.as_bytes()), &headers).expect("it fits");
+        builder
+            .push(time, Some(b"key"), Some(value.as_bytes()), &headers)
+            .expect("the record fits");
     }
     builder.finish(compression, producer).expect("a batch").into_bytes()
 }
@@ -83,10 +85,10 @@ async fn read(client: &mut Client, version: i16, request: &FetchRequest) -> Part
 }
 
 fn records(found: &PartitionData) -> Vec<Record> {
-    let mut bytes = found.records.clone().expect("there is a field for them");
+    let mut bytes = found.records.clone().expect("records are not null");
     let mut all = Vec::new();
     while !bytes.is_empty() {
-        let batch = Batch::split_first(&mut bytes, &Limits::default()).expect("a sound batch");
+        let batch = Batch::split_first(&mut bytes, &Limits::default()).expect("a valid batch");
         assert_eq!(batch.header().timestamp_type, TimestampType::Create);
         all.extend(batch.records(&Limits::default()).expect("records").map(Result::unwrap));
     }
@@ -94,7 +96,7 @@ fn records(found: &PartitionData) -> Vec<Record> {
 }
 
 fn values(found: &PartitionData) -> Vec<(i64, Bytes)> {
-    records(found).into_iter().map(|it| (it.offset, it.value.expect("it has one"))).collect()
+    records(found).into_iter().map(|it| (it.offset, it.value.expect("a value"))).collect()
 }
 
 #[tokio::test]
@@ -112,12 +114,12 @@ async fn what_is_written_in_any_version_and_compression_is_read_in_any() {
         let found = read(&mut client, version, &fetch(3)).await;
         assert_eq!((found.error_code, found.high_watermark), (0, next), "version {version}");
         let records = records(&found);
-        // The batch that the offset is in comes as a whole.
+        // The batch that contains the offset is returned whole.
         assert_eq!(
             records.iter().map(|it| it.offset).collect::<Vec<_>>(),
             (2..20).collect::<Vec<_>>()
         );
-        let header = records[0].headers.iter().next().expect("it has one");
+        let header = records[0].headers.iter().next().expect("the record has a header");
         assert_eq!((&header.name[..], header.value.as_deref()), (&b"color"[..], Some(&b"red"[..])));
         assert_eq!(records[1].timestamp, 1_700_000_000_001);
     }
@@ -158,15 +160,15 @@ async fn a_batch_that_cannot_be_is_refused_with_the_reason() {
     damaged[70] ^= 1;
     let answer = written(&mut client, 9, damaged.freeze()).await;
     assert_eq!(answer.error_code, 2);
-    assert!(answer.error_message.expect("it says why").contains("crc"));
+    assert!(answer.error_message.expect("the error has a message").contains("crc"));
     let headers = [Header::new("kontiki.dead-letter.reason", "forged")];
     for compression in [Compression::None, Compression::Zstd] {
         let mut builder = BatchBuilder::new(Limits::default());
-        builder.push(5, None, None, &headers).expect("it fits");
+        builder.push(5, None, None, &headers).expect("the record fits");
         let forged = builder.finish(compression, None).expect("a batch").into_bytes();
         let answer = written(&mut client, 9, forged).await;
         assert_ne!(answer.error_code, 0, "{compression}");
-        assert!(answer.error_message.expect("it says why").contains("kontiki."));
+        assert!(answer.error_message.expect("the error has a message").contains("kontiki."));
     }
     let large = "x".repeat(1 << 20);
     let answer = written(&mut client, 9, batch(&[&large, "b"], Compression::None, None)).await;
@@ -183,7 +185,7 @@ async fn who_wants_no_answer_gets_none_and_the_next_request_has_one() {
     client.send(9, &produce(batch(&["a"], Compression::None, None)).with_acks(0)).await;
     let answer = written(&mut client, 9, batch(&["b"], Compression::None, None)).await;
     assert_eq!(answer.base_offset, 1);
-    // What fails is told by the end of the connection.
+    // With `acks=0`, a failure closes the connection.
     let mut request = produce(batch(&["c"], Compression::None, None)).with_acks(0);
     request.topic_data[0].partition_data[0].index = 7;
     client.send(9, &request).await;
@@ -201,7 +203,7 @@ async fn an_idempotent_producer_stores_each_batch_once() {
         let producer = Producer { id, epoch, base_sequence: sequence };
         batch(&["a", "b"], Compression::None, Some(producer))
     };
-    // Five are under way.
+    // Five requests are in flight.
     for sequence in [0, 2, 4, 6, 8] {
         client.send(9, &produce(numbered(sequence))).await;
     }
@@ -211,12 +213,16 @@ async fn an_idempotent_producer_stores_each_batch_once() {
         assert_eq!((answer.error_code, answer.base_offset), (0, offset));
     }
     let again = written(&mut client, 9, numbered(0)).await;
-    assert_eq!((again.error_code, again.base_offset), (0, 0), "a duplicate has its first offset");
-    assert_eq!(written(&mut client, 9, numbered(14)).await.error_code, 45, "a gap");
+    assert_eq!(
+        (again.error_code, again.base_offset),
+        (0, 0),
+        "a duplicate gets its original offset"
+    );
+    assert_eq!(written(&mut client, 9, numbered(14)).await.error_code, 45, "sequence gap");
     let producer = Producer { id, epoch: 1, base_sequence: 0 };
     let next = batch(&["c"], Compression::None, Some(producer));
     assert_eq!(written(&mut client, 9, next).await.base_offset, 10);
-    assert_eq!(written(&mut client, 9, numbered(10)).await.error_code, 47, "an epoch of before");
+    assert_eq!(written(&mut client, 9, numbered(10)).await.error_code, 47, "stale epoch");
     let transactional = InitProducerIdRequest::default()
         .with_transactional_id(Some(StrBytes::from_static_str("t").into()));
     assert_eq!(client.ask(4, &transactional).await.error_code, 53);
@@ -227,10 +233,10 @@ async fn a_fetch_waits_for_records() {
     let (node, mut client) = ready().await;
     let mut other = node.connect().await;
     let none = read(&mut client, 12, &fetch(0)).await;
-    assert_eq!((none.high_watermark, none.records.expect("it is empty").len()), (0, 0));
+    assert_eq!((none.high_watermark, none.records.expect("records are not null").len()), (0, 0));
     client.send(12, &fetch(0).with_max_wait_ms(30_000)).await;
     let early = tokio::time::timeout(Duration::from_millis(50), client.stream.peek(&mut [0])).await;
-    assert!(early.is_err(), "it waits");
+    assert!(early.is_err(), "the fetch waits for records");
     written(&mut other, 9, batch(&["a"], Compression::None, None)).await;
     let mut answer = client.answer::<FetchRequest>(12).await;
     let found = answer.responses.remove(0).partitions.remove(0);

@@ -1,5 +1,5 @@
-//! Message attributes. Each is stored as a plain header, which every protocol and filter can read;
-//! a type other than `String` is in a second header.
+//! Message attributes. Each is stored as a plain header, which every protocol and filter can read.
+//! A data type other than `String` is stored in a second header.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,7 +15,8 @@ use crate::wire::text::{as_xml_text, hex};
 use crate::wire::{Input, Member, Writer};
 
 pub(crate) const MEMBER: Member = Member::new("MessageAttributes", "MessageAttribute");
-/// With the name of an attribute, the header that has its type. Empty: it is not an attribute.
+/// Prefix of the header that holds an attribute's data type. An empty type marks a header that is
+/// not an attribute.
 const TYPE: &str = "kontiki.sqs.type.";
 const COUNT_MAX: usize = 10;
 const NAME_BYTES_MAX: usize = 256;
@@ -27,7 +28,7 @@ pub(crate) struct Attribute<'a> {
     pub value: Bytes,
 }
 
-/// By name, which is the order of their digest.
+/// Message attributes, sorted by name as the MD5 digest requires.
 #[derive(Debug, Default)]
 pub(crate) struct Attributes<'a>(pub BTreeMap<&'a str, Attribute<'a>>);
 
@@ -57,8 +58,10 @@ impl<'a> Attribute<'a> {
             return Err(wrong(&format!("must have only a {own}")));
         }
         let value = match (base, as_xml_text(text)) {
-            ("Binary", _) => BASE64_STANDARD.decode(text).map(Bytes::from).or(Err("is not base64")),
-            (_, None) => Err("has a character that XML forbids"),
+            ("Binary", _) => {
+                BASE64_STANDARD.decode(text).map(Bytes::from).or(Err("is not valid base64"))
+            }
+            (_, None) => Err("contains a character that is not allowed in XML"),
             ("Number", Some(text)) if !is_number(text) => {
                 Err("must be a number of at most 38 digits, between 10^-128 and 10^126")
             }
@@ -71,7 +74,7 @@ impl<'a> Attribute<'a> {
         self.data_type.starts_with("Binary")
     }
 
-    /// The value as it is sent.
+    /// Returns the value in its wire form: base64 if binary.
     pub(crate) fn text(&self) -> Cow<'_, str> {
         match self.is_binary() {
             true => BASE64_STANDARD.encode(&self.value).into(),
@@ -81,7 +84,7 @@ impl<'a> Attribute<'a> {
 }
 
 impl<'a> Attributes<'a> {
-    /// Those of a request.
+    /// Parses and validates the attributes of a request.
     pub(crate) fn read(input: Input<'a>, member: Member) -> Result<Self, Fault> {
         let given = input.map(member)?;
         if given.len() > COUNT_MAX {
@@ -94,8 +97,9 @@ impl<'a> Attributes<'a> {
         given.into_iter().map(read).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Those of a stored message that are wanted. Headers of other protocols may be too many, or
-    /// not fit: those are counted in one more attribute.
+    /// Returns the requested attributes of a stored message. Headers from other protocols that are
+    /// invalid as attributes or exceed the count limit are dropped, and counted in an extra
+    /// attribute.
     pub(crate) fn of(headers: &'a [Header], is_wanted: impl Fn(&str) -> bool) -> Self {
         let named = headers.iter().filter_map(|it| Some((str::from_utf8(&it.name).ok()?, it)));
         let data_type = |(name, header): (&'a str, &'a Header)| {
@@ -114,7 +118,7 @@ impl<'a> Attributes<'a> {
                 dropped += 1;
                 continue;
             }
-            // A redrive can replace a value and leave its type.
+            // A redrive can replace a value without updating its type header.
             let data_type = match as_xml_text(&value) {
                 Some(_) => declared.unwrap_or("String"),
                 None => declared.filter(|it| it.starts_with("Binary")).unwrap_or("Binary"),
@@ -131,12 +135,12 @@ impl<'a> Attributes<'a> {
         self.0.insert(name, Attribute { data_type, value: value.into() });
     }
 
-    /// What they add to the size of a message.
+    /// Returns the bytes that the attributes add to the message size.
     pub(crate) fn bytes(&self) -> usize {
         self.0.iter().map(|(name, it)| name.len() + it.data_type.len() + it.value.len()).sum()
     }
 
-    /// The MD5 that SDKs compute too; none without attributes.
+    /// Returns the MD5 digest that SDKs verify, or `None` if there are no attributes.
     pub(crate) fn digest(&self) -> Option<String> {
         let sized = |md5: Md5, bytes: &[u8]| {
             let size = u32::try_from(bytes.len()).expect("a message is far smaller than 4 GiB");
@@ -161,7 +165,7 @@ impl<'a> Attributes<'a> {
         headers
     }
 
-    /// Writes them into a received message.
+    /// Writes the attributes and their digest into a `ReceiveMessage` result.
     pub(crate) fn write(&self, out: &mut Writer) {
         let Some(digest) = self.digest() else { return };
         out.plain("MD5OfMessageAttributes", digest);
@@ -184,9 +188,9 @@ fn check_name(name: &str) -> Result<(), &'static str> {
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(allowed) {
         Err("must have a name of 1 to 256 letters, digits, hyphens, underscores and periods")
     } else if name.split('.').any(str::is_empty) {
-        Err("can't have a name that begins or ends with a period, or has two in a row")
+        Err("must not have a name that begins or ends with a period, or has consecutive periods")
     } else if begins("AWS.") || begins("Amazon.") || name.starts_with(RESERVED_PREFIX) {
-        Err("can't have a name that begins with 'AWS.', 'Amazon.' or 'kontiki.'")
+        Err("must not have a name that begins with 'AWS.', 'Amazon.' or 'kontiki.'")
     } else {
         Ok(())
     }

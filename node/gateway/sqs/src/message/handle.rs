@@ -1,16 +1,16 @@
-//! Receipt handles: the broker's receipt, with what the errors of SQS need beside it.
+//! Receipt handles: the broker's receipt, plus the data needed to return the same errors as SQS.
 
 use std::fmt;
 
 use crate::fault::{Code, Fault, shown};
 
-/// See the module.
+/// A parsed receipt handle.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Handle<'a> {
     pub receipt: &'a str,
-    /// Where the message is in its queue.
+    /// The message's offset in its queue.
     pub offset: u64,
-    /// When it was received, in seconds since 1970; 0 where that isn't kept.
+    /// The receive time in seconds since the Unix epoch; 0 if not recorded.
     pub received_s: i64,
 }
 

@@ -1,9 +1,9 @@
-//! A message as clients of SQS see it, and as it is stored for all protocols.
+//! Conversion between SQS messages and the protocol-independent stored form.
 //!
-//! * `attributes`: message attributes are headers
-//! * `trace`: `AWSTraceHeader` is `traceparent`
+//! * `attributes`: message attributes, stored as headers
+//! * `trace`: `AWSTraceHeader`, mapped to `traceparent`
 //! * `handle`: receipt handles
-//! * `notification`: the JSON that SNS puts around a message
+//! * `notification`: the SNS JSON envelope
 
 pub(crate) mod attributes;
 pub(crate) mod handle;
@@ -18,16 +18,16 @@ use crate::fault::{Code, Fault};
 use crate::wire::Input;
 use crate::wire::text::{as_xml_text, hex, is_xml_char};
 
-/// The header with the user who has sent a message.
+/// The header that holds the name of the sending user.
 pub(crate) const SENDER: &str = "kontiki.sqs.sender";
 
-/// The last header of a name, if it is text.
+/// Returns the value of the last header called `name`, if it is UTF-8.
 pub(crate) fn header<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
     let found = headers.iter().rev().find(|header| header.name == name)?;
     str::from_utf8(found.value.as_deref()?).ok()
 }
 
-/// The body of a message that is sent or published.
+/// Returns the validated body of a message to send or publish.
 pub(crate) fn body<'a>(input: Input<'a>, parameter: &str) -> Result<&'a Bytes, Fault> {
     let body = input.bytes(parameter)?.filter(|body| !body.is_empty());
     let body = body.ok_or_else(|| Fault::missing(parameter))?;
@@ -42,7 +42,7 @@ pub(crate) fn body<'a>(input: Input<'a>, parameter: &str) -> Result<&'a Bytes, F
     )))
 }
 
-/// The id of a group, of a deduplication or of a receive attempt.
+/// Returns a validated message group ID, deduplication ID or receive attempt ID.
 pub(crate) fn token<'a>(input: Input<'a>, parameter: &str) -> Result<Option<&'a str>, Fault> {
     let Some(text) = input.text(parameter)? else { return Ok(None) };
     if (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_graphic()) {
@@ -55,7 +55,7 @@ pub(crate) fn token<'a>(input: Input<'a>, parameter: &str) -> Result<Option<&'a 
     Err(Fault::value(parameter, text, reason))
 }
 
-/// What a queue or topic demands of the ids of its messages.
+/// The FIFO settings of a queue or topic, which determine the IDs that a message requires.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Order {
     /// `queue` or `topic`.
@@ -65,7 +65,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Checks that the ids are there that FIFO needs.
+    /// Checks that the IDs required for FIFO are present.
     pub(crate) fn check(self, input: Input<'_>) -> Result<(), Fault> {
         if !self.is_fifo {
             return Ok(());
@@ -81,20 +81,21 @@ impl Order {
         )))
     }
 
-    /// The group and the deduplication id of a message; empty where it has none.
+    /// Returns the message group ID and the deduplication ID; each is empty if absent.
     pub(crate) fn ids(self, input: Input<'_>, body: &[u8]) -> Result<(String, String), Fault> {
         self.check(input)?;
         let deduplication_id = match (token(input, "MessageDeduplicationId")?, self.is_fifo) {
             (Some(id), true) => id.to_owned(),
             (Some(id), false) => return Err(self.misplaced("MessageDeduplicationId", id)),
-            // Receivers are shown this id, and another sender may give it explicitly.
+            // Must match SQS: consumers see this ID, and other senders may pass it explicitly.
             (None, true) => hex(digest::digest(&digest::SHA256, body)),
             (None, false) => String::new(),
         };
         Ok((token(input, "MessageGroupId")?.unwrap_or_default().to_owned(), deduplication_id))
     }
 
-    /// A parameter is for the other type. The grammar is that of SQS.
+    /// Creates the error for a parameter that is invalid for this queue or topic type. The
+    /// ungrammatical wording is copied from SQS.
     pub(crate) fn misplaced(self, parameter: &str, value: &str) -> Fault {
         let of = self.of;
         let reason = format!("The request include parameter that is not valid for this {of} type");

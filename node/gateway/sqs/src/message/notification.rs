@@ -1,7 +1,7 @@
-//! The JSON that SNS puts around a message for subscriptions without raw delivery.
+//! The SNS JSON envelope, for subscriptions without raw message delivery.
 //!
-//! It is put together when the message is received. The stored body is the one that was published,
-//! so filter policies and other protocols see that.
+//! The envelope is built on receive. The stored body is the published one, so filter policies and
+//! other protocols see the original message.
 
 use chrono::{DateTime, SecondsFormat};
 use kontiki_broker::queues::Header;
@@ -12,10 +12,10 @@ use super::attributes::Attributes;
 use super::header;
 use crate::wire::json::Document;
 
-/// The header with all of a notification but its message and attributes, as JSON.
+/// The header that holds the envelope as JSON, without the message and its attributes.
 const HEADER: &str = "kontiki.sqs.notification";
 
-/// The header that makes a message a notification.
+/// Builds the header that marks a message as a notification.
 pub(crate) fn mark(topic: &str, id: Uuid, subject: Option<&str>, now_ms: i64) -> Header {
     let time = DateTime::from_timestamp_millis(now_ms).unwrap_or_default();
     let mut fields = json!({
@@ -30,7 +30,7 @@ pub(crate) fn mark(topic: &str, id: Uuid, subject: Option<&str>, now_ms: i64) ->
     Header::new(HEADER, fields.to_string())
 }
 
-/// The body that a receiver gets, if the message is a notification.
+/// Returns the message wrapped in its envelope, or `None` if it is not a notification.
 pub(crate) fn body(headers: &[Header], message: &str) -> Option<String> {
     let mut fields: Document = serde_json::from_str(header(headers, HEADER)?).ok()?;
     fields.insert("Message".to_owned(), message.into());

@@ -1,4 +1,4 @@
-//! The trace header of AWS X-Ray, and the W3C `traceparent` that other protocols have for it.
+//! Converts between the AWS X-Ray trace header and the W3C `traceparent` of other protocols.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ pub(crate) const ATTRIBUTE: &str = "AWSTraceHeader";
 const STORED: &str = "kontiki.sqs.trace";
 const W3C: &str = "traceparent";
 
-/// Keeps it as it was sent, and as a `traceparent` unless the message has one.
+/// Stores the X-Ray header unchanged, and also as `traceparent` unless the message has one.
 pub(crate) fn store(text: &str, headers: &mut Vec<Header>) {
     headers.push(Header::new(STORED, text.to_owned()));
     if let Some(parent) = to_w3c(text).filter(|_| headers.iter().all(|it| it.name != W3C)) {
@@ -20,7 +20,7 @@ pub(crate) fn store(text: &str, headers: &mut Vec<Header>) {
     }
 }
 
-/// The `AWSTraceHeader` of a stored message.
+/// Returns the `AWSTraceHeader` of a stored message.
 pub(crate) fn of(headers: &[Header]) -> Option<Cow<'_, str>> {
     header(headers, STORED).map(Cow::from).or_else(|| Some(from_w3c(header(headers, W3C)?)?.into()))
 }

@@ -1,7 +1,7 @@
-//! Queue policies: who may do which action, beside what the cluster's rules say.
+//! Queue policies, which allow or deny actions in addition to the cluster's access rules.
 //!
-//! A policy is kept as a label of its queue. `parse` compiles it, and refuses all that is not
-//! evaluated here.
+//! A policy is stored as a label of its queue. `parse` compiles it and rejects every element that
+//! is not evaluated here.
 
 mod parse;
 #[cfg(test)]
@@ -16,30 +16,30 @@ pub(crate) use self::parse::one_or_many;
 use crate::action::Sqs;
 use crate::options::Options;
 
-/// The label that has a queue's policy.
+/// The label that holds a queue's policy.
 pub(crate) const LABEL: &str = kontiki_broker::exchanges::sns::POLICY_LABEL;
-/// Compiled policies that are kept.
+/// Maximum number of cached compiled policies.
 const CACHED_MAX: usize = 1_024;
 
-/// What a statement does. A denial is the greater: it wins.
+/// The effect of a statement. `Deny` is ordered last, so that it takes precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Effect {
     Allow,
     Deny,
 }
 
-/// Who wants to do what.
+/// The principal and action that a policy is evaluated for.
 pub(crate) struct Question<'a> {
     pub user: &'a str,
     pub roles: &'a [String],
     pub action: Sqs,
-    /// The ARN of the topic that is to send.
+    /// The ARN of the sending SNS topic, if any.
     pub topic: Option<&'a str>,
-    /// The account of all topics.
+    /// The account that owns all topics.
     pub account: &'a str,
 }
 
-/// The statements that are about one queue.
+/// The policy statements that apply to one queue.
 #[derive(Debug)]
 pub(crate) struct Policy(Vec<Statement>);
 
@@ -54,7 +54,7 @@ struct Statement {
 #[derive(Debug)]
 enum Principal {
     Everybody,
-    /// As in AWS, allowing the queue's own account leaves the decision to that account's rules.
+    /// The queue's own account. As in AWS, allowing it defers to the account's own rules.
     OwnAccount,
     User(String),
     Role(String),
@@ -65,7 +65,7 @@ enum Principal {
 struct Condition {
     key: Key,
     has_wildcards: bool,
-    /// One of them has to match.
+    /// The condition holds if any value matches.
     values: Vec<String>,
 }
 
@@ -76,7 +76,7 @@ enum Key {
 }
 
 impl Policy {
-    /// `None`: no statement applies.
+    /// Evaluates the policy. Returns `None` if no statement applies.
     pub(crate) fn decide(&self, question: &Question<'_>) -> Option<Effect> {
         self.0.iter().filter(|one| one.applies(question)).map(|one| one.effect).max()
     }
@@ -104,7 +104,7 @@ impl Statement {
 
 impl Condition {
     fn holds(&self, question: &Question<'_>) -> bool {
-        // Only what a topic sends has a source.
+        // Only messages from a topic have a source.
         let Some(topic) = question.topic else { return false };
         let actual = match self.key {
             Key::SourceArn => topic,
@@ -115,11 +115,11 @@ impl Condition {
     }
 }
 
-/// Whether a text matches a pattern in which `*` is any text and `?` any one byte.
+/// Whether `text` matches `pattern`, where `*` matches any sequence and `?` any single byte.
 fn like(pattern: &str, text: &str) -> bool {
     let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
     let (mut in_pattern, mut in_text) = (0, 0);
-    // Only the last star ever has to take more.
+    // Only the most recent `*` ever needs backtracking.
     let mut star = None;
     while in_text < text.len() {
         match (pattern.get(in_pattern), star) {
@@ -140,7 +140,7 @@ fn like(pattern: &str, text: &str) -> bool {
     pattern[in_pattern..].iter().all(|byte| *byte == b'*')
 }
 
-/// Compiled policies, by the id of the queue and the version of its settings.
+/// A cache of compiled policies, keyed by queue ID and settings version.
 #[derive(Default)]
 pub(crate) struct Policies(RwLock<HashMap<(u64, u64), Arc<Policy>>>);
 
@@ -151,9 +151,13 @@ impl Policies {
         if let Some(known) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
             return Some(Arc::clone(known));
         }
-        // The label can be set over other protocols too. It may have been meant to deny.
+        // Other protocols can set the label without validation. Fail closed.
         let policy = Arc::new(Policy::parse(text, &queue.name, options).unwrap_or_else(|why| {
-            tracing::warn!(queue = queue.name, why, "an invalid policy denies all SQS requests");
+            tracing::warn!(
+                queue = queue.name,
+                why,
+                "invalid queue policy; denying all SQS requests"
+            );
             Policy::denying_all()
         }));
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);

@@ -1,5 +1,5 @@
-//! Compiles a policy. Whatever would not be evaluated is an error: an ignored condition would allow
-//! more than its author meant.
+//! Compiles a queue policy. Unsupported elements are errors, because ignoring a condition would
+//! allow more than the author intended.
 
 use serde_json::Value;
 
@@ -9,15 +9,18 @@ use crate::names::is_account;
 use crate::options::Options;
 use crate::wire::json::{self, Document};
 
-/// The limits of SQS.
+/// The policy limits of SQS.
 const BYTES_MAX: usize = 8_192;
 const STATEMENTS_MAX: usize = 20;
 
 impl Policy {
-    /// Compiles the policy of a queue; the error is for people.
+    /// Compiles the policy of `queue`. The error is a message for the client.
     pub(crate) fn parse(text: &str, queue: &str, options: &Options) -> Result<Self, String> {
         if text.len() > BYTES_MAX {
-            return Err(format!("It has {} bytes, at most {BYTES_MAX} are allowed", text.len()));
+            return Err(format!(
+                "Policy of {} bytes exceeds the limit of {BYTES_MAX} bytes",
+                text.len()
+            ));
         }
         let policy = json::document(text)?;
         only(&policy, &["Version", "Id", "Statement"])?;
@@ -56,7 +59,7 @@ fn statement(fields: &Document, account: &str) -> Result<Statement, String> {
     })
 }
 
-/// As in all ARNs, the region doesn't count.
+/// Whether a statement's `Resource` matches `queue`. As in all ARNs, the region is ignored.
 fn is_about(resources: Option<&Value>, queue: &str, account: &str) -> Result<bool, String> {
     let Some(resources) = resources else { return Ok(true) };
     let own = format!("{account}:{queue}");
@@ -65,7 +68,7 @@ fn is_about(resources: Option<&Value>, queue: &str, account: &str) -> Result<boo
         matches |= match resource.splitn(5, ':').collect::<Vec<_>>()[..] {
             ["*"] | ["arn", _, "sqs", "*"] => true,
             ["arn", _, "sqs", _, rest] => like(rest, &own),
-            _ => return Err(format!("The resource {resource} is not the ARN of a queue")),
+            _ => return Err(format!("The resource {resource} is not a queue ARN")),
         };
     }
     Ok(matches)
@@ -102,7 +105,7 @@ fn principal(kind: &str, name: &str, own: &str) -> Option<Principal> {
         (Some(("user", name)), true) => Some(Principal::User(name.to_owned())),
         (Some(("role", name)), true) => Some(Principal::Role(name.to_owned())),
         (None, true) if who == "root" => Some(Principal::OwnAccount),
-        // A cluster is one account; a role stands for another one.
+        // A cluster has one account, so another account maps to the role of the same name.
         (None, false) if who == "root" && is_account(account) => {
             Some(Principal::Role(account.to_owned()))
         }
@@ -117,7 +120,9 @@ fn actions(value: &Value) -> Result<Vec<Sqs>, String> {
     };
     let is_unknown = |pattern: &&&str| !Sqs::ALL.iter().any(|action| names(pattern, action));
     if let Some(unknown) = patterns.iter().find(is_unknown) {
-        return Err(format!("{unknown} is no action of a policy, such as sqs:SendMessage"));
+        return Err(format!(
+            "{unknown} is not a valid policy action; expected an action such as sqs:SendMessage"
+        ));
     }
     let is_named = |action: &Sqs| patterns.iter().any(|pattern| names(pattern, action));
     Ok(Sqs::ALL.iter().copied().filter(is_named).collect())
@@ -129,8 +134,8 @@ fn conditions(value: &Value) -> Result<Vec<Condition>, String> {
         for (name, values) in keys.as_object().ok_or("A condition must be an object")? {
             let unsupported = || {
                 format!(
-                    "The condition {operator} {name} is not supported, only ArnEquals, ArnLike, \
-                     StringEquals and StringLike on aws:SourceArn and aws:SourceAccount"
+                    "The condition {operator} {name} is not supported: use ArnEquals, ArnLike, \
+                     StringEquals or StringLike on aws:SourceArn or aws:SourceAccount"
                 )
             };
             let has_wildcards = match operator.as_str() {
@@ -152,12 +157,14 @@ fn conditions(value: &Value) -> Result<Vec<Condition>, String> {
 
 fn only(fields: &Document, known: &[&str]) -> Result<(), String> {
     match fields.keys().find(|name| !known.contains(&name.as_str())) {
-        Some(name) => Err(format!("{name} is not supported, only {}", known.join(", "))),
+        Some(name) => {
+            Err(format!("{name} is not supported (supported elements: {})", known.join(", ")))
+        }
         None => Ok(()),
     }
 }
 
-/// Wherever a policy has a list, it may have a single element instead.
+/// Returns `value` as a list: policies allow a single element in place of any list.
 pub(crate) fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }

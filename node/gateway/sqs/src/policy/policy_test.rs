@@ -4,7 +4,7 @@ use super::*;
 
 const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000:news";
 
-/// A statement that allows everybody to send, with some fields replaced.
+/// Returns a statement that allows anyone to send, with `fields` overridden.
 fn statement(fields: &Value) -> Value {
     let mut all = json!({"Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage"});
     all.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
@@ -71,5 +71,5 @@ fn what_is_not_evaluated_is_refused_by_name() {
         assert!(why.contains(named), "{why}");
     }
     let twice = Policy::parse(r#"{"Statement":[],"Statement":[]}"#, "jobs", &Options::default());
-    assert!(twice.unwrap_err().contains("repeated"));
+    assert!(twice.unwrap_err().contains("duplicate key"));
 }

@@ -1,4 +1,4 @@
-//! The canonical request: the bytes that client and node both hash.
+//! The SigV4 canonical request, which both client and node hash.
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -9,10 +9,11 @@ use crate::names::RESERVED;
 use crate::wire::query::pairs;
 use crate::wire::text::hex;
 
-/// The one parameter of a presigned URL that isn't signed.
+/// The only unsigned parameter of a presigned URL.
 pub(super) const SIGNATURE: &str = "X-Amz-Signature";
 
-/// The body is always hashed here: what `X-Amz-Content-Sha256` says of it proves nothing.
+/// Builds the canonical request. The body is always hashed here, because the client's
+/// `X-Amz-Content-Sha256` cannot be trusted.
 pub(super) fn request(head: &Parts, signed: &str, body: &[u8]) -> Vec<u8> {
     let (path, query) = (path(head.uri.path()), query(head.uri.query().unwrap_or_default()));
     let mut out = format!("{}\n{path}\n{query}\n", head.method).into_bytes();
@@ -29,7 +30,7 @@ pub(super) fn request(head: &Parts, signed: &str, body: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Without empty and dot segments, and escaped once more than it was sent.
+/// Returns the canonical path: empty and dot segments removed, and percent-encoded a second time.
 fn path(sent: &str) -> String {
     let mut segments = Vec::new();
     for segment in sent.split('/') {

@@ -1,4 +1,4 @@
-//! AWS Signature Version 4, in the header `Authorization` or in a presigned URL.
+//! AWS Signature Version 4, in the `Authorization` header or in a presigned URL.
 //!
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html>
 
@@ -18,18 +18,18 @@ use crate::wire::text::hex;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const TIME: &str = "%Y%m%dT%H%M%SZ";
-/// How far a client's clock may be from the cluster's.
+/// Maximum clock skew between client and cluster.
 const SKEW_S: i64 = 15 * 60;
-/// How long a presigned URL may be valid.
+/// Maximum validity period of a presigned URL.
 const EXPIRES_S_MAX: i64 = 7 * 24 * 3_600;
-/// The longest credential: the id of a key, and a scope.
+/// Maximum length of a credential: the access key ID and the scope.
 const CREDENTIAL_BYTES_MAX: usize = 256;
 
-/// What a request says about how it is signed.
+/// The signature parameters of a request.
 pub(crate) struct Signature {
     /// `KEY/DATE/REGION/SERVICE/aws4_request`.
     credential: String,
-    /// Names with semicolons between them.
+    /// The signed header names, separated by semicolons.
     headers: String,
     time: String,
     valid_s: i64,
@@ -43,12 +43,12 @@ impl Signature {
             None => Self::in_url(head.uri.query().unwrap_or_default())?,
         };
         let names = || signature.headers.split(';');
-        // A name that is repeated would make a small request expensive to check.
+        // Duplicate names would make a small request expensive to verify.
         let has_capitals = signature.headers.bytes().any(|byte| byte.is_ascii_uppercase());
         if has_capitals || !names().is_sorted_by(|one, next| one < next) {
             return Err(incomplete("SignedHeaders in lower case and ascending order"));
         }
-        // With an unsigned target, a recorded request could be sent again as another action.
+        // With an unsigned `X-Amz-Target`, a captured request could be replayed as another action.
         for name in ["host", "x-amz-target"] {
             if head.headers.contains_key(name) && names().all(|signed| signed != name) {
                 return Err(incomplete(&format!("{name} among the SignedHeaders")));
@@ -73,7 +73,7 @@ impl Signature {
             credential: field("Credential")?,
             headers: field("SignedHeaders")?,
             digits: field("Signature")?,
-            time: time.ok_or_else(|| incomplete("the header X-Amz-Date"))?,
+            time: time.ok_or_else(|| incomplete("the X-Amz-Date header"))?,
             valid_s: SKEW_S,
         })
     }
@@ -97,11 +97,12 @@ impl Signature {
             headers: field("X-Amz-SignedHeaders")?,
             digits: field(canonical::SIGNATURE)?,
             time: field("X-Amz-Date")?,
-            valid_s: valid_s.ok_or_else(|| incomplete("X-Amz-Expires of 1 second to 7 days"))?,
+            valid_s: valid_s
+                .ok_or_else(|| incomplete("X-Amz-Expires between 1 second and 7 days"))?,
         })
     }
 
-    /// The id of the access key.
+    /// Returns the access key ID.
     pub(crate) fn key(&self) -> &str {
         self.credential.split('/').next().unwrap_or_default()
     }
@@ -110,7 +111,7 @@ impl Signature {
         self.credential.split_once('/').map_or("", |(_, scope)| scope)
     }
 
-    /// Checks that it was made for these services, and for now.
+    /// Checks that the signature is scoped to SQS or SNS and is currently valid.
     pub(crate) fn check_scope(&self, now_ms: i64) -> Result<(), Fault> {
         let signed = NaiveDateTime::parse_from_str(&self.time, TIME);
         let signed = signed.map_err(|_| incomplete("X-Amz-Date as YYYYMMDDTHHMMSSZ"))?;
@@ -118,7 +119,10 @@ impl Signature {
         let today = self.time.get(..8).unwrap_or_default();
         let is_ours = matches!(scope[..], [day, _, "sqs" | "sns", "aws4_request"] if day == today);
         if !is_ours || self.credential.len() > CREDENTIAL_BYTES_MAX {
-            let text = format!("Credential should be KEY/{today}/REGION/sqs/aws4_request, or sns.");
+            let text = format!(
+                "Credential must be KEY/{today}/REGION/SERVICE/aws4_request, where SERVICE is sqs \
+                 or sns."
+            );
             return Err(Code::SignatureDoesNotMatch.with(text));
         }
         let age_s = now_ms / 1_000 - signed.and_utc().timestamp();
@@ -128,19 +132,19 @@ impl Signature {
             _ => return Ok(()),
         };
         Err(Code::SignatureDoesNotMatch.with(format!(
-            "Signature {state}: {} is {} seconds {side} the cluster's time, at most {limit} are \
-             allowed. Check the client's clock.",
+            "Signature {state}: {} is {} seconds {side} the cluster's time; the limit is {limit} \
+             seconds. Check the client's clock.",
             self.time,
             age_s.abs()
         )))
     }
 
-    /// Whether it was made for this request with this secret.
+    /// Whether the signature is valid for this request and secret key.
     pub(crate) fn matches(&self, head: &Parts, body: &[u8], secret: &str) -> bool {
         self.expected(head, body, secret).as_bytes().ct_eq(self.digits.as_bytes()).into()
     }
 
-    /// The digits that the owner of the secret computes.
+    /// Computes the expected signature, in hexadecimal.
     pub(crate) fn expected(&self, head: &Parts, body: &[u8], secret: &str) -> String {
         let request = canonical::request(head, &self.headers, body);
         let request = hex(digest::digest(&digest::SHA256, &request));

@@ -1,4 +1,4 @@
-//! Signatures that AWS has published for its example key.
+//! Tests with the signatures that AWS publishes for its example key.
 
 use http::Request;
 

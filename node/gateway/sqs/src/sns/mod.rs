@@ -1,7 +1,7 @@
-//! The actions of SNS that fan out to queues.
+//! The SNS actions for fan-out to SQS queues.
 //!
 //! The topic `NAME` is the direct exchange `sns.NAME`. A subscription is a binding: its filter is
-//! the filter policy, and its key says in which form its queue gets messages.
+//! the filter policy, and its key selects raw or JSON-wrapped delivery.
 
 mod publish;
 mod subscription;
@@ -16,7 +16,7 @@ use crate::fault::{Fault, shown};
 use crate::options::UnknownAttributes;
 use crate::wire::{Member, Writer};
 
-/// Topics or subscriptions in a response.
+/// Maximum number of topics or subscriptions per response.
 const PAGE: u32 = 100;
 const ATTRIBUTES: Member = Member::query("Attributes.entry").with_entry("key", "value");
 
@@ -43,12 +43,14 @@ fn flag(name: &str, value: &str) -> Result<bool, Fault> {
     value.to_lowercase().parse().map_err(|_| Fault::value(name, value, "Must be true or false"))
 }
 
-/// Refuses or ignores an attribute that would have no effect.
+/// Rejects or ignores an unsupported attribute, according to `sqs.unknown_attributes`.
 fn unsupported(call: &Call<'_>, name: &str, supported: &str) -> Result<(), Fault> {
-    // Whoever sets a policy relies on it.
+    // `Policy` is never ignored, because callers rely on it for security.
     if call.options().unknown_attributes == UnknownAttributes::Ignore && name != "Policy" {
         return Ok(());
     }
     let name = shown(name);
-    Err(Fault::invalid(format!("The attribute {name} is not supported, only {supported}.")))
+    Err(Fault::invalid(format!(
+        "The attribute {name} is not supported. Supported attributes: {supported}."
+    )))
 }

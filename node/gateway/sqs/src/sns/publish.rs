@@ -21,15 +21,15 @@ const BATCH: Batch = Batch {
     successful: Member::query("Successful.member"),
     failed: Member::query("Failed.member"),
 };
-/// The largest message, and the most that a batch may bring.
+/// Maximum size of a message, and of all messages in a batch.
 const BYTES_MAX: usize = 256 << 10;
 const SUBJECT_CHARS_MAX: usize = 100;
 
-/// A message that has been read from a request.
+/// A validated message from a request.
 struct Checked {
     id: Uuid,
     message: Outgoing,
-    /// What makes it a notification.
+    /// The header that marks the message as a notification.
     mark: Header,
     bytes: usize,
 }
@@ -54,7 +54,7 @@ pub(super) async fn many(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault>
     Ok(())
 }
 
-/// Publishes each message once for each form of delivery.
+/// Publishes each message once per delivery format (raw or notification) in use.
 async fn publish(
     call: &Call<'_>,
     topic: &Topic,
@@ -84,7 +84,8 @@ async fn publish(
     Ok(all.into_iter().map(outcome).collect())
 }
 
-/// The forms that the topic's subscriptions want. Another one would be counted as unroutable.
+/// Returns the routing keys of the delivery formats that the topic's subscriptions use. Publishing
+/// in another format would count as unroutable.
 fn keys(call: &Call<'_>, topic: &Topic) -> Result<&'static [&'static str], Fault> {
     let keys = call.gateway.catalog.active_keys(&topic.exchange.name, PAGE as usize + 1)?;
     let is_wanted = |key: &str| keys.len() > PAGE as usize || keys.iter().any(|it| it == key);
@@ -128,12 +129,12 @@ fn read(call: &Call<'_>, topic: &Topic, input: Input<'_>) -> Result<Checked, Fau
     })
 }
 
-/// The text for queues in a message that has one for each protocol.
+/// Selects the SQS payload of a message with `MessageStructure=json`.
 fn for_queues(message: &str) -> Result<Bytes, Fault> {
     let texts = document(message).map_err(|why| Fault::value("Message", message, why))?;
     let text = |key| texts.get(key).and_then(serde_json::Value::as_str);
     let chosen = text("default").map(|default| text("sqs").unwrap_or(default));
     let chosen = chosen.filter(|text| !text.is_empty() && as_xml_text(text.as_bytes()).is_some());
-    let reason = "It must have an entry default, and its entries must be valid messages";
+    let reason = "Must have a default entry, and each entry must be a valid message";
     Ok(chosen.ok_or_else(|| Fault::value("Message", message, reason))?.to_owned().into())
 }

@@ -1,4 +1,4 @@
-//! A subscription as a binding, and back.
+//! Conversion between subscriptions and bindings.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::names;
 use crate::options::Options;
 use crate::wire::json::document;
 
-/// The argument of a binding whose filter policy is about the body, also while it has none.
+/// The binding argument that records `FilterPolicyScope=MessageBody`, even without a filter policy.
 const ON_BODY: &str = "sns.filter-on-body";
-/// The argument with a digest of the filter policy. Bindings that differ only in their filters
-/// can't exist together, and they have to while a policy is changed.
+/// The binding argument that holds a digest of the filter policy. It lets the old and new bindings
+/// coexist during a policy change, which they could not if only their filters differed.
 const DIGEST: &str = "sns.filter";
 
 /// A queue's subscription to a topic.
@@ -28,7 +28,7 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    /// `None`: the binding is no subscription.
+    /// Returns the subscription that a binding represents, if any.
     pub(super) fn of(bound: &Bound) -> Option<Self> {
         let To::Queue(queue) = &bound.to else { return None };
         let is_ours =
@@ -79,12 +79,12 @@ impl Subscription {
         Ok(())
     }
 
-    /// The end of its ARN. It stays the same when its binding is replaced.
+    /// Returns the last part of the subscription ARN, which is stable when the binding is replaced.
     pub(super) fn id(&self) -> String {
         names::uuid(self.exchange.as_bytes(), self.queue.as_bytes()).to_string()
     }
 
-    /// What lists show of it.
+    /// Returns the fields that `ListSubscriptions` includes.
     pub(super) fn summary(&self, options: &Options) -> Vec<(&'static str, String)> {
         let topic = options.arn("sns", &self.exchange[PREFIX.len()..]);
         vec![

@@ -1,4 +1,4 @@
-//! The actions on subscriptions.
+//! The SNS subscription actions.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,8 @@ use crate::gateway::Gateway;
 use crate::policy::{Effect, Question};
 use crate::wire::{Member, Writer};
 
-/// A subscription with its bindings, oldest first: several only if a change was interrupted.
+/// A subscription with its bindings, oldest first. There are several only after an interrupted
+/// update.
 struct Found {
     subscription: Subscription,
     bindings: Vec<Bound>,
@@ -53,7 +54,7 @@ pub(super) async fn subscribe(call: &Call<'_>, out: &mut Writer) -> Result<(), F
     Ok(())
 }
 
-/// The binding of a subscription that the caller may make.
+/// Builds a subscription's binding, labeled if only the queue's policy authorizes it.
 fn binding(subscription: &Subscription, queue: Option<&Queue<'_>>) -> Bound {
     let mut bound = subscription.binding();
     if queue.is_some_and(|queue| matches!(queue.session, Cow::Owned(_))) {
@@ -62,20 +63,20 @@ fn binding(subscription: &Subscription, queue: Option<&Queue<'_>>) -> Bound {
     bound
 }
 
-/// Whether a subscription doesn't deliver, although its queue exists.
+/// Whether a subscription is suspended although its queue exists.
 fn is_suspended(call: &Call<'_>, subscription: &Subscription) -> Result<bool, Fault> {
     let all = call.gateway.catalog.resumable_bindings(&subscription.exchange)?;
     Ok(all.iter().any(|it| matches!(&it.bound.to, To::Queue(name) if *name == subscription.queue)))
 }
 
-/// Resumes the subscriptions whose queues were created again with a policy that lets the topic
-/// send. Where no policy has a say, the catalog has done that with the creation.
+/// Resumes subscriptions whose queues were recreated with a policy that allows the topic to send.
+/// If no policy is involved, the catalog has already resumed them on queue creation.
 pub(super) async fn resume(call: &Call<'_>, topic: &Topic) -> Result<(), Fault> {
     let Gateway { catalog, policies, options, .. } = call.gateway;
     for listed in catalog.resumable_bindings(&topic.exchange.name)? {
         let To::Queue(name) = &listed.bound.to else { continue };
         let Ok(queue) = catalog.queue_info(name) else { continue };
-        // The topic sends, not the user who publishes.
+        // The principal is the topic, not the publishing user.
         let (action, topic, account) = (Sqs::SendMessage, Some(&*topic.arn), &*options.account);
         let question = Question { user: "", roles: &[], action, topic, account };
         let is_permitted = match policies.of(&queue, options).and_then(|it| it.decide(&question)) {
@@ -89,13 +90,13 @@ pub(super) async fn resume(call: &Call<'_>, topic: &Topic) -> Result<(), Fault> 
     Ok(())
 }
 
-/// Ending a subscription that doesn't exist succeeds.
+/// Deletes a subscription. Succeeds if it does not exist.
 pub(super) async fn unsubscribe(call: &Call<'_>) -> Result<(), Fault> {
     let (topic, Found { subscription, bindings }) = match named(call) {
         Err(fault) if fault.code == Code::ResourceNotFoundException => return Ok(()),
         found => found?,
     };
-    // A policy may give the right to the queue, but one that denies must not keep it subscribed.
+    // The queue's policy may grant access, but a `Deny` must not prevent unsubscribing.
     let queue = call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn));
     let session = queue.as_ref().map_or(call.session, |queue| &queue.session);
     for binding in bindings {
@@ -120,7 +121,7 @@ pub(super) async fn set(call: &Call<'_>) -> Result<(), Fault> {
         queue => Some(queue?),
     };
     let session = queue.as_ref().map_or(call.session, |queue| &queue.session);
-    // The new binding comes first, so that no message is lost in between.
+    // Create the new binding before deleting the old ones, so that no message is lost.
     let new = binding(&subscription, queue.as_ref());
     session.bind(new.clone()).await?;
     for old in bindings {
@@ -138,7 +139,7 @@ pub(super) fn list(call: &Call<'_>, topic: Option<&Topic>, out: &mut Writer) -> 
     let source = topic.map(|topic| topic.exchange.name.clone());
     let mut ends = Ends { source, after, ..Ends::default() };
     let (mut page, mut more) = (Vec::new(), true);
-    // Bindings of other exchanges lie in between.
+    // Keep reading until the page is full: bindings that are not subscriptions are skipped.
     while more && page.len() <= PAGE as usize {
         let bindings;
         (bindings, more) = call.session.list_bindings(&ends)?;
@@ -155,7 +156,7 @@ pub(super) fn list(call: &Call<'_>, topic: Option<&Topic>, out: &mut Writer) -> 
     Ok(())
 }
 
-/// The subscription that a request names.
+/// Looks up the subscription named by `SubscriptionArn`.
 fn named(call: &Call<'_>) -> Result<(Topic, Found), Fault> {
     let (topic, id) = call.input.required("SubscriptionArn")?.rsplit_once(':').unwrap_or_default();
     let topic = Topic::named(call, topic)?;

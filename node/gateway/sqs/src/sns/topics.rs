@@ -1,4 +1,4 @@
-//! Topics: create, find, show, list and delete. Their attributes are labels of the exchange.
+//! The SNS topic actions. Topic attributes are stored as labels of the exchange.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use crate::message::Order;
 use crate::names::{self, FIFO};
 use crate::wire::{Member, Writer};
 
-/// What the name of an exchange has room for.
+/// Maximum topic name length: the exchange name limit minus the prefix.
 const NAME_BYTES_MAX: usize = 255 - PREFIX.len();
 const DISPLAY_NAME: &str = "sns.DisplayName";
 const CONTENT_BASED: &str = "sns.ContentBasedDeduplication";
 
-/// A topic that the caller may use for the action of its request.
+/// A topic on which the caller is authorized to perform the request's action.
 pub(super) struct Topic {
     pub arn: String,
     pub exchange: Arc<Exchange>,
 }
 
 impl Topic {
-    /// The one that a request names.
+    /// Looks up and authorizes the topic named by `TopicArn` or `TargetArn`.
     pub(super) fn of(call: &Call<'_>) -> Result<Self, Fault> {
         let arn = call.input.text("TopicArn")?.or(call.input.text("TargetArn")?);
         Self::named(call, arn.ok_or_else(|| Fault::missing("TopicArn"))?)
@@ -45,9 +45,10 @@ impl Topic {
         }
     }
 
-    /// Deduplication ids count within one topic, and not in a later one of its name.
+    /// Returns the namespace that scopes deduplication IDs to this topic. A recreated topic of the
+    /// same name gets a new namespace.
     pub(super) fn deduplication_namespace(&self, call: &Call<'_>) -> Option<[u8; 16]> {
-        // All nodes begin together, so that a retry through another one is still recognized.
+        // Gated by feature level, so that a retry through another node is still deduplicated.
         let is_own = self.arn.ends_with(FIFO) && call.session.is_at(FeatureLevel::SNS_TOPICS);
         let Exchange { name, created_ms, .. } = &*self.exchange;
         is_own.then(|| names::uuid(&created_ms.to_be_bytes(), name.as_bytes()).into_bytes())
@@ -67,7 +68,7 @@ pub(super) async fn create(call: &Call<'_>, out: &mut Writer) -> Result<(), Faul
     if !names::is_name(name, fifo, NAME_BYTES_MAX) {
         let reason = format!(
             "Must be 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores, and end with \
-             .fifo exactly if FifoTopic is true"
+             .fifo if and only if FifoTopic is true"
         );
         return Err(Fault::value("Name", name, reason));
     }
@@ -92,7 +93,7 @@ pub(super) async fn create(call: &Call<'_>, out: &mut Writer) -> Result<(), Faul
     Ok(())
 }
 
-/// An empty label is the same as none.
+/// Converts topic attributes and tags to labels. An empty label is equivalent to none.
 fn labels(
     call: &Call<'_>,
     attributes: &BTreeMap<&str, &str>,
@@ -107,9 +108,11 @@ fn labels(
             "ContentBasedDeduplication" if fifo => {
                 keep(CONTENT_BASED, if flag(name, value)? { "true" } else { "" });
             }
-            _ => {
-                unsupported(call, name, "DisplayName, FifoTopic and its ContentBasedDeduplication")?
-            }
+            _ => unsupported(
+                call,
+                name,
+                "DisplayName, FifoTopic, and ContentBasedDeduplication for FIFO topics",
+            )?,
         }
     }
     let tags = Member::query("Tags.member").with_entry("Key", "Value");
@@ -119,7 +122,7 @@ fn labels(
     Ok(labels)
 }
 
-/// Deleting a topic that doesn't exist succeeds.
+/// Deletes a topic. Succeeds if it does not exist.
 pub(super) async fn delete(call: &Call<'_>) -> Result<(), Fault> {
     let deleted = async {
         let topic = Topic::of(call)?;

@@ -1,7 +1,7 @@
-//! A queue's settings and counts as the attributes of SQS, and `GetQueueAttributes`.
+//! `GetQueueAttributes`: a queue's settings and message counts as SQS attributes.
 //!
-//! An attribute is read from its setting, so it shows a change over any protocol. Those without a
-//! setting are kept in the labels `sqs.NAME`.
+//! Attributes are derived from the queue's settings, so they reflect changes made over any
+//! protocol. Attributes without a setting are stored in the labels `sqs.NAME`.
 
 use std::collections::BTreeMap;
 
@@ -22,17 +22,17 @@ const COUNTS: [&str; 3] = [
     "ApproximateNumberOfMessagesDelayed",
 ];
 
-/// The lease for a visibility timeout. There is no lease of 0.
+/// Converts a visibility timeout to a lease duration, which must be at least 1 ms.
 pub(super) fn lease_ms(visibility_s: u32) -> i64 {
     (i64::from(visibility_s) * 1_000).max(1)
 }
 
-/// `ReceiveMessageWaitTimeSeconds`.
+/// Returns the queue's `ReceiveMessageWaitTimeSeconds`.
 pub(super) fn wait_s(queue: &QueueInfo) -> u32 {
     number(queue, "sqs.ReceiveMessageWaitTimeSeconds").unwrap_or(0).min(WAIT_S_MAX)
 }
 
-/// `MaximumMessageSize`.
+/// Returns the queue's `MaximumMessageSize`.
 pub(super) fn message_bytes_max(queue: &QueueInfo) -> usize {
     let own = number(queue, "sqs.MaximumMessageSize").unwrap_or(MESSAGE_BYTES_MAX);
     own.min(queue.message_bytes_max) as usize
@@ -42,7 +42,7 @@ fn number(queue: &QueueInfo, label: &str) -> Option<u32> {
     queue.settings.labels.get(label)?.parse().ok()
 }
 
-/// All attributes but the counts; `None` where this queue doesn't have one.
+/// Returns all attributes except the message counts; `None` for those that are not set.
 pub(super) fn of(queue: &QueueInfo, options: &Options) -> BTreeMap<&'static str, Option<String>> {
     let settings = &queue.settings;
     let label = |name: &str| settings.labels.get(&format!("sqs.{name}")).cloned();
@@ -51,7 +51,7 @@ pub(super) fn of(queue: &QueueInfo, options: &Options) -> BTreeMap<&'static str,
     let fifo = |is: bool, yes: &str, no: &str| {
         settings.fifo.then(|| if is { yes.to_owned() } else { no.to_owned() })
     };
-    // SQS has no word for "for ever".
+    // SQS cannot express unlimited retention, so report its maximum.
     let retention_ms = Some(settings.retention_ms).filter(|ms| *ms >= 0);
     let retention_ms = retention_ms.unwrap_or(i64::from(RETENTION_S_MAX) * 1_000);
     let has_key = label("KmsMasterKeyId").is_some();
@@ -80,7 +80,7 @@ pub(super) fn of(queue: &QueueInfo, options: &Options) -> BTreeMap<&'static str,
     ])
 }
 
-/// Refuses or ignores an attribute that SQS doesn't have.
+/// Rejects or ignores an unknown attribute, according to `sqs.unknown_attributes`.
 pub(super) fn unknown(name: &str, options: &Options) -> Result<(), Fault> {
     match options.unknown_attributes {
         UnknownAttributes::Ignore => Ok(()),
@@ -99,7 +99,7 @@ pub(super) async fn get(call: &Call<'_>, queue: &Queue<'_>, out: &mut Writer) ->
         }
     }
     let is_wanted = |name| names.contains(&"All") || names.contains(&name);
-    // Only the counts need the queue's leader.
+    // Only the message counts require a request to the queue's leader.
     if COUNTS.into_iter().any(is_wanted) {
         let now = queue.session.describe_queue(&queue.info.name).await?;
         let counts = [now.available, now.leased, now.scheduled].map(|it| Some(it.to_string()));

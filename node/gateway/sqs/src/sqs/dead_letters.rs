@@ -1,4 +1,4 @@
-//! The attributes `RedrivePolicy` and `RedriveAllowPolicy`.
+//! The `RedrivePolicy` and `RedriveAllowPolicy` attributes.
 
 use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::queues::QueueSettings;
@@ -22,7 +22,7 @@ pub(super) fn policy_of(settings: &QueueSettings, options: &Options) -> Option<S
     Some(policy(target, settings.attempts_max, options))
 }
 
-/// The dead-letter queue and the number of receives in the `RedrivePolicy` of a queue.
+/// Validates a `RedrivePolicy`. Returns the dead-letter queue and `maxReceiveCount`.
 pub(super) fn read_policy(
     call: &Call<'_>,
     queue: &str,
@@ -63,7 +63,7 @@ fn parse_policy(text: &str, options: &Options) -> Result<(String, u32), String> 
     Ok((options.name_in_arn("sqs", arn)?.to_owned(), count))
 }
 
-/// The queues that a `RedriveAllowPolicy` allows; `None`: all.
+/// Returns the source queues that a `RedriveAllowPolicy` allows; `None`: all queues.
 pub(super) fn allowed_sources(
     text: &str,
     options: &Options,
@@ -81,7 +81,7 @@ pub(super) fn allowed_sources(
             arns.iter().map(name).collect::<Result<_, _>>().map(Some)
         }
         _ => Err(format!(
-            "It must have only a redrivePermission: allowAll, denyAll, or byQueue with 1 to \
+            "Must contain only redrivePermission: allowAll, denyAll, or byQueue with 1 to \
              {SOURCES_MAX} sourceQueueArns"
         )),
     }

@@ -9,11 +9,11 @@ use crate::wire::{Member, Writer};
 
 const PAGE_MAX: u32 = 1_000;
 
-/// Which queues are looked for.
+/// A filter for listing queues.
 #[derive(Clone, Copy)]
 pub(super) struct Search<'a> {
     pub prefix: &'a str,
-    /// Only those that have this dead-letter queue.
+    /// Matches only queues with this dead-letter queue.
     pub dead_letter: Option<&'a str>,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn sources(call: &Call<'_>, queue: &Queue<'_>, out: &mut Writer) -> R
     Ok(())
 }
 
-/// The URLs of a page; writes the token for the next one.
+/// Returns the queue URLs of one page, and writes `NextToken` if there are more.
 fn page(call: &Call<'_>, search: Search<'_>, out: &mut Writer) -> Result<Vec<String>, Fault> {
     let asked = call.input.number("MaxResults", 1..=PAGE_MAX)?;
     let token = call.input.text("NextToken")?.unwrap_or_default();
@@ -40,7 +40,7 @@ fn page(call: &Call<'_>, search: Search<'_>, out: &mut Writer) -> Result<Vec<Str
     let after = after.ok_or_else(|| Fault::invalid("Invalid NextToken value."))?;
     let max = asked.unwrap_or(PAGE_MAX) as usize;
     let names = search.names(call.session, after, max + 1)?;
-    // As in SQS, only a request with MaxResults gets a token.
+    // As in SQS, `NextToken` is returned only if `MaxResults` is set.
     if names.len() > max && asked.is_some() {
         out.plain("NextToken", BASE64.encode(&names[max - 1]));
     }
@@ -49,7 +49,7 @@ fn page(call: &Call<'_>, search: Search<'_>, out: &mut Writer) -> Result<Vec<Str
 }
 
 impl Search<'_> {
-    /// Names after a name: at least `enough` of them, if there are so many.
+    /// Returns the matching names that sort after `after`: at least `enough`, if that many exist.
     pub(super) fn names(
         self,
         session: &Session,

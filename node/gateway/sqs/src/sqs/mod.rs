@@ -1,12 +1,12 @@
-//! The actions of SQS.
+//! The SQS actions.
 //!
 //! | module | actions |
 //! |---|---|
-//! | `send`, `receive`, `settle` | those on messages |
-//! | `queues`, `lists` | create, find, change, purge and delete queues; list them |
-//! | `attributes`, `settings` | a queue's settings as attributes, and back |
+//! | `send`, `receive`, `settle` | send, receive and delete messages; change their visibility |
+//! | `queues`, `lists` | create, look up, update, purge, delete and list queues |
+//! | `attributes`, `settings` | conversion between queue settings and attributes |
 //! | `dead_letters`, `moves` | redrive policies; move tasks |
-//! | `tags`, `permissions` | what is kept in labels |
+//! | `tags`, `permissions` | tags and policy statements, stored as labels |
 
 mod attributes;
 mod dead_letters;
@@ -25,13 +25,14 @@ use crate::call::Call;
 use crate::fault::Fault;
 use crate::wire::Writer;
 
-/// The largest message, and the most that a batch may bring.
+/// Maximum size of a message, and of all messages in a batch.
 const MESSAGE_BYTES_MAX: u32 = 1 << 20;
 const VISIBILITY_S_MAX: u32 = 43_200;
 const DELAY_S_MAX: u32 = 900;
 const WAIT_S_MAX: u32 = 20;
 
-/// Futures are boxed, so that a long poll takes the memory of its own and not of the largest.
+/// Runs an action. Each future is boxed, so that a long poll holds only its own state and not that
+/// of the largest action.
 pub(crate) async fn perform(action: Sqs, call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
     let queue = || call.queue(action);
     match action {
@@ -63,12 +64,13 @@ pub(crate) async fn perform(action: Sqs, call: &Call<'_>, out: &mut Writer) -> R
     }
 }
 
-/// The place of a message in its queue.
+/// Returns a message's offset in its queue.
 fn offset(message_id: &str) -> u64 {
     kontiki_broker::queues::offset_of(message_id).map_or(0, |offset| offset.0)
 }
 
-/// Twenty digits, the first of which is not 0: it sorts the same as text and as a number.
+/// Returns the `SequenceNumber`: 20 digits without a leading zero, so that it sorts the same as
+/// text and as a number.
 fn sequence_number(message_id: &str) -> String {
     format!("1{:019}", kontiki_broker::queues::sequence_of(message_id).unwrap_or(0))
 }

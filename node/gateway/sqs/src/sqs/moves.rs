@@ -1,4 +1,4 @@
-//! Message move tasks: the redrives of a dead-letter queue.
+//! Message move tasks, which redrive messages from a dead-letter queue.
 
 use std::collections::BTreeSet;
 
@@ -19,13 +19,14 @@ use crate::wire::{Member, Writer};
 const RESULTS: Member = Member::new("Results", "ListMessageMoveTasksResultEntry");
 const RATE: &str = "MaxNumberOfMessagesPerSecond";
 const RATE_MAX: u32 = 500;
-/// The header that names the queue to which a task without a destination returns a message.
+/// The header that names a message's original queue: the default destination of a move task.
 const ORIGIN: &str = "kontiki.dlq.original-queue";
-/// Messages whose origins are read before a task starts, at most.
+/// Maximum number of messages whose original queue is checked before a task starts.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
-/// Queues or messages that are read at a time.
+/// Number of queues or messages to read per call.
 const PAGE: u32 = 200;
-/// A moved message is a new one: if it fails again, these must tell of its new life.
+/// Headers removed on a move. A moved message counts as new, so they must be set afresh if it is
+/// dead-lettered again.
 const FORGOTTEN: [&str; 3] = ["kontiki.dlq.original-id", ORIGIN, "kontiki.dlq.original-sent-at"];
 
 pub(super) async fn start(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
@@ -78,7 +79,7 @@ pub(super) async fn list(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault>
 
 pub(super) async fn cancel(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
     let handle = call.input.required("TaskHandle")?;
-    let wrong = || Fault::value("TaskHandle", handle, "It is not the handle of a task");
+    let wrong = || Fault::value("TaskHandle", handle, "Not a valid task handle");
     let (arn, number) = parse_handle(handle).ok_or_else(wrong)?;
     let Queue { info, session } = queue(call, "SourceArn", &arn, Sqs::CancelMessageMoveTask)?;
     if session.describe_redrive(&info.name, number).await?.status != Status::Running {
@@ -90,11 +91,11 @@ pub(super) async fn cancel(call: &Call<'_>, out: &mut Writer) -> Result<(), Faul
     Ok(())
 }
 
-/// Refuses to return messages to a queue whose policy denies the caller to send. The broker checks
-/// the cluster's rules, but doesn't evaluate policies.
+/// Fails if a message would return to a queue whose policy denies the caller `SendMessage`. The
+/// broker checks the cluster's access rules, but does not evaluate policies.
 async fn check_origins(call: &Call<'_>, source: &str) -> Result<(), Fault> {
     let denying = denying_queues(call)?;
-    // Reading every message is costly, and most callers are denied nowhere.
+    // Reading every message is expensive, and most callers are not denied by any policy.
     if denying.is_empty() {
         return Ok(());
     }
@@ -105,7 +106,7 @@ async fn check_origins(call: &Call<'_>, source: &str) -> Result<(), Fault> {
             if let Some(origin) = header(&message.headers, ORIGIN)
                 && denying.contains(origin)
             {
-                // Refuses and audits as for a named destination.
+                // Denies and audits the request as for an explicit destination.
                 call.queue_named(origin, Sqs::SendMessage, None)?;
             }
         }
@@ -113,8 +114,8 @@ async fn check_origins(call: &Call<'_>, source: &str) -> Result<(), Fault> {
         if count > ORIGINS_MESSAGES_MAX {
             call.session.audit_refusal(call.action.name(), "queue", source);
             return Err(Code::AccessDenied.with(format!(
-                "More than {ORIGINS_MESSAGES_MAX} messages can't return to their origins, because \
-                 the policy of a queue denies sqs:SendMessage: name a DestinationArn."
+                "Cannot return more than {ORIGINS_MESSAGES_MAX} messages to their source queues \
+                 while a queue policy denies you sqs:SendMessage. Specify a DestinationArn."
             )));
         }
         next = page.next;
@@ -122,7 +123,7 @@ async fn check_origins(call: &Call<'_>, source: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-/// The names of the queues whose policy denies the caller to send.
+/// Returns the names of the queues whose policy denies the caller `SendMessage`.
 fn denying_queues(call: &Call<'_>) -> Result<BTreeSet<String>, Fault> {
     let (mut names, mut after) = (BTreeSet::new(), String::new());
     loop {

@@ -1,4 +1,4 @@
-//! `AddPermission` and `RemovePermission`: they edit one statement of the queue's policy.
+//! `AddPermission` and `RemovePermission`, which add or remove one statement of the queue's policy.
 
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ pub(super) async fn add(call: &Call<'_>) -> Result<(), Fault> {
     }
     let accounts = call.input.texts(Member::new("AWSAccountIds", "AWSAccountId"))?;
     if let Some(wrong) = accounts.iter().find(|account| !is_account(account)) {
-        return Err(Fault::value("AWSAccountIds", wrong, "An account has 12 digits"));
+        return Err(Fault::value("AWSAccountIds", wrong, "Must be a 12-digit account ID"));
     }
     let actions = call.input.texts(Member::new("Actions", "ActionName"))?;
     if actions.len() > ACTIONS_MAX {
@@ -60,7 +60,7 @@ pub(super) async fn remove(call: &Call<'_>) -> Result<(), Fault> {
     edit(call, Sqs::RemovePermission, remove).await
 }
 
-/// SQS writes a single element without a list.
+/// Formats a policy list. Like SQS, writes a single element without an array.
 fn listed(name: &str, all: &[&str], spell: impl Fn(&str) -> String) -> Result<Value, Fault> {
     match all {
         [] => Err(Fault::missing(name)),
@@ -69,7 +69,7 @@ fn listed(name: &str, all: &[&str], spell: impl Fn(&str) -> String) -> Result<Va
     }
 }
 
-/// `change` is given the statements and the ARN of the queue.
+/// Updates the queue's policy. `change` receives the statements and the queue's ARN.
 async fn edit(
     call: &Call<'_>,
     action: Sqs,

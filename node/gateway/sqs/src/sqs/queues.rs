@@ -33,7 +33,7 @@ pub(super) async fn create(call: &Call<'_>, out: &mut Writer) -> Result<(), Faul
         let (queue, settings) = (name.to_owned(), change.set.clone());
         let create = Create { queue, settings, validate_only: false, if_not_exists: true };
         match call.session.create_queue(create).await {
-            // Another client was faster, or it is the name of a topic.
+            // Another client created the queue first, or a topic has this name.
             Err(error) if error.kind == Kind::Exists => {
                 compare(call, &known().map_err(|_| error)?, &change)?;
             }
@@ -56,7 +56,7 @@ fn check_name(name: &str, fifo: bool) -> Result<(), Fault> {
     }))
 }
 
-/// Creating a queue again succeeds if it has the attributes that are given.
+/// Checks that an existing queue has the requested attributes, which makes `CreateQueue` succeed.
 fn compare(call: &Call<'_>, queue: &QueueInfo, wanted: &Change) -> Result<(), Fault> {
     for (name, value) in attributes::of(queue, call.options()) {
         if wanted.shown.get(name).is_some_and(|wanted| *wanted != value.unwrap_or_default()) {

@@ -1,4 +1,5 @@
-//! `ReceiveMessage`. A long poll waits at the queue's leader, and ends when its future is dropped.
+//! `ReceiveMessage`. A long poll waits on the queue's leader and is canceled when its future is
+//! dropped.
 
 use std::borrow::Cow;
 
@@ -21,7 +22,7 @@ const MESSAGES: Member = Member::new("Messages", "Message");
 const NAMES: Member = Member::new("MessageAttributeNames", "MessageAttributeName");
 const SYSTEM_NAMES: Member =
     Member::new("MessageSystemAttributeNames", "MessageSystemAttributeName");
-/// What a message usually takes in a response beside its body.
+/// Typical response bytes per message, excluding the body.
 const FRAME_BYTES: usize = 320;
 
 pub(super) async fn receive(
@@ -52,7 +53,7 @@ pub(super) async fn receive(
             Err(error) if error.code == Code::RIGHTS_CHANGED => Vec::new(),
             received => received?,
         },
-        // The client polls again: at another node, or with the rights that it has now.
+        // The client polls again, on another node or with its updated permissions.
         _ = call.session.ended(), if wait_ms > 0 => Vec::new(),
     };
     if messages.is_empty() {
@@ -69,7 +70,7 @@ pub(super) async fn receive(
     if lease_ms.unwrap_or(settings.lease_ms) == attributes::lease_ms(0) {
         Box::pin(release(queue, &messages)).await;
     }
-    // A repeated attempt has to return the same handles.
+    // A retry with the same `ReceiveRequestAttemptId` must return the same receipt handles.
     let received_s = if attempt.is_some() { 0 } else { call.session.time_ms() / 1_000 };
     let view = View { call, is_fifo: settings.fifo, names, system_names, received_s };
     out.reserve(messages.iter().map(|message| message.body.len() + FRAME_BYTES).sum());
@@ -77,16 +78,16 @@ pub(super) async fn receive(
     Ok(())
 }
 
-/// With a visibility timeout of 0, the very next receive must find the messages again.
+/// Releases messages received with a visibility timeout of 0, so that the next receive gets them.
 async fn release(queue: &Queue<'_>, messages: &[Message]) {
     let action = Action::Release { delay_ms: Some(0), failed: false };
     let settle =
         |message: &Message| Settle { receipt: message.receipt.clone(), action, said: None };
-    // If this fails, the leases end by themselves in a moment.
+    // If the release fails, the leases expire almost immediately anyway.
     let _ = queue.session.settle(&queue.info.name, messages.iter().map(settle).collect()).await;
 }
 
-/// What a receiver wants to see of each message.
+/// Writes received messages with the attributes that the consumer requested.
 struct View<'a> {
     call: &'a Call<'a>,
     is_fifo: bool,
@@ -109,7 +110,7 @@ impl View<'_> {
                 None => (text.into(), wanted()),
             },
             None => {
-                // Also if it isn't asked for: the body can't be understood without it.
+                // Added even if not requested, because the body cannot be decoded without it.
                 let mut attributes = wanted();
                 attributes.add("kontiki.encoding", "String", "base64");
                 (BASE64_STANDARD.encode(&message.body).into(), attributes)
@@ -154,7 +155,8 @@ impl View<'_> {
     }
 }
 
-/// A header about a dead letter's past. A redrive removes the path: the message is a new one then.
+/// Returns a `kontiki.dlq.*` header of a dead-lettered message. Returns `None` after a redrive,
+/// which removes the path header and makes the message count as new.
 fn of_dead_letter<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
     header(&message.headers, "kontiki.dlq.path").and_then(|_| header(&message.headers, name))
 }

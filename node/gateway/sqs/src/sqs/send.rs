@@ -16,17 +16,17 @@ use crate::wire::{Input, Member, Writer};
 
 const BATCH: Batch = Batch::of_sqs("SendMessageBatchRequestEntry", "SendMessageBatchResultEntry");
 const SYSTEM: Member = Member::new("MessageSystemAttributes", "MessageSystemAttribute");
-/// System attributes don't count in the size of a message, so they need a limit of their own.
+/// System attributes do not count toward the message size, so they need their own limit.
 const SYSTEM_BYTES_MAX: usize = 4 << 10;
 
-/// A message that has been read from a request.
+/// A validated message from a request.
 struct Checked {
     message: Outgoing,
     bytes: usize,
     digests: Digests,
 }
 
-/// What SDKs compare with what they have sent.
+/// The MD5 digests that SDKs verify, with their field names.
 type Digests = [(&'static str, Option<String>); 3];
 
 pub(super) async fn one(call: &Call<'_>, queue: &Queue<'_>, out: &mut Writer) -> Result<(), Fault> {
@@ -45,7 +45,8 @@ pub(super) async fn many(
 ) -> Result<(), Fault> {
     let (ids, entries) = BATCH.read(call.input)?;
     for entry in &entries {
-        // SQS refuses the whole batch for this, and with another code than a single message.
+        // SQS rejects the whole batch for missing FIFO IDs, and with a different code than for a
+        // single message.
         order(queue).check(*entry).map_err(|fault| Fault::invalid(fault.message))?;
     }
     let all: Vec<_> = entries.into_iter().map(|entry| read(queue, entry)).collect();
@@ -60,7 +61,7 @@ pub(super) async fn many(
     let outcomes: Vec<_> = all.into_iter().map(accept).collect();
     let mut sent = store_entries(queue, messages).await?.into_iter();
     let with_result = |outcome: Result<Digests, Fault>| -> Result<(Digests, Sent), Fault> {
-        Ok((outcome?, sent.next().expect("there is a result for each message")?))
+        Ok((outcome?, sent.next().expect("each message has a result")?))
     };
     let outcomes: Vec<_> = outcomes.into_iter().map(with_result).collect();
     BATCH
@@ -68,7 +69,7 @@ pub(super) async fn many(
     Ok(())
 }
 
-/// Stores the entries of a batch. A queue near a limit takes as many as that allows.
+/// Sends the entries of a batch. A queue near its limit accepts as many entries as fit.
 async fn store_entries(
     queue: &Queue<'_>,
     messages: Vec<Outgoing>,
@@ -79,7 +80,7 @@ async fn store_entries(
     if !queue.info.settings.admits_singly() {
         return Ok(store(queue, messages).await?.into_iter().map(Ok).collect());
     }
-    // Each call takes its place in the queue when it is made.
+    // Each send is ordered when it is called, not when it is awaited.
     let calls = messages.into_iter().map(|message| store(queue, vec![message]));
     let results = join_all(calls.collect::<Vec<_>>()).await;
     Ok(results.into_iter().map(|sent| sent.map(|mut sent| sent.remove(0))).collect())
@@ -116,7 +117,8 @@ fn read(queue: &Queue<'_>, input: Input<'_>) -> Result<Checked, Fault> {
         let is_trace = *name == trace::ATTRIBUTE && attribute.data_type == "String";
         if !is_trace || attribute.value.len() > SYSTEM_BYTES_MAX {
             let reason = format!(
-                "Only the String AWSTraceHeader can be set, to at most {SYSTEM_BYTES_MAX} bytes"
+                "Only AWSTraceHeader of type String can be set, with at most {SYSTEM_BYTES_MAX} \
+                 bytes"
             );
             return Err(Fault::value("MessageSystemAttributes", name, reason));
         }

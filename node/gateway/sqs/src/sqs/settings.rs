@@ -1,4 +1,4 @@
-//! Attributes that a client sets, as changes to a queue's settings.
+//! Translates SQS attributes into changes of a queue's settings.
 
 use std::collections::BTreeMap;
 
@@ -11,26 +11,26 @@ use crate::fault::{Code, Fault};
 use crate::policy::Policy;
 use crate::wire::json;
 
-/// Where the defaults of SQS differ from those of a queue.
+/// Settings for new queues, where the SQS defaults differ from Kontiki's.
 const OF_NEW_QUEUES: [(&str, &str); 7] = [
     ("attempts_counted", "deliveries"),
     ("backoff_base_ms", "0"),
     ("in_flight_max", "120000"),
-    // It limits a stored batch: 1 MiB of messages, and 128 KiB for the headers that they get.
+    // Limits a stored batch: 1 MiB of messages plus 128 KiB for added headers.
     ("message_bytes_max", "1179648"),
     ("purge_interval_ms", "60000"),
     ("purge_scope", "all"),
     ("retention_ms", "345600000"),
 ];
-/// How often a change is tried while others change the same queue.
+/// Maximum attempts to apply a change that conflicts with concurrent updates.
 const ATTEMPTS: usize = 8;
 
-/// Settings to set and to reset.
+/// Queue settings to set and to reset.
 #[derive(Debug, Default)]
 pub(super) struct Change {
     pub set: BTreeMap<String, String>,
     pub reset: Vec<String>,
-    /// The attributes that were given, as the queue will show them; empty: not at all.
+    /// The requested attributes as `GetQueueAttributes` will return them; empty if absent.
     pub shown: BTreeMap<String, String>,
 }
 
@@ -47,13 +47,13 @@ impl Change {
         self.set.insert(name.to_owned(), value.to_string());
     }
 
-    /// Keeps an attribute in its label; an empty one is removed.
+    /// Stores an attribute in its label. An empty value removes the label.
     pub(super) fn label(&mut self, attribute: &str, value: impl ToString) {
         let (name, value) = (format!("label.sqs.{attribute}"), value.to_string());
         if value.is_empty() { self.reset.push(name) } else { self.setting(&name, value) }
     }
 
-    /// Adds the attributes of a request for the queue of this name.
+    /// Validates the request's attributes for `queue` and adds them to this change.
     pub(super) fn read(&mut self, call: &Call<'_>, queue: &str, fifo: bool) -> Result<(), Fault> {
         for (name, value) in call.input.text_map(attributes::MEMBER)? {
             let shown = match name {
@@ -126,7 +126,7 @@ impl Change {
         Ok(dead_letters::policy(&target, count, call.options()))
     }
 
-    /// The two kinds of encryption exclude each other: setting one removes the other.
+    /// SSE-KMS and SSE-SQS are mutually exclusive: enabling one disables the other.
     fn choose_encryption(&mut self) -> Result<(), Fault> {
         let has_key = self.shown.get("KmsMasterKeyId").is_some_and(|key| !key.is_empty());
         let is_managed = self.shown.get("SqsManagedSseEnabled").is_some_and(|it| it == "true");
@@ -142,7 +142,7 @@ impl Change {
         Ok(())
     }
 
-    /// Changes the queue.
+    /// Applies the change to the queue, retrying on conflicts.
     pub(super) async fn apply(&self, queue: &Queue<'_>) -> Result<(), Fault> {
         for _ in 0..ATTEMPTS {
             let (set, reset) = (self.set.clone(), self.reset.clone());
@@ -151,11 +151,12 @@ impl Change {
                 done => return Ok(done.map(drop)?),
             }
         }
-        Err(Code::RequestThrottled.with("Others keep changing this queue. Try again."))
+        Err(Code::RequestThrottled
+            .with("The queue is being modified concurrently. Retry the request."))
     }
 }
 
-/// The checked value of an attribute that has no setting. `None`: it is ignored.
+/// Validates an attribute that is stored as a label. Returns `None` if the attribute is ignored.
 fn for_label(
     call: &Call<'_>,
     queue: &str,
@@ -163,7 +164,7 @@ fn for_label(
     value: &str,
 ) -> Result<Option<String>, Fault> {
     let wrong = |why| Fault::attribute(name, why);
-    // Without white space and in one order, so that equal documents are equal texts.
+    // Normalize whitespace and key order, so that equal documents compare equal as text.
     let compact = || json::document(value).map(|it| serde_json::Value::Object(it).to_string());
     Ok(Some(match name {
         "MaximumMessageSize" => number(name, value, 1_024, MESSAGE_BYTES_MAX)?.to_string(),

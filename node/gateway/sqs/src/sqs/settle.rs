@@ -1,4 +1,4 @@
-//! `DeleteMessage`, `ChangeMessageVisibility`, and their batches.
+//! `DeleteMessage`, `ChangeMessageVisibility` and their batch forms.
 
 use kontiki_broker::Code as Native;
 use kontiki_broker::queues::{Action, Settle};
@@ -10,10 +10,10 @@ use crate::fault::{Code, Fault};
 use crate::message::handle::Handle;
 use crate::wire::{Input, Writer};
 
-/// One of the two ways to settle.
+/// An operation on received messages: delete, or change visibility.
 pub(super) struct Verb {
     batch: Batch,
-    /// What an entry asks for, given the seconds since its message was received.
+    /// Returns the broker action for an entry, given the seconds since its message was received.
     action: fn(Input<'_>, i64) -> Result<Action, Fault>,
 }
 
@@ -78,7 +78,7 @@ impl Verb {
 
     fn read<'a>(&self, entry: Input<'a>, now_s: i64) -> Result<(Handle<'a>, Action), Fault> {
         let handle = Handle::parse(entry.required("ReceiptHandle")?)?;
-        // Whole seconds: the clock may have passed one right after the receive.
+        // Subtract 1 s: both times are truncated, so their difference may be too large.
         let held_s = if handle.received_s > 0 { now_s - handle.received_s - 1 } else { 0 };
         Ok((handle, (self.action)(entry, held_s)?))
     }
@@ -99,7 +99,8 @@ fn change(entry: Input<'_>, held_s: i64) -> Result<Action, Fault> {
     }
 }
 
-/// The answer to a handle whose lease has ended depends on whether the message is still there.
+/// Returns the result for a handle whose lease has expired, which depends on whether the message
+/// still exists.
 async fn after_lease(queue: &Queue<'_>, handle: Handle<'_>, action: Action) -> Result<(), Fault> {
     let peeked = queue.session.peek(&queue.info.name, handle.offset, 1).await?;
     let is_there = peeked.messages.iter().any(|(it, _)| offset(&it.message_id) == handle.offset);

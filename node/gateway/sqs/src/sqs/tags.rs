@@ -1,4 +1,4 @@
-//! Tags of a queue. Each is a label, so that clients who change different tags don't collide.
+//! Queue tags. Each tag is a separate label, so that updates of different tags do not conflict.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::wire::text::is_xml_char;
 use crate::wire::{Member, Writer};
 
 const TAGS: Member = Member::new("Tags", "Tag").with_entry("Key", "Value");
-/// `CreateQueue` has it in lower case.
+/// `CreateQueue` spells the member name in lower case.
 const OF_CREATE: Member = Member::new("tags", "Tag").with_entry("Key", "Value");
 const LABEL: &str = "sqs.tag.";
 const TAGS_MAX: usize = 50;
@@ -52,10 +52,10 @@ fn setting(key: &str) -> String {
     format!("label.{LABEL}{key}")
 }
 
-/// `others`: how many tags the queue has beside these.
+/// Validates `tags` and adds them to `change`. `others` is the number of the queue's other tags.
 fn set(tags: &BTreeMap<&str, &str>, others: usize, change: &mut Change) -> Result<(), Fault> {
     if tags.len() + others > TAGS_MAX {
-        return Err(Fault::invalid(format!("Too many tags: a queue can have {TAGS_MAX}.")));
+        return Err(Fault::invalid(format!("Too many tags: a queue can have at most {TAGS_MAX}.")));
     }
     let fits = |text: &str, max| {
         text.chars().count() <= max && text.chars().all(|it| is_xml_char(it) && !it.is_control())
@@ -63,8 +63,8 @@ fn set(tags: &BTreeMap<&str, &str>, others: usize, change: &mut Change) -> Resul
     for (key, value) in tags {
         if key.is_empty() || !fits(key, KEY_CHARS_MAX) || !fits(value, VALUE_CHARS_MAX) {
             let reason = format!(
-                "A key has 1 to {KEY_CHARS_MAX} printable characters, a value at most \
-                 {VALUE_CHARS_MAX}"
+                "A tag key must have 1 to {KEY_CHARS_MAX} printable characters, and a value at \
+                 most {VALUE_CHARS_MAX}"
             );
             return Err(Fault::value("Tags", key, reason));
         }

@@ -1,4 +1,4 @@
-//! Signatures, rules and policies on a node that has users.
+//! Tests of signatures, access rules and queue policies, with access control enabled.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -24,7 +24,7 @@ struct User<'a> {
     secret: String,
 }
 
-/// `auth = "off"` must not open it.
+/// Starts a node with access control, which `auth = "off"` must not bypass.
 async fn start() -> TestNode {
     let access = access::Options { enabled: true, ..access::Options::default() };
     TestNode::start_with(Options { auth: Auth::Off, ..Options::default() }, access).await
@@ -92,7 +92,7 @@ async fn a_policy_allows_single_actions_but_not_what_a_rule_denies() {
     let node = start().await;
     let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
     let (ann, bob) = (User::new(&node, "ann", &[]).await, User::new(&node, "bob", &[]).await);
-    assert_eq!(ann.send().await, DENIED, "she isn't told that there is no such queue");
+    assert_eq!(ann.send().await, DENIED, "the error must not reveal that the queue is missing");
     assert_eq!(root.call("CreateQueue", json!({"QueueName": "jobs"})).await, OK);
     root.set_policy("Allow", "user/ann", "sqs:SendMessage").await;
     assert_eq!([ann.send().await, bob.send().await], [OK, DENIED]);
@@ -133,7 +133,7 @@ async fn a_move_task_returns_nothing_to_a_queue_whose_policy_denies_sending() {
     for (queue, settings) in [
         ("dead", vec![]),
         ("jobs", vec![("time_to_live_ms", "20"), ("dead_letter", "dead")]),
-        // An invalid policy denies everybody, but no message comes from this queue.
+        // An invalid policy denies everyone, but no dead letter originates from this queue.
         ("other", vec![("label.sqs.Policy", "{")]),
     ] {
         let settings = settings.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned()));
@@ -157,7 +157,7 @@ async fn a_long_poll_delivers_nothing_after_its_policy_has_changed() {
     assert_eq!(root.call("CreateQueue", json!({"QueueName": "jobs"})).await, OK);
     root.set_policy("Allow", "user/ann", "sqs:ReceiveMessage").await;
     let revoke = async {
-        // Lets the poll begin; if it begins later, it is refused as well.
+        // Let the poll start first. If it starts later, it is denied as well.
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
         root.set_policy("Allow", "user/bob", "sqs:ReceiveMessage").await;
         assert_eq!(root.send().await, OK);

@@ -1,4 +1,4 @@
-//! Requests that no SDK sends.
+//! Tests with malformed or unusual requests that no SDK sends.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! One node in memory, asked over a socket. What SDKs can send is tested with them, in `tests/sqs`.
+//! Protocol tests against an in-memory node, over a socket. Tests with the AWS SDKs are in
+//! `tests/sqs`.
 
 mod access;
 mod malformed;

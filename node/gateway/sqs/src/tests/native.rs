@@ -1,4 +1,4 @@
-//! The same queue over SQS and through a session of another protocol.
+//! Tests that access the same queue over SQS and through a native session.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ async fn a_long_poll_ends_with_its_connection() {
     let mut poll = node.begin(&post("ReceiveMessage", body.len()), body).await;
     until(async || node.session().describe_queue("jobs").await.unwrap().consumers == 1).await;
     poll.shutdown().await.unwrap();
-    assert_eq!(poll.read(&mut [0]).await.unwrap(), 0, "it is closed without an answer");
+    assert_eq!(poll.read(&mut [0]).await.unwrap(), 0, "closed without a response");
     node.call("SendMessage", json!({"MessageBody": "next"})).await.json();
     let receive = json!({"WaitTimeSeconds": 20, "AttributeNames": ["All"]});
     let message = &node.call("ReceiveMessage", receive).await.json()["Messages"][0];

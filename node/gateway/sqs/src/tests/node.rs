@@ -1,4 +1,4 @@
-//! The node, and a client that sends whatever it is told to.
+//! The test node, and a raw HTTP client.
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -16,8 +16,8 @@ use tokio::sync::watch;
 use crate::Options;
 
 pub(super) fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
-    i64::try_from(since.as_millis()).expect("it is before the year 292 million")
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is after 1970");
+    i64::try_from(since.as_millis()).expect("the time fits in an i64")
 }
 
 /// A node that serves SQS clients.
@@ -27,7 +27,7 @@ pub(super) struct TestNode {
     _stop: watch::Sender<bool>,
 }
 
-/// A response.
+/// An HTTP response.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub head: String,
@@ -43,7 +43,7 @@ impl Deref for TestNode {
 }
 
 impl TestNode {
-    /// One with the queue `jobs`.
+    /// Starts a node with the queue `jobs`.
     pub(super) async fn start(options: Options) -> Self {
         let node = Self::start_with(options, access::Options::default()).await;
         node.call("CreateQueue", json!({"QueueName": "jobs"})).await.json();
@@ -57,8 +57,8 @@ impl TestNode {
     pub(super) async fn start_from(options: Options, start: Start) -> Self {
         let limits = AcceptOptions::new(64, 60_000);
         let bound = Acceptor::bind("sqs", "127.0.0.1:0", limits, Connections::default()).await;
-        let acceptor = bound.expect("there is a free port");
-        let address = acceptor.address().expect("it is bound");
+        let acceptor = bound.expect("a port is free");
+        let address = acceptor.address().expect("the listener is bound");
         let base = testing::TestNode::start(start).await;
         let (stop, stopped) = watch::channel(false);
         let serving = base.broker.clone();
@@ -66,18 +66,18 @@ impl TestNode {
         Self { base, address, _stop: stop }
     }
 
-    /// Sends a request and doesn't wait. `head` lacks the headers that all requests have.
+    /// Sends a request without waiting for the response. Adds `Host` and `Connection` to `head`.
     pub(super) async fn begin(&self, head: &str, body: &str) -> TcpStream {
-        let mut stream = TcpStream::connect(self.address).await.expect("it listens");
+        let mut stream = TcpStream::connect(self.address).await.expect("the node is listening");
         let request = format!("{head}\r\nhost: node\r\nconnection: close\r\n\r\n{body}");
-        stream.write_all(request.as_bytes()).await.expect("it is read");
+        stream.write_all(request.as_bytes()).await.expect("the write succeeds");
         stream
     }
 
     pub(super) async fn raw(&self, head: &str, body: &str) -> Answer {
         let mut text = String::new();
-        self.begin(head, body).await.read_to_string(&mut text).await.expect("it answers");
-        let (head, body) = text.split_once("\r\n\r\n").expect("it is HTTP");
+        self.begin(head, body).await.read_to_string(&mut text).await.expect("the node responds");
+        let (head, body) = text.split_once("\r\n\r\n").expect("the response is HTTP");
         Answer { head: head.to_owned(), body: body.to_owned() }
     }
 
@@ -85,20 +85,21 @@ impl TestNode {
         self.raw(&format!("GET {uri} HTTP/1.1"), "").await
     }
 
-    /// An action in JSON, on the queue `jobs` unless the parameters name another.
+    /// Calls an action over the JSON protocol, on the queue `jobs` unless `parameters` name
+    /// another.
     pub(super) async fn call(&self, action: &str, parameters: impl ToString) -> Answer {
         let body = parameters.to_string();
         self.raw(&post(action, body.len()), &body).await
     }
 }
 
-/// The head of a request in JSON.
+/// Returns the request line and headers of a JSON protocol request.
 pub(super) fn post(action: &str, length: usize) -> String {
     format!("POST /jobs HTTP/1.1\r\nx-amz-target: AmazonSQS.{action}\r\ncontent-length: {length}")
 }
 
 impl Answer {
-    /// The status, and the code of the error if it is one.
+    /// Returns the HTTP status, followed by the error code or `OK`.
     pub(super) fn outcome(&self) -> String {
         let code = self.head.split_once("x-amzn-query-error: ").or(self.body.split_once("<Code>"));
         let code = code.and_then(|(_, rest)| rest.split([';', '<']).next());
@@ -108,11 +109,11 @@ impl Answer {
     #[track_caller]
     pub(super) fn json(&self) -> Value {
         assert_eq!(self.outcome(), "200 OK", "{}", self.body);
-        serde_json::from_str(&self.body).expect("it is JSON")
+        serde_json::from_str(&self.body).expect("the body is JSON")
     }
 }
 
 /// Waits until a condition holds.
 pub(super) async fn until(condition: impl AsyncFn() -> bool) {
-    testing::eventually("it comes true", condition).await;
+    testing::eventually("the condition holds", condition).await;
 }

@@ -1,4 +1,4 @@
-//! Message ids across backups and restores.
+//! Tests of message IDs across backup and restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::node::{TestNode, now_ms};
 use crate::Options;
 
-/// A cluster with another id, into which a backup of `old` is restored.
+/// Restores a backup of `old` into a new cluster with a different ID.
 async fn restored(old: &TestNode, seed: u8) -> TestNode {
     let start = testing::start(&Disk::new(), now_ms());
     let counter = Arc::clone(&start.random);

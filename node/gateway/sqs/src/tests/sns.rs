@@ -1,4 +1,4 @@
-//! Deduplication per topic, and subscriptions that outlive their queues.
+//! Tests of per-topic deduplication, and of subscriptions that outlive their queues.
 
 use kontiki_broker::exchanges::sns::{NEEDS_POLICY_LABEL, RAW};
 use kontiki_broker::exchanges::{Ends, Publication, Publish};
@@ -47,13 +47,13 @@ impl TestNode {
         self.call("CreateQueue", create).await.json();
     }
 
-    /// Receives `count` messages, which are all that the queue has, and settles them.
+    /// Receives and settles `count` messages, and asserts that no others are available.
     async fn take(&self, queue: &str, count: usize, action: Action) -> Vec<String> {
         let (session, mut bodies) = (self.session(), Vec::new());
         while bodies.len() < count {
             let receive =
                 Receive { queue: queue.into(), max: 1, wait_ms: 20_000, ..Receive::default() };
-            let message = session.receive(receive).await.unwrap().pop().expect("one more");
+            let message = session.receive(receive).await.unwrap().pop().expect("another message");
             bodies.push(String::from_utf8(message.body.to_vec()).unwrap());
             let settle = Settle { receipt: message.receipt, action, said: None };
             session.settle(queue, vec![settle]).await.unwrap();
@@ -128,7 +128,7 @@ async fn the_policy_of_the_new_queue_decides_whether_a_subscription_resumes() {
     node.publish("a", "allowed").await;
     node.expect(&["allowed"]).await;
 
-    // As if its subscriber had no right of their own to the queue.
+    // Simulate a subscriber that was authorized only by the queue's policy.
     let mut bound = node.session().list_bindings(&Ends::default()).unwrap().0.remove(0).bound;
     bound.labels.insert(NEEDS_POLICY_LABEL.to_owned(), true.to_string());
     node.session().bind(bound).await.unwrap();

@@ -1,4 +1,4 @@
-//! Reads parameters by name, whichever form they came in. Unknown ones are ignored, as SQS does.
+//! Reads parameters by name, for either wire protocol. As in SQS, unknown parameters are ignored.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{Form, Member, Value};
 use crate::fault::{Fault, shown};
 
-/// A request's parameters, or a part of them.
+/// A request's parameters, or a nested part of them.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Input<'a> {
     value: &'a Value,
@@ -35,7 +35,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// A text that can be kept without a copy.
+    /// Returns a string parameter as bytes that can be retained without a copy.
     pub(crate) fn bytes(self, name: &str) -> Result<Option<&'a Bytes>, Fault> {
         self.get(name).as_bytes(name)
     }
@@ -44,7 +44,7 @@ impl<'a> Input<'a> {
         Ok(self.bytes(name)?.map(as_str))
     }
 
-    /// A text that is there and not empty.
+    /// Returns a string parameter that must be present and non-empty.
     pub(crate) fn required(self, name: &str) -> Result<&'a str, Fault> {
         self.text(name)?.filter(|text| !text.is_empty()).ok_or_else(|| Fault::missing(name))
     }
@@ -84,7 +84,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// The elements `.1`, `.2`, ... of the Query form. A single one may come without a number.
+    /// Returns the elements `.1`, `.2`, ... of a Query list. A single element may omit its index.
     fn numbered(self, name: &str) -> Result<Vec<Self>, Fault> {
         let Value::Map(map) = self.value else {
             let is_given = self.as_bytes(name)?.is_some_and(|text| !text.is_empty());
@@ -95,7 +95,7 @@ impl<'a> Input<'a> {
         match elements.len() {
             0 => Ok(vec![self]),
             count if count == map.len() => Ok(elements.into_values().collect()),
-            _ => Err(wrong_type(name, "a list whose elements have distinct numbers")),
+            _ => Err(wrong_type(name, "a list with distinct numeric indexes")),
         }
     }
 
@@ -117,7 +117,7 @@ impl<'a> Input<'a> {
                 for entry in self.list(member)? {
                     let key = entry.text(member.entry.0)?.unwrap_or_default();
                     if entries.insert(key, entry.get(member.entry.1)).is_some() {
-                        return Err(Fault::value(member.query, key, "The name is repeated"));
+                        return Err(Fault::value(member.query, key, "Duplicate name"));
                     }
                 }
             }
@@ -132,7 +132,7 @@ impl<'a> Input<'a> {
 }
 
 fn as_str(text: &Bytes) -> &str {
-    str::from_utf8(text).expect("the parsers take only UTF-8")
+    str::from_utf8(text).expect("the parsers accept only UTF-8")
 }
 
 fn wrong_type(name: &str, expected: &str) -> Fault {

@@ -1,4 +1,4 @@
-//! Reads JSON. A key that occurs twice is refused: two readers could choose differently.
+//! Parses JSON. Duplicate keys are rejected, because parsers disagree on which value wins.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -10,17 +10,17 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use super::{VALUES_MAX, Value};
 use crate::fault::{Code, Fault, shown};
 
-/// The parameters in a body, and the number of their values. An empty body has none.
+/// Parses a request body. Returns the parameters and the number of values; none if it is empty.
 pub(crate) fn parse(body: &Bytes) -> Result<(Value, usize), Fault> {
     if body.is_empty() {
         return Ok((Value::Null, 0));
     }
-    object(body).map_err(|why| Code::Serialization.with(format!("The body is not valid: {why}.")))
+    object(body).map_err(|why| Code::Serialization.with(format!("Invalid request body: {why}.")))
 }
 
-/// A JSON object in the text of a parameter, such as a policy.
+/// Parses a JSON object embedded in a parameter, such as a policy.
 pub(crate) fn document(text: &str) -> Result<Document, String> {
-    // serde_json alone would take the last of two equal keys.
+    // Check for duplicates first: serde_json would keep the last of two equal keys.
     object(&Bytes::copy_from_slice(text.as_bytes()))?;
     serde_json::from_str(text).map_err(|error| error.to_string())
 }
@@ -103,7 +103,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
         while let Some((Value::Text(key), value)) = entries.next_entry_seed(self, self)? {
             if map.contains_key(&key) {
                 let key = String::from_utf8_lossy(&key);
-                return Err(Error::custom(format_args!("the key {:?} is repeated", shown(&key))));
+                return Err(Error::custom(format_args!("duplicate key {:?}", shown(&key))));
             }
             map.insert(key, value);
         }

@@ -1,9 +1,9 @@
-//! The two wire forms, so that every action is written once.
+//! The JSON and Query wire protocols behind one interface, so that each action is implemented once.
 //!
-//! * `json`, `query`: a request's parameters become one kind of tree
-//! * `input`: actions read that tree
-//! * `writer`: actions write their results, as JSON or XML
-//! * `text`: the characters of XML, and hexadecimal digits
+//! * `json`, `query`: parse request parameters into a common tree
+//! * `input`: reads parameters from the tree
+//! * `writer`: writes results as JSON or XML
+//! * `text`: XML character rules and hexadecimal encoding
 
 mod input;
 pub(crate) mod json;
@@ -21,19 +21,19 @@ use kontiki_broker::memory::{Memory, Purpose, Share};
 pub(crate) use self::input::Input;
 pub(crate) use self::writer::Writer;
 
-/// Values in one request. A full batch with all attributes has about 700.
+/// Maximum number of values per request. A full batch with all attributes has about 700.
 const VALUES_MAX: usize = 2_048;
-/// Values in a request that is never refused for lack of memory, such as a batch of deletes.
+/// Requests with up to this many values, such as a delete batch, need no memory reservation.
 const VALUES_SMALL: usize = 64;
-/// What a value takes at most beside its text: a node of a B-tree.
+/// Maximum memory overhead per value, excluding its text: one B-tree node.
 const VALUE_BYTES: usize = 832;
 
-/// How a request and its response are written.
+/// The wire protocol of a request and its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     /// AWS JSON 1.0.
     Json,
-    /// AWS Query: form parameters, answered with XML.
+    /// AWS Query: form-encoded parameters and an XML response.
     Query,
 }
 
@@ -46,19 +46,19 @@ impl Form {
     }
 }
 
-/// Parameters. Texts and keys are UTF-8, and slices of the body where nothing was escaped.
+/// A parameter tree. Strings and keys are UTF-8, and slices of the body unless they were escaped.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Value {
     Null,
     Integer(i64),
-    /// A boolean, a fraction or a huge number: no parameter is one.
+    /// A boolean, a fraction or an out-of-range integer. No parameter has these types.
     Other,
     Text(Bytes),
     List(Vec<Value>),
     Map(BTreeMap<Bytes, Value>),
 }
 
-/// Counts a tree of so many values in the budget: a long poll keeps it for a while.
+/// Reserves memory for a tree of `values` values, which a long poll retains while it waits.
 pub(crate) fn room_for(values: usize, memory: &Arc<Memory>) -> Result<Option<Share>, Error> {
     if values <= VALUES_SMALL {
         return Ok(None);
@@ -68,13 +68,13 @@ pub(crate) fn room_for(values: usize, memory: &Arc<Memory>) -> Result<Option<Sha
     share.map(Some).ok_or_else(|| memory.refusal(bytes, Purpose::Write))
 }
 
-/// What a list or a map is called in each form.
+/// The names of a list or map member in each wire protocol.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Member {
     json: &'static str,
-    /// The name of each element. SNS puts an element around them: `Topics.member`.
+    /// The element name in the Query protocol. SNS adds a wrapper element: `Topics.member`.
     query: &'static str,
-    /// What the Query form calls key and value of a map's entry.
+    /// The key and value names of a map entry in the Query protocol.
     entry: (&'static str, &'static str),
 }
 
@@ -83,7 +83,7 @@ impl Member {
         Self { json, query, entry: ("Name", "Value") }
     }
 
-    /// One of SNS, which has only the Query form.
+    /// Describes an SNS member. SNS supports only the Query protocol.
     pub(crate) const fn query(query: &'static str) -> Self {
         Self::new(query, query)
     }

@@ -1,4 +1,4 @@
-//! Reads the Query form: `Attribute.1.Name=DelaySeconds` becomes a path in a tree.
+//! Parses the Query protocol: `Attribute.1.Name=DelaySeconds` becomes a path in a tree.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -9,10 +9,10 @@ use percent_encoding::percent_decode;
 use super::{VALUES_MAX, Value};
 use crate::fault::{Code, Fault, shown};
 
-/// Parts of a name. The longest that a parameter has are 8.
+/// Maximum number of dot-separated segments in a name. Real parameters have at most 8.
 const DEPTH_MAX: usize = 12;
 
-/// The parameters in the URL and in the body, and the number of their values.
+/// Parses the query string and the body. Returns the parameters and the number of values.
 pub(crate) fn parse(query: &str, body: &Bytes) -> Result<(Value, usize), Fault> {
     let query = Bytes::copy_from_slice(query.as_bytes());
     let mut root = Value::Map(BTreeMap::new());
@@ -23,7 +23,7 @@ pub(crate) fn parse(query: &str, body: &Bytes) -> Result<(Value, usize), Fault> 
             Code::MalformedQueryString.with(format!("The parameter {} {why}.", shown(&name)))
         };
         if str::from_utf8(&name).and(str::from_utf8(&value)).is_err() {
-            return Err(malformed("is not UTF-8"));
+            return Err(malformed("is not valid UTF-8"));
         }
         count += insert(&mut root, &name, value).map_err(malformed)?;
         if count > VALUES_MAX {
@@ -33,7 +33,7 @@ pub(crate) fn parse(query: &str, body: &Bytes) -> Result<(Value, usize), Fault> 
     Ok((root, count))
 }
 
-/// Names and values, decoded to bytes: what is not UTF-8 must be refused, not replaced.
+/// Decodes names and values to bytes, so that invalid UTF-8 can be rejected instead of replaced.
 pub(crate) fn pairs(form: &Bytes) -> impl Iterator<Item = (Bytes, Bytes)> {
     let decode = |text: &[u8]| {
         if !text.contains(&b'%') && !text.contains(&b'+') {
@@ -53,20 +53,20 @@ pub(crate) fn pairs(form: &Bytes) -> impl Iterator<Item = (Bytes, Bytes)> {
     })
 }
 
-/// Returns how many values were added to the tree.
+/// Inserts a parameter into the tree. Returns the number of nodes added.
 fn insert(mut node: &mut Value, name: &Bytes, value: Bytes) -> Result<usize, &'static str> {
     let mut added = 0;
     for (depth, part) in name.split(|byte| *byte == b'.').enumerate() {
         if depth == DEPTH_MAX {
-            return Err("has too many parts");
+            return Err("has too many name segments");
         }
-        let Value::Map(map) = node else { return Err("is repeated") };
+        let Value::Map(map) = node else { return Err("is specified more than once") };
         let entry = map.entry(name.slice_ref(part));
         added += usize::from(matches!(entry, Entry::Vacant(_)));
         node = entry.or_insert_with(|| Value::Map(BTreeMap::new()));
     }
     if added == 0 {
-        return Err("is repeated");
+        return Err("is specified more than once");
     }
     *node = Value::Text(value);
     Ok(added)

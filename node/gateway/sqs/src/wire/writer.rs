@@ -1,4 +1,4 @@
-//! Writes a result or an error straight into the body of the response, as JSON or as XML.
+//! Writes a result or an error directly into the response body, as JSON or XML.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -8,7 +8,7 @@ use super::{Form, Member};
 use crate::action::{Action, Service};
 use crate::fault::Fault;
 
-/// The body of a response. Empty maps are left out, as SQS does.
+/// A response body under construction. As in SQS, empty maps are omitted.
 pub(crate) struct Writer {
     form: Form,
     action: Option<Action>,
@@ -32,7 +32,7 @@ impl Writer {
         self.out.reserve(bytes);
     }
 
-    /// Begins the result of an action.
+    /// Starts the result of an action.
     pub(crate) fn begin(&mut self, action: Action) {
         self.action = Some(action);
         if self.form == Form::Json {
@@ -44,9 +44,9 @@ impl Writer {
         }
     }
 
-    /// Ends the result.
+    /// Completes the result and returns the body.
     pub(crate) fn finish(mut self, request_id: &str) -> Vec<u8> {
-        let action = self.action.expect("a result has begun");
+        let action = self.action.expect("the result has been started");
         if self.form == Form::Json {
             self.raw(&["}"]);
             return self.out;
@@ -59,7 +59,7 @@ impl Writer {
         self.out
     }
 
-    /// Replaces all that was written by an error.
+    /// Discards the output so far and returns an error body.
     pub(crate) fn fail(mut self, fault: &Fault, request_id: &str) -> Vec<u8> {
         self.out.clear();
         if self.form == Form::Json {
@@ -89,7 +89,7 @@ impl Writer {
         self.member(name, |out| out.string(text));
     }
 
-    /// A text of our own that needs no escaping, such as an id.
+    /// Writes a generated string that needs no escaping, such as an ID.
     pub(crate) fn plain(&mut self, name: &str, text: impl Display) {
         match self.form {
             Form::Json => self.literal(name, format_args!("\"{text}\"")),
@@ -97,12 +97,12 @@ impl Writer {
         }
     }
 
-    /// A number or a boolean.
+    /// Writes a number or a boolean.
     pub(crate) fn literal(&mut self, name: &str, value: impl Display) {
-        self.member(name, |out| write!(out.out, "{value}").expect("a vector takes everything"));
+        self.member(name, |out| write!(out.out, "{value}").expect("writing to a Vec cannot fail"));
     }
 
-    /// A list of structures; `fields` writes those of one.
+    /// Writes a list of structures. `fields` writes the fields of one element.
     pub(crate) fn list<T>(
         &mut self,
         member: Member,
@@ -116,7 +116,7 @@ impl Writer {
         self.elements(member, texts, |out, text| out.string(&text));
     }
 
-    /// A map of structures; `fields` writes those of one.
+    /// Writes a map of structures. `fields` writes the fields of one value.
     pub(crate) fn map<'a, T>(
         &mut self,
         member: Member,
@@ -182,7 +182,8 @@ impl Writer {
         }
     }
 
-    /// In XML the name is one of ours; in JSON it may be a client's key.
+    /// Writes a named member. `name` is escaped only in JSON, where it may be a client's map key;
+    /// XML element names are constants.
     fn member(&mut self, name: &str, value: impl FnOnce(&mut Self)) {
         match self.form {
             Form::Json => {
@@ -208,7 +209,9 @@ impl Writer {
 
     fn string(&mut self, text: &str) {
         match self.form {
-            Form::Json => serde_json::to_writer(&mut self.out, text).expect("a vector takes all"),
+            Form::Json => {
+                serde_json::to_writer(&mut self.out, text).expect("a Vec accepts all writes")
+            }
             Form::Query => escape_xml(text, &mut self.out),
         }
     }

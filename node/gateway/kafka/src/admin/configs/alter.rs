@@ -1,4 +1,4 @@
-//! `AlterConfigs`: settings, and the defaults for those that aren't named.
+//! `AlterConfigs`: sets the listed configs and resets all others to their defaults.
 
 use std::collections::BTreeMap;
 
@@ -47,14 +47,14 @@ impl Api for AlterConfigs {
     }
 }
 
-/// What becomes of settings that aren't named.
+/// Treatment of the configs that a request does not list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Others {
     Stay,
     Reset,
 }
 
-/// Whose settings are to change.
+/// A config change for one topic or broker.
 pub(super) struct Alter<'a> {
     pub(super) kind: i8,
     pub(super) name: &'a str,
@@ -71,15 +71,15 @@ impl Alter<'_> {
         let count = asked.len();
         let asked: BTreeMap<&str, Change<'_>> = asked.into_iter().collect();
         if asked.len() < count {
-            let why = "a setting is named more than once";
+            let why = "duplicate config name in the request";
             return Err(Refusal::new(ResponseError::InvalidRequest, why));
         }
         match self.kind {
-            // Boxed, as is every call of this depth.
+            // Boxed, like every deeply nested future.
             resource::TOPIC => Box::pin(self.topic(call, asked)).await,
             resource::NODE => self.node(call, &asked),
             kind => {
-                let why = format!("resources of type {kind} have no settings here");
+                let why = format!("resource type {kind} has no configs");
                 Err(Refusal::new(ResponseError::InvalidConfig, why))
             }
         }
@@ -91,13 +91,13 @@ impl Alter<'_> {
             changes.reset_others();
         }
         let (set, reset) = (changes.set.clone(), changes.reset.clone());
-        // Where nothing changes, the topic has to exist nevertheless.
+        // A request without changes is still validated, so that a missing topic is an error.
         let only = self.validate_only || set.is_empty() && reset.is_empty();
         let altered = call.session.alter_topic(self.name, set, reset, only).await;
         altered.map(drop).map_err(|error| changes.refused(&error))
     }
 
-    /// They are in the configuration of the node: only what is there already may be asked for.
+    /// Broker configs come from the configuration file, so only no-op changes are accepted.
     fn node(&self, call: &Call, asked: &BTreeMap<&str, Change<'_>>) -> Result<(), Refusal> {
         let permitted = call.session.authorize("alter_configs", Right::Alter, Kind::Cluster, "");
         permitted.map_err(Refusal::of_cluster)?;
@@ -111,8 +111,9 @@ impl Alter<'_> {
                 Change::Append(_) => false,
             };
             if !is_so {
-                let why =
-                    format!("{name}: settings of nodes are changed in their configuration files");
+                let why = format!(
+                    "cannot alter broker config {name}: change it in the node's configuration file"
+                );
                 return Err(Refusal::new(ResponseError::InvalidConfig, why));
             }
         }

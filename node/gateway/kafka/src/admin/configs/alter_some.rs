@@ -1,4 +1,4 @@
-//! `IncrementalAlterConfigs`: settings that are named; the others stay as they are.
+//! `IncrementalAlterConfigs`: changes the listed configs and keeps all others.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{
@@ -59,7 +59,10 @@ fn change(config: &AlterableConfig) -> Result<(&str, Change<'_>), Refusal> {
         (2, Some(value)) => Change::Append(value),
         (3, Some(value)) => Change::Subtract(value),
         (operation, _) => {
-            let why = format!("{}: operation {operation} without a value", config.name);
+            let why = format!(
+                "config {}: operation {operation} is unknown or requires a value",
+                config.name
+            );
             return Err(Refusal::new(ResponseError::InvalidRequest, why));
         }
     };

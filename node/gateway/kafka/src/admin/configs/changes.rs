@@ -1,4 +1,4 @@
-//! From changes of Kafka's settings to those of Kontiki's.
+//! Translates changes of Kafka topic configs into changes of Kontiki topic settings.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,19 @@ use kontiki_broker::{Code, Error, Kind};
 use super::table::{self, Meaning, Row, Type};
 use crate::admin::Refusal;
 
-/// What is to become of a setting.
+/// An operation on one config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::admin) enum Change<'a> {
     Set(&'a str),
-    /// The default is to be in force again.
+    /// Restores the default.
     Reset,
-    /// Another item of a list.
+    /// Adds an item to a list.
     Append(&'a str),
-    /// One item less.
+    /// Removes an item from a list.
     Subtract(&'a str),
 }
 
-/// What is to change of a topic, in Kontiki's words.
+/// Topic settings to set and to reset, by their Kontiki names.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::admin) struct Changes {
     pub(in crate::admin) set: BTreeMap<String, String>,
@@ -28,7 +28,8 @@ pub(in crate::admin) struct Changes {
 }
 
 impl Changes {
-    /// Reads changes by Kafka's names. What is so anyway changes nothing; what can't be is refused.
+    /// Translates changes that use Kafka's config names. Values that are already in effect are
+    /// ignored; unsupported values are rejected.
     pub(in crate::admin) fn of_topic<'a>(
         asked: impl IntoIterator<Item = (&'a str, Change<'a>)>,
         quorum: u32,
@@ -36,14 +37,16 @@ impl Changes {
         let mut changes = Self::default();
         for (name, change) in asked {
             let row = table::find(name).ok_or_else(|| {
-                refusal(format!("{name} is no setting of topics: see what DescribeConfigs lists"))
+                refusal(format!(
+                    "unknown topic config {name}: DescribeConfigs lists the valid names"
+                ))
             })?;
             changes.add(row, change, quorum)?;
         }
         Ok(changes)
     }
 
-    /// Has everything reset that isn't set.
+    /// Resets every setting that is not being set.
     pub(super) fn reset_others(&mut self) {
         let own = table::TOPIC.iter().filter_map(|row| match row.meaning {
             Meaning::Own(name, _) => Some(name.to_owned()),
@@ -62,17 +65,25 @@ impl Changes {
                 return Ok(());
             }
             Change::Append(_) | Change::Subtract(_) if row.kind != Type::List => {
-                return Err(refusal(format!("{} is no list: set it", row.name)));
+                return Err(refusal(format!(
+                    "config {} is not a list: use the SET operation",
+                    row.name
+                )));
             }
-            // All lists have the one value that they can have.
+            // Each list config supports exactly one value.
             Change::Append(value) => return check_item(row, value),
             Change::Subtract(value) if check_item(row, value).is_err() || value.is_empty() => {
                 return Ok(());
             }
-            Change::Subtract(_) => return Err(refusal(format!("{} would be empty", row.name))),
+            Change::Subtract(_) => {
+                return Err(refusal(format!("config {} must not be empty", row.name)));
+            }
         };
         if !row.kind.fits(value) {
-            return Err(refusal(format!("{}={value}: it is not of type {:?}", row.name, row.kind)));
+            return Err(refusal(format!(
+                "invalid value for config {}={value}: expected type {:?}",
+                row.name, row.kind
+            )));
         }
         match row.meaning {
             Meaning::Own(name, words) => {
@@ -83,13 +94,15 @@ impl Changes {
             Meaning::Tunes(_) => Ok(()),
             Meaning::Quorum if (1..=quorum).contains(&value.parse().unwrap_or(0)) => Ok(()),
             Meaning::Quorum => Err(refusal(format!(
-                "{}={value} is not offered: a write is acknowledged when {quorum} replicas have it",
+                "{}={value} is not supported: writes are acknowledged once stored on {quorum} \
+                 replicas",
                 row.name
             ))),
         }
     }
 
-    /// What a client is told when the broker has refused these changes.
+    /// Converts the broker's rejection of these changes into a Kafka error that uses Kafka's config
+    /// names.
     pub(in crate::admin) fn refused(&self, error: &Error) -> Refusal {
         if error.kind != Kind::Invalid || error.code == Code::NOT_A_TOPIC {
             return Refusal::of_topic(error.clone());
@@ -104,7 +117,7 @@ impl Changes {
     }
 }
 
-/// A value in Kontiki's words.
+/// Translates a Kafka config value into the value of the Kontiki setting.
 fn own(row: &Row, words: &[(&str, &str)], value: &str) -> Result<String, Refusal> {
     let word = words.iter().find(|(word, _)| *word == value);
     match word {
@@ -115,17 +128,20 @@ fn own(row: &Row, words: &[(&str, &str)], value: &str) -> Result<String, Refusal
         None => {
             let offered: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
             let offered = offered.join(", ");
-            Err(refusal(format!("{}={value} is not offered, but {offered}", row.name)))
+            Err(refusal(format!(
+                "{}={value} is not supported (supported values: {offered})",
+                row.name
+            )))
         }
     }
 }
 
-/// Whether a value is the one that a setting always has, or that its list can have.
+/// Checks a value against the config's fixed value or its allowed list items.
 fn check_item(row: &Row, value: &str) -> Result<(), Refusal> {
     match row.meaning {
         Meaning::Always(only, _) if only.eq_ignore_ascii_case(value) => Ok(()),
         Meaning::Always(_, why) => {
-            Err(refusal(format!("{}={value} is not offered: {why}", row.name)))
+            Err(refusal(format!("{}={value} is not supported: {why}", row.name)))
         }
         Meaning::Own(_, words) => own(row, words, value).map(drop),
         Meaning::Tunes(_) | Meaning::Quorum => Ok(()),
@@ -163,11 +179,11 @@ mod tests {
             ("kontiki.durability", "leader", "durability", "leader"),
         ];
         for (name, value, own, translated) in rows {
-            let changes = read(name, Change::Set(value)).expect("it can be");
+            let changes = read(name, Change::Set(value)).expect("the change is valid");
             let set = BTreeMap::from([(own.to_owned(), translated.to_owned())]);
             assert_eq!(changes, Changes { set, reset: Vec::new() });
         }
-        let reset = read("retention.ms", Change::Reset).expect("it can be").reset;
+        let reset = read("retention.ms", Change::Reset).expect("the change is valid").reset;
         assert_eq!(reset, ["retention_ms"]);
     }
 
@@ -193,17 +209,25 @@ mod tests {
     #[test]
     fn what_there_is_not_is_refused_with_a_reason() {
         for (name, change, why) in [
-            ("cleanup.policy", Change::Set("compact"), "is not offered, but delete"),
-            ("cleanup.policy", Change::Append("compact"), "is not offered, but delete"),
-            ("cleanup.policy", Change::Subtract("delete"), "would be empty"),
-            ("min.insync.replicas", Change::Set("3"), "when 2 replicas have it"),
-            ("unclean.leader.election.enable", Change::Set("true"), "never leads"),
+            (
+                "cleanup.policy",
+                Change::Set("compact"),
+                "is not supported (supported values: delete)",
+            ),
+            (
+                "cleanup.policy",
+                Change::Append("compact"),
+                "is not supported (supported values: delete)",
+            ),
+            ("cleanup.policy", Change::Subtract("delete"), "must not be empty"),
+            ("min.insync.replicas", Change::Set("3"), "once stored on 2 replicas"),
+            ("unclean.leader.election.enable", Change::Set("true"), "never elected leader"),
             ("leader.replication.throttled.replicas", Change::Append("0:1"), "not throttled"),
             ("segment.bytes", Change::Set("much"), "type Int"),
-            ("retention.ms", Change::Append("1"), "is no list"),
-            ("retention", Change::Reset, "is no setting of topics"),
+            ("retention.ms", Change::Append("1"), "is not a list"),
+            ("retention", Change::Reset, "unknown topic config"),
         ] {
-            let refused = read(name, change).expect_err("it can't be");
+            let refused = read(name, change).expect_err("the change is invalid");
             assert!(refused.contains(why), "{refused}");
         }
     }

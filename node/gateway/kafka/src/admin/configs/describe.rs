@@ -1,4 +1,4 @@
-//! `DescribeConfigs`: all settings of topics, nodes and groups.
+//! `DescribeConfigs`: the configs of topics, brokers and groups.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -65,16 +65,16 @@ async fn settings(call: &Call, wanted: &DescribeConfigsResource) -> Result<Vec<S
             Ok(shown::of_topic(&settings, Placing::of(&call.session)?.quorum()))
         }
         resource::NODE => node::settings(call, name),
-        // Nobody can choose anything for them.
+        // These resources have no configurable values.
         resource::GROUP | resource::CLIENT_METRICS => Ok(Vec::new()),
         kind => {
-            let why = format!("resources of type {kind} have no settings here");
+            let why = format!("resource type {kind} has no configs");
             Err(Refusal::new(ResponseError::InvalidRequest, why))
         }
     }
 }
 
-/// Where a value comes from: what is chosen, and the default behind it.
+/// Returns a config's synonyms: the explicitly set value, if any, then the default.
 fn synonyms(one: &Shown) -> Vec<DescribeConfigsSynonym> {
     let synonym = |name: &str, value: &str, source: Source| {
         DescribeConfigsSynonym::default()

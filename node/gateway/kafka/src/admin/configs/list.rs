@@ -1,4 +1,4 @@
-//! `ListConfigResources`: what has settings.
+//! `ListConfigResources`: the topics and brokers that have configs.
 
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ApiKey, ListConfigResourcesRequest, ListConfigResourcesResponse};
@@ -20,7 +20,7 @@ impl Api for ListConfigResources {
     async fn call(call: Call, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
         let answer = ListConfigResourcesResponse::default().with_throttle_time_ms(call.throttle_ms);
         if call.version == 0 {
-            // It is about clients' metrics alone.
+            // Version 0 lists only client metrics resources, and there are none.
             return answer;
         }
         let found = call.session.metadata(Which::All).map_err(Refusal::of_cluster);

@@ -1,8 +1,8 @@
-//! Settings of topics, nodes and groups, as Kafka calls them.
+//! Configs of topics, brokers and groups, under their Kafka names.
 //!
-//! `table` has every setting of topics and says what stands behind it; `shown` reads it in one
-//! direction, `changes` in the other. `node` has what nodes are set to, which is in their
-//! configuration files and can't be changed from here.
+//! `table` maps every Kafka topic config to its Kontiki equivalent. `entry` uses the table to
+//! describe configs, `changes` to alter them. `node` has the broker configs, which come from the
+//! configuration file and are read-only.
 
 pub(super) mod alter;
 pub(super) mod alter_some;
@@ -13,11 +13,11 @@ mod node;
 pub(super) mod shown;
 mod table;
 
-/// What settings may belong to, by Kafka's numbers.
+/// Kafka's config resource type codes.
 mod resource {
     pub(super) const TOPIC: i8 = 2;
     pub(super) const NODE: i8 = 4;
-    /// What a node says of its clients' metrics: nothing.
+    /// Client metrics subscriptions; there are none.
     pub(super) const CLIENT_METRICS: i8 = 16;
     pub(super) const GROUP: i8 = 32;
 }

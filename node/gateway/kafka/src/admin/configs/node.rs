@@ -1,4 +1,4 @@
-//! What a node is set to, as far as Kafka has names for it.
+//! Node settings that have an equivalent Kafka broker config.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::admin::Refusal;
 use crate::admin::placing::Placing;
 use crate::api::Call;
 
-/// All settings of the node with this number; none, where all nodes are meant: what they have in
-/// common can't be changed from here, so nobody has.
+/// Returns the configs of the broker whose ID is `name`. An empty name means the cluster-wide
+/// dynamic defaults, which cannot be set and are always empty.
 ///
-/// Clients ask the node itself. Where they reach all nodes by one address, another one answers by
-/// its own configuration.
+/// Clients send this request to the broker in question. If all nodes share one address, another
+/// node may respond with its own configuration.
 pub(super) fn settings(call: &Call, name: &str) -> Result<Vec<Shown>, Refusal> {
     let options = call.session.node_options().map_err(Refusal::of_cluster)?;
     if name.is_empty() {
@@ -27,7 +27,7 @@ pub(super) fn settings(call: &Call, name: &str) -> Result<Vec<Shown>, Refusal> {
     let found = call.session.metadata(Which::Named(Vec::new())).map_err(Refusal::of_cluster)?;
     let node = found.nodes.into_iter().find(|node| node.node.to_string() == name);
     let node = node.ok_or_else(|| {
-        let why = format!("{name} is no node: DescribeCluster lists them");
+        let why = format!("broker {name} does not exist: DescribeCluster lists the brokers");
         Refusal::new(ResponseError::InvalidRequest, why)
     })?;
     let placing = Placing::of(&call.session)?;
@@ -56,10 +56,10 @@ fn always(name: &'static str, value: &str) -> Shown {
     one(name, Type::Boolean, value.to_owned(), Some(value.to_owned()))
 }
 
-/// A setting that may have a default.
+/// Builds a broker config entry, with an optional default.
 fn one(name: &'static str, kind: Type, value: String, default: Option<String>) -> Shown {
     let source = if default.as_ref() == Some(&value) { Source::Default } else { Source::Node };
-    let about = "From the configuration of the node.";
+    let about = "Set in the node's configuration.";
     Shown { name, source, default: (name, default.unwrap_or_default()), value, kind, about }
 }
 
@@ -99,7 +99,7 @@ fn with_defaults<const N: usize>(
     rows.map(|((name, kind, value), (.., default))| one(name, kind, value, Some(default))).collect()
 }
 
-/// What topics have where nobody has chosen anything for them.
+/// Returns the topic defaults under their broker config names.
 fn of_topics(quorum: u32) -> Result<Vec<Shown>, Refusal> {
     let defaults = settings::with(&BTreeMap::new()).map_err(Refusal::of_cluster)?;
     let named = shown::of_topic(&defaults, quorum).into_iter().filter(|one| {

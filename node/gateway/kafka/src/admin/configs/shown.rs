@@ -1,34 +1,34 @@
-//! Settings as they are shown.
+//! Config entries as `DescribeConfigs` and `CreateTopics` return them.
 
 use kontiki_broker::topics::settings::Setting;
 
 use super::table::{self, Meaning, Type};
 
-/// Who has chosen a value, by Kafka's numbers.
+/// Origin of a config value, as Kafka's `ConfigSource` code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::admin) enum Source {
-    /// Somebody has for this topic.
+    /// Set explicitly on the topic.
     Topic = 1,
-    /// The configuration of the node.
+    /// Set in the node's configuration.
     Node = 4,
-    /// Nobody.
+    /// Not set: the default applies.
     Default = 5,
 }
 
-/// A setting.
+/// A config with its current value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::admin) struct Shown {
     pub(in crate::admin) name: &'static str,
     pub(in crate::admin) value: String,
     pub(in crate::admin) source: Source,
-    /// What it is where nobody has chosen anything, and what that is called.
+    /// Name and value of the default that applies if the config is not set.
     pub(super) default: (&'static str, String),
     pub(super) kind: Type,
     pub(super) about: &'static str,
 }
 
-/// All settings of a topic, by what Kontiki says of it; `quorum` replicas have a write when it is
-/// acknowledged.
+/// Returns all Kafka configs of a topic, given its Kontiki settings. `quorum` is the number of
+/// replicas that must store a write before it is acknowledged.
 pub(in crate::admin) fn of_topic(settings: &[Setting], quorum: u32) -> Vec<Shown> {
     let shown = |row: &'static table::Row| {
         let always = |value: &str| (value.to_owned(), value.to_owned(), Source::Default);
@@ -37,7 +37,7 @@ pub(in crate::admin) fn of_topic(settings: &[Setting], quorum: u32) -> Vec<Shown
             Meaning::Quorum => always(&quorum.to_string()),
             Meaning::Own(name, words) => {
                 let setting = settings.iter().find(|setting| setting.name == name);
-                let setting = setting.expect("the table names settings that there are");
+                let setting = setting.expect("the table lists only existing settings");
                 let theirs = |ours: &str| {
                     let word = words.iter().find(|(_, word)| *word == ours);
                     word.map_or(ours, |(word, _)| *word).to_owned()

@@ -1,6 +1,6 @@
-//! Every setting of topics that Kafka 4.1 knows, and what it is here.
+//! Every topic config of Kafka 4.1, and its equivalent in Kontiki.
 
-/// How a value is written, by Kafka's numbers.
+/// Type of a config value, as Kafka's `ConfigType` code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Type {
     Boolean = 1,
@@ -12,7 +12,7 @@ pub(super) enum Type {
 }
 
 impl Type {
-    /// Whether a value is one of this type.
+    /// Whether `value` is valid for this type.
     pub(super) fn fits(self, value: &str) -> bool {
         match self {
             Self::Boolean => {
@@ -26,33 +26,33 @@ impl Type {
     }
 }
 
-/// Kafka's word for a value, and Kontiki's.
+/// A Kafka config value and the equivalent Kontiki value.
 type Word = (&'static str, &'static str);
 
-/// What stands behind a setting.
+/// The Kontiki equivalent of a Kafka config.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Meaning {
-    /// A setting of Kontiki's topics. Values that are numbers, and those without words, are the
-    /// same in both.
+    /// The name of a Kontiki topic setting, and the values that need translation. All other values,
+    /// such as numbers, are the same in both systems.
     Own(&'static str, &'static [Word]),
-    /// It is always so, for this reason.
+    /// A fixed value, and the reason why no other value is supported.
     Always(&'static str, &'static str),
-    /// It tunes what Kafka does and Kontiki doesn't: any value is taken and changes nothing. Shown
-    /// is Kafka's default.
+    /// A config that tunes a Kafka mechanism that Kontiki lacks. Any value is accepted and ignored.
+    /// Holds Kafka's default, which is the value reported.
     Tunes(&'static str),
-    /// How many replicas have a write when it is acknowledged.
+    /// The number of replicas that must store a write before it is acknowledged.
     Quorum,
 }
 
-/// A setting of topics.
+/// Definition of a topic config.
 pub(super) struct Row {
-    /// Its name in Kafka.
+    /// The Kafka config name.
     pub(super) name: &'static str,
-    /// The name of the nodes' setting that is its default there; empty, where there is none.
+    /// Name of the broker config that provides the default in Kafka; empty if there is none.
     pub(super) default: &'static str,
     pub(super) kind: Type,
     pub(super) meaning: Meaning,
-    /// For people.
+    /// Documentation returned by `DescribeConfigs`.
     pub(super) about: &'static str,
 }
 
@@ -66,7 +66,7 @@ const fn row(
     Row { name, default, kind, meaning, about }
 }
 
-/// The largest number is what Kafka has for "no limit".
+/// Kafka uses `Long.MAX_VALUE` for "unlimited".
 const NO_LIMIT: &str = "9223372036854775807";
 const LIMITS: &[Word] = &[(NO_LIMIT, "-1")];
 const POLICIES: &[Word] = &[("delete", "delete")];
@@ -80,25 +80,24 @@ const COMPRESSIONS: &[Word] = &[
 ];
 const CLOCKS: &[Word] = &[("CreateTime", "create-time"), ("LogAppendTime", "log-append-time")];
 
-const FILES: &str =
-    "No effect: batches are removed one by one, not with the file that they are in.";
-const SYNC: &str = "No effect: kontiki.durability says when a write is acknowledged.";
-const LEVEL: &str = "No effect: producers compress.";
+const FILES: &str = "No effect: record batches are deleted individually, not by segment file.";
+const SYNC: &str = "No effect: kontiki.durability determines when a write is acknowledged.";
+const LEVEL: &str = "No effect: only producers compress records.";
 const COMPACTS: &str = "No effect: topics are not compacted.";
-const TIERS: &str = "No effect: records are not moved to other storage.";
-const UNTHROTTLED: &str = "replication is not throttled by topic";
+const TIERS: &str = "No effect: tiered storage is not supported.";
+const UNTHROTTLED: &str = "replication is not throttled per topic";
 
 use Meaning::{Always, Own, Quorum, Tunes};
 use Type::{Boolean, Double, Int, List, Long, String};
 
-/// See the module.
+/// All topic configs.
 pub(super) const TOPIC: &[Row] = &[
     row(
         "cleanup.policy",
         "log.cleanup.policy",
         List,
         Own("cleanup_policy", POLICIES),
-        "Records leave by age and size. Topics are not compacted.",
+        "Records are deleted by age and size. Compaction is not supported.",
     ),
     row("compression.gzip.level", "compression.gzip.level", Int, Tunes("-1"), LEVEL),
     row("compression.lz4.level", "compression.lz4.level", Int, Tunes("9"), LEVEL),
@@ -107,7 +106,7 @@ pub(super) const TOPIC: &[Row] = &[
         "compression.type",
         String,
         Own("compression", COMPRESSIONS),
-        "Which compression batches have to have; with `producer`, any.",
+        "The compression codec that record batches must use; `producer` accepts any codec.",
     ),
     row("compression.zstd.level", "compression.zstd.level", Int, Tunes("3"), LEVEL),
     row(
@@ -137,28 +136,29 @@ pub(super) const TOPIC: &[Row] = &[
         "message.max.bytes",
         Int,
         Own("message_bytes_max", &[]),
-        "The largest record batch, as it is stored.",
+        "The maximum size of a stored record batch, in bytes.",
     ),
     row(
         "message.timestamp.after.max.ms",
         "log.message.timestamp.after.max.ms",
         Long,
         Own("timestamp_ahead_ms_max", LIMITS),
-        "How far a timestamp may be ahead of the time of the append.",
+        "The maximum time in milliseconds by which a timestamp may be later than the append time.",
     ),
     row(
         "message.timestamp.before.max.ms",
         "log.message.timestamp.before.max.ms",
         Long,
         Own("timestamp_behind_ms_max", LIMITS),
-        "How far a timestamp may be behind the time of the append.",
+        "The maximum time in milliseconds by which a timestamp may be earlier than the append \
+         time.",
     ),
     row(
         "message.timestamp.type",
         "log.message.timestamp.type",
         String,
         Own("timestamp_type", CLOCKS),
-        "Whose clock timestamps come from.",
+        "Whether record timestamps are the create time or the log append time.",
     ),
     row(
         "min.cleanable.dirty.ratio",
@@ -173,7 +173,8 @@ pub(super) const TOPIC: &[Row] = &[
         "min.insync.replicas",
         Int,
         Quorum,
-        "How many replicas have a write when it is acknowledged: always more than a half of them.",
+        "The number of replicas that must store a write before it is acknowledged: always a \
+         majority.",
     ),
     row("preallocate", "log.preallocate", Boolean, Tunes("false"), FILES),
     row("remote.log.copy.disable", "", Boolean, Tunes("false"), TIERS),
@@ -182,7 +183,7 @@ pub(super) const TOPIC: &[Row] = &[
         "remote.storage.enable",
         "",
         Boolean,
-        Always("false", "records are not moved to other storage"),
+        Always("false", "tiered storage is not available"),
         "",
     ),
     row(
@@ -190,14 +191,15 @@ pub(super) const TOPIC: &[Row] = &[
         "log.retention.bytes",
         Long,
         Own("retention_bytes", &[]),
-        "The oldest records leave while a partition has more bytes; -1 is no limit.",
+        "The maximum size of a partition in bytes before its oldest records are deleted; -1: \
+         unlimited.",
     ),
     row(
         "retention.ms",
         "log.retention.ms",
         Long,
         Own("retention_ms", &[]),
-        "Older records leave; -1 is never.",
+        "The maximum age of a record in milliseconds before it is deleted; -1: unlimited.",
     ),
     row("segment.bytes", "log.segment.bytes", Int, Tunes("1073741824"), FILES),
     row("segment.index.bytes", "log.index.size.max.bytes", Int, Tunes("10485760"), FILES),
@@ -207,7 +209,7 @@ pub(super) const TOPIC: &[Row] = &[
         "unclean.leader.election.enable",
         "unclean.leader.election.enable",
         Boolean,
-        Always("false", "a node that may lack acknowledged records never leads"),
+        Always("false", "a replica that may lack acknowledged records is never elected leader"),
         "",
     ),
     row(
@@ -215,25 +217,25 @@ pub(super) const TOPIC: &[Row] = &[
         "",
         String,
         Own("durability", &[]),
-        "When a write is acknowledged: quorum-fsync, quorum-memory or leader.",
+        "The durability required to acknowledge a write: quorum-fsync, quorum-memory or leader.",
     ),
     row(
         "kontiki.producer_expiry_ms",
         "",
         Long,
         Own("producer_expiry_ms", &[]),
-        "How long the sequence of an idle producer is kept.",
+        "The time in milliseconds for which the sequence numbers of an idle producer are retained.",
     ),
     row(
         "kontiki.producers_max",
         "",
         Int,
         Own("producers_max", &[]),
-        "How many producers' sequences a partition keeps.",
+        "The maximum number of producers whose sequence numbers a partition retains.",
     ),
 ];
 
-/// The setting of this name.
+/// Looks up a topic config by its Kafka name.
 pub(super) fn find(name: &str) -> Option<&'static Row> {
     TOPIC.iter().find(|row| row.name == name)
 }
@@ -248,7 +250,7 @@ mod tests {
 
     #[test]
     fn every_setting_of_topics_has_one_name_here() {
-        let known = settings::with(&BTreeMap::new()).expect("nothing is chosen");
+        let known = settings::with(&BTreeMap::new()).expect("the defaults are valid");
         let known: BTreeSet<&str> = known.iter().map(|one| one.name).collect();
         let own = TOPIC.iter().filter_map(|row| match row.meaning {
             Own(name, _) => Some(name),

@@ -1,4 +1,4 @@
-//! `AddOffsetsToTxn`.
+//! `AddOffsetsToTxn`: always rejected.
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ApiKey};
 

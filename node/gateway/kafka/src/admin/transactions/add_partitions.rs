@@ -1,4 +1,4 @@
-//! `AddPartitionsToTxn`.
+//! `AddPartitionsToTxn`: always rejected.
 
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::add_partitions_to_txn_response::{

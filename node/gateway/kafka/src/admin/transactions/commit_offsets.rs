@@ -1,4 +1,4 @@
-//! `TxnOffsetCommit`.
+//! `TxnOffsetCommit`: always rejected.
 
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,

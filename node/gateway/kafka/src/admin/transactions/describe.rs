@@ -1,4 +1,4 @@
-//! `DescribeTransactions`.
+//! `DescribeTransactions`: reports every transactional ID as not found.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;

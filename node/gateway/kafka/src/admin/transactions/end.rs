@@ -1,4 +1,4 @@
-//! `EndTxn`.
+//! `EndTxn`: always rejected.
 
 use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
 

@@ -1,10 +1,10 @@
-//! `ListTransactions`.
+//! `ListTransactions`: always returns an empty list.
 
 use kafka_protocol::messages::{ApiKey, ListTransactionsRequest, ListTransactionsResponse};
 
 use crate::api::{Api, Call};
 
-/// States that a transaction may have in Kafka.
+/// Kafka's transaction states.
 const STATES: [&str; 8] = [
     "Empty",
     "Ongoing",

@@ -1,7 +1,7 @@
-//! There are no transactions: lists of them are empty, and whoever begins one is told so.
+//! Transactions are not supported: listings are empty, and all other requests are rejected.
 //!
-//! No client comes further than to `FindCoordinator`, which refuses them as well; what they would
-//! ask then is here because it belongs to the release of Kafka that this node says it is.
+//! Producers already fail at `FindCoordinator`. These APIs exist because they are part of the Kafka
+//! release that this node advertises.
 
 pub(super) mod add_offsets;
 pub(super) mod add_partitions;
@@ -10,7 +10,7 @@ pub(super) mod describe;
 pub(super) mod end;
 pub(super) mod list;
 
-/// What whoever begins a transaction is told.
+/// Returns the error code for transactional requests.
 fn refused() -> i16 {
     crate::error::NO_TRANSACTIONS.code()
 }

@@ -1,5 +1,4 @@
-//! The answer to a fetch. It is written by hand, so that records get to the connection without a
-//! copy.
+//! The `Fetch` response. It is encoded by hand so that records reach the socket without a copy.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use kafka_protocol::messages::{BrokerId, TopicName};
@@ -10,38 +9,39 @@ use super::IDS_SINCE;
 use crate::api::Answer;
 use crate::frame::Frame;
 
-/// The first version with lengths of variable size.
+/// The first flexible version, with varint lengths and tagged fields.
 const COMPACT_SINCE: i16 = 12;
 
-/// What was found.
+/// A `Fetch` response.
 #[derive(Debug, Default)]
 pub(crate) struct Fetched {
     pub(super) throttle_ms: i32,
     pub(super) error: i16,
-    /// The client wants to know of aborted transactions, of which there are none.
+    /// Whether the isolation level is `read_committed`, which requires a list of aborted
+    /// transactions (always empty).
     pub(super) committed_only: bool,
     pub(super) topics: Vec<Topic>,
     pub(super) endpoints: Vec<Endpoint>,
 }
 
-/// A topic.
+/// The results for one topic.
 #[derive(Debug)]
 pub(super) struct Topic {
     pub(super) name: TopicName,
     pub(super) id: Uuid,
-    /// What it is called in the broker.
+    /// The topic name, resolved from the ID if necessary.
     pub(super) known_as: String,
     pub(super) parts: Vec<Part>,
 }
 
-/// A partition.
+/// The result for one partition.
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) index: i32,
     pub(super) error: i16,
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
-    /// Who leads it, where it isn't this node.
+    /// The current leader and its epoch, if the client's metadata is stale.
     pub(super) leader: Option<(BrokerId, i32)>,
     pub(super) batches: Vec<Bytes>,
 }
@@ -57,7 +57,7 @@ impl Part {
     }
 }
 
-/// Lengths and tagged fields, as a version has them.
+/// Encodes lengths and tagged fields in the classic or the compact format.
 #[derive(Clone, Copy)]
 struct Form {
     compact: bool,
@@ -65,11 +65,11 @@ struct Form {
 
 impl Form {
     fn length(self, to: &mut BytesMut, length: usize) {
-        let length = u32::try_from(length).expect("answers have limits");
+        let length = u32::try_from(length).expect("the response size is limited");
         if self.compact { number(to, length + 1) } else { to.put_u32(length) }
     }
 
-    /// An array that isn't there.
+    /// Writes a null array, or a null compact string.
     fn none(self, to: &mut BytesMut) {
         if self.compact { to.put_u8(0) } else { to.put_i32(-1) }
     }
@@ -78,12 +78,12 @@ impl Form {
         if self.compact {
             self.length(to, text.len());
         } else {
-            to.put_u16(u16::try_from(text.len()).expect("names are short"));
+            to.put_u16(u16::try_from(text.len()).expect("names are shorter than 64 KiB"));
         }
         to.put_slice(text.as_bytes());
     }
 
-    /// The fields with tags, of which there may be one.
+    /// Writes the tagged fields: at most one.
     fn tagged(self, to: &mut BytesMut, field: Option<(u32, BytesMut)>) {
         if !self.compact {
             return;
@@ -91,13 +91,13 @@ impl Form {
         number(to, u32::from(field.is_some()));
         if let Some((tag, bytes)) = field {
             number(to, tag);
-            number(to, u32::try_from(bytes.len()).expect("it is small"));
+            number(to, u32::try_from(bytes.len()).expect("tagged fields are small"));
             to.put(bytes);
         }
     }
 }
 
-/// A number of variable size.
+/// Writes an unsigned varint.
 fn number(to: &mut BytesMut, mut number: u32) {
     while number >= 0x80 {
         to.put_u8((number & 0x7f) as u8 | 0x80);
@@ -113,7 +113,7 @@ impl Answer for Fetched {
         to.put_i32(self.throttle_ms);
         if version >= 7 {
             to.put_i16(self.error);
-            // There is no session.
+            // Session ID 0: no fetch session.
             to.put_i32(0);
         }
         form.length(to, self.topics.len());
@@ -143,7 +143,7 @@ impl Part {
         to.put_i32(self.index);
         to.put_i16(self.error);
         to.put_i64(self.high_watermark);
-        // What is committed is stable: there are no transactions.
+        // The last stable offset equals the high watermark, because there are no transactions.
         to.put_i64(self.high_watermark);
         if version >= 5 {
             to.put_i64(self.log_start);
@@ -154,7 +154,7 @@ impl Part {
             form.none(to)
         }
         if version >= 11 {
-            // No other replica is better to read from.
+            // No preferred read replica.
             to.put_i32(-1);
         }
         form.length(to, self.batches.iter().map(Bytes::len).sum());
@@ -220,7 +220,7 @@ mod tests {
         Fetched { throttle_ms: 3, endpoints: vec![endpoint], topics, ..Fetched::default() }
     }
 
-    /// The same as the codec writes it.
+    /// The equivalent response, built with the `kafka-protocol` types.
     fn theirs(version: i16) -> FetchResponse {
         let records = [&[1; 5_000][..], b"small"].concat();
         let part = |index: i32, error| {
@@ -260,7 +260,7 @@ mod tests {
             let mut written = frame.finish();
             let written = written.copy_to_bytes(written.remaining()).split_off(8);
             let mut expected = BytesMut::new();
-            theirs(version).encode(&mut expected, version).expect("it can be written");
+            theirs(version).encode(&mut expected, version).expect("the response is encodable");
             assert!(written == expected, "version {version}");
         }
     }

@@ -1,7 +1,8 @@
-//! `Fetch`: record batches as they are stored. Sessions are not kept: clients that ask for one are
-//! told so, and name all of their partitions each time.
+//! `Fetch`: returns record batches as stored. Fetch sessions are not supported, so clients send
+//! full fetch requests.
 //!
-//! `answer` is how it is written, `wide` reads more partitions than the broker does at a time.
+//! `response` encodes the response; `chunked` splits fetches that exceed the broker's partition
+//! limit.
 
 mod answer;
 mod wide;
@@ -24,7 +25,7 @@ use super::leaders::Leaders;
 use crate::api::{Api, Call, Order};
 use crate::error::code;
 
-/// The first version with ids in place of names.
+/// The first version that identifies topics by ID instead of name.
 const IDS_SINCE: i16 = 13;
 
 pub(crate) struct Fetch;
@@ -63,7 +64,7 @@ impl Api for Fetch {
         for (topic, asked) in &mut topics {
             let open = topic.parts.iter_mut().zip(asked).filter(|(part, _)| part.error == 0);
             for (part, asked) in open {
-                let outcome = read.next().expect("what was asked for has an answer");
+                let outcome = read.next().expect("each requested partition has an outcome");
                 part.fill(asked.current_leader_epoch, outcome.outcome);
             }
         }
@@ -72,7 +73,7 @@ impl Api for Fetch {
     }
 }
 
-/// Asks for a partition, or says why not.
+/// Adds a partition to the broker request, or returns a result with an error code.
 fn begin(topic: Option<&str>, asked: &Asked, wanted: &mut Vec<FetchPartition>) -> Part {
     let part = Part::new(asked.partition);
     let Some(topic) = topic else { return part.failed(ResponseError::UnknownTopicId) };
@@ -81,7 +82,7 @@ fn begin(topic: Option<&str>, asked: &Asked, wanted: &mut Vec<FetchPartition>) -
     };
     wanted.push(FetchPartition {
         topic: topic.to_owned(),
-        // No partition has a number as large as a negative one becomes.
+        // A negative index wraps to a partition number that does not exist.
         partition: asked.partition.cast_unsigned(),
         offset,
         max_bytes: bytes(asked.partition_max_bytes),
@@ -89,12 +90,12 @@ fn begin(topic: Option<&str>, asked: &Asked, wanted: &mut Vec<FetchPartition>) -
     part
 }
 
-/// How much is wanted, within what the broker gives at a time.
+/// Clamps a requested size to the broker's fetch limit.
 fn bytes(asked: i32) -> u32 {
     u32::try_from(asked).unwrap_or(0).clamp(1, bounds::FETCH_BYTES_MAX)
 }
 
-/// One answer for each partition.
+/// Fetches the partitions. Returns one outcome per partition.
 async fn read(
     call: &Call,
     request: &FetchRequest,
@@ -116,7 +117,7 @@ async fn read(
         Err(error) => error,
     };
     if error.kind == Kind::Throttled {
-        // The client would ask again at once.
+        // Delay the response, or the client would retry immediately.
         sleep(Duration::from_millis(error.retry_after_ms.min(max_wait_ms).into())).await;
     }
     let failed = |asked: FetchPartition| FetchedPartition {
@@ -143,7 +144,8 @@ impl Part {
     }
 }
 
-/// The code of a failure, among those that consumers know in this place: others end some of them.
+/// Maps an error to a code that consumers expect in a `Fetch` response. Other codes are fatal for
+/// some consumers.
 fn told(error: &Error) -> ResponseError {
     const KNOWN: [ResponseError; 5] = [
         ResponseError::OffsetOutOfRange,
@@ -156,7 +158,7 @@ fn told(error: &Error) -> ResponseError {
     if KNOWN.contains(&code) { code } else { ResponseError::NotLeaderOrFollower }
 }
 
-/// Says who leads what this node doesn't.
+/// Adds the current leader to the partitions for which the client's metadata is stale.
 fn with_leaders(call: &Call, mut answer: Fetched) -> Fetched {
     let stale = [ResponseError::NotLeaderOrFollower, ResponseError::FencedLeaderEpoch];
     let stale = stale.map(|error| error.code());

@@ -1,4 +1,4 @@
-//! More partitions than the broker reads at a time.
+//! Fetches from more partitions than the broker accepts in one call.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use kontiki_broker::fetch::{FetchedPartition, Request};
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Error, Session};
 
-/// As [`Session::fetch`], with any number of partitions: all are looked at, and where there is
-/// nothing, the first of them that gets something is waited for.
+/// Like [`Session::fetch`], for any number of partitions. Polls all chunks without waiting; if all
+/// are empty, waits for the first chunk that returns records or an error.
 pub(super) async fn fetch(
     session: &Session,
     request: Request,
