@@ -1,5 +1,5 @@
-//! What members say to their coordinator, and what it answers. Between nodes it travels as it is
-//! here: numbers are only ever appended.
+//! Requests to a group coordinator and its responses. These types are also the encoding between
+//! nodes: CBOR field numbers are only ever appended.
 
 use kontiki_state::group::Kind;
 use minicbor::{Decode, Encode};
@@ -7,22 +7,23 @@ use minicbor::{Decode, Encode};
 use crate::Partitions;
 use crate::context::Pattern;
 
-/// Who a member is, for people; and its name where it is to be known again.
+/// A member's client id and host, for display, and its instance id, for static membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct About {
-    /// Whoever comes back with it within its session takes the place of who had it before.
+    /// Instance id of a static member. A client that rejoins with this id within the session
+    /// timeout replaces the previous member.
     #[n(0)]
     pub instance: Option<String>,
-    /// What the client calls itself.
+    /// Client id, chosen by the client.
     #[n(1)]
     pub client: String,
-    /// Where it is.
+    /// Host that the client connected from.
     #[n(2)]
     pub host: String,
 }
 
 impl About {
-    /// An id that says whose it is; `name` is one that nobody else has.
+    /// Returns a new member id: the client id followed by `name`, which must be unique.
     #[must_use]
     pub fn new_id(&self, name: &str) -> String {
         const SHOWN_MAX: usize = 64;
@@ -31,194 +32,200 @@ impl About {
     }
 }
 
-/// A question about one group.
+/// A request to the coordinator of one group.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Ask {
-    /// A member wants to take part; answered when all others are there.
+    /// Joins a classic group (Kafka's JoinGroup). The response is sent once all members have
+    /// joined.
     #[n(0)]
     Join(#[n(0)] Join),
-    /// What is mine? Answered when the leader has said it.
+    /// Requests the member's assignment (Kafka's SyncGroup). The response is sent once the group
+    /// leader has submitted the assignments.
     #[n(1)]
     Sync(#[n(0)] Sync),
-    /// It is still there.
+    /// Heartbeat of a member of a classic group.
     #[n(2)]
     Beat(#[n(0)] Beat),
-    /// They go.
+    /// Removes these members from the group.
     #[n(3)]
     Leave(#[n(0)] Vec<Leaver>),
-    /// Of a member to which the coordinator assigns.
+    /// Heartbeat of a member of a group with server-side assignment (KIP-848).
     #[n(4)]
     Heartbeat(#[n(0)] Heartbeat),
-    /// May this member commit offsets of these partitions?
+    /// Checks whether a member may commit offsets for these partitions.
     #[n(5)]
     Commit {
-        /// Who.
+        /// The committing member.
         #[n(0)]
         by: Committer,
-        /// Of what.
+        /// The partitions whose offsets are committed.
         #[n(1)]
         partitions: Partitions,
     },
-    /// How it is.
+    /// Describes the group's state and members.
     #[n(6)]
     Describe,
-    /// May it be changed by somebody who is no member? Only when it has none.
+    /// Checks that the group has no members, which administrative changes require.
     #[n(7)]
     Change,
 }
 
-/// What members agree upon, with what one of them has to say to it.
+/// A protocol that a member supports, such as an assignment strategy, with the member's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Protocol {
-    /// Its name.
+    /// Protocol name, such as `range`.
     #[n(0)]
     pub name: String,
-    /// For the leader of the group.
+    /// Opaque metadata that is passed to the group leader.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub metadata: Vec<u8>,
 }
 
-/// See [`Ask::Join`].
+/// Parameters of [`Ask::Join`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Join {
-    /// Its id; empty: it has none yet.
+    /// Member id; empty on the first join.
     #[n(0)]
     pub member: String,
-    /// Who it is.
+    /// Client id, host and instance id of the member.
     #[n(1)]
     pub about: About,
-    /// It is given an id first, and joins again with it: so nobody waits for one that has gone.
+    /// Whether a new member first receives an id and then joins again with it (KIP-394), so that a
+    /// rebalance does not wait for a client that has disconnected.
     #[n(2)]
     pub id_first: bool,
-    /// It is gone when it isn't heard of for so long.
+    /// Session timeout: the member is removed after this long without a heartbeat.
     #[n(3)]
     pub session_ms: u32,
-    /// So long it may take to join again.
+    /// Rebalance timeout: the time that the member may take to rejoin.
     #[n(4)]
     pub rebalance_ms: u32,
-    /// What the members are for.
+    /// Protocol type of the group, such as `consumer` or `connect`.
     #[n(5)]
     pub protocol_type: String,
-    /// What it can do, best first.
+    /// Supported protocols, in order of preference.
     #[n(6)]
     pub protocols: Vec<Protocol>,
 }
 
-/// See [`Ask::Sync`].
+/// Parameters of [`Ask::Sync`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Sync {
-    /// Who asks.
+    /// Member id.
     #[n(0)]
     pub member: String,
-    /// By which name it is known again.
+    /// Instance id, if the member is static.
     #[n(1)]
     pub instance: Option<String>,
-    /// The generation that it was told.
+    /// Generation from the join response.
     #[n(2)]
     pub generation: u32,
-    /// What it was told, where it says so.
+    /// Protocol type from the join response, if the client sends it.
     #[n(3)]
     pub protocol_type: Option<String>,
-    /// What it was told, where it says so.
+    /// Protocol name from the join response, if the client sends it.
     #[n(4)]
     pub protocol: Option<String>,
-    /// Of the leader: who gets what.
+    /// Assignments of all members; only the group leader sends them.
     #[n(5)]
     pub assignments: Vec<Assigned>,
 }
 
-/// What a member gets.
+/// One member's assignment, as computed by the group leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Assigned {
-    /// Who.
+    /// Member id.
     #[n(0)]
     pub member: String,
-    /// What.
+    /// The encoded assignment, opaque to the coordinator.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub assignment: Vec<u8>,
 }
 
-/// See [`Ask::Beat`].
+/// Parameters of [`Ask::Beat`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Beat {
-    /// Who.
+    /// Member id.
     #[n(0)]
     pub member: String,
-    /// By which name it is known again.
+    /// Instance id, if the member is static.
     #[n(1)]
     pub instance: Option<String>,
-    /// The generation that it was told.
+    /// Generation from the join response.
     #[n(2)]
     pub generation: u32,
 }
 
-/// See [`Ask::Leave`].
+/// A member to remove with [`Ask::Leave`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Leaver {
-    /// Its id; empty: whoever has the instance.
+    /// Member id; if empty, `instance` identifies the member.
     #[n(0)]
     pub member: String,
-    /// By which name it is known again.
+    /// Instance id, if the member is static.
     #[n(1)]
     pub instance: Option<String>,
 }
 
-/// Which topics a member reads.
+/// The topics that a member subscribes to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Subscription {
-    /// By their names.
+    /// Topic names.
     #[n(0)]
     pub topics: Vec<String>,
-    /// And those that match.
+    /// Pattern that selects additional topics.
     #[n(1)]
     pub pattern: Option<Pattern>,
 }
 
-/// See [`Ask::Heartbeat`].
+/// Parameters of [`Ask::Heartbeat`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Heartbeat {
-    /// Its id; empty: it gets one.
+    /// Member id; if empty, the coordinator generates one.
     #[n(0)]
     pub member: String,
-    /// What it was told last; 0: it joins; see also [`Heartbeat::LEAVES`].
+    /// Member epoch from the last response; 0 to join. See also [`Heartbeat::LEAVES`].
     #[n(1)]
     pub epoch: i32,
-    /// Who it is.
+    /// Client id, host and instance id of the member.
     #[n(2)]
     pub about: About,
-    /// So long it may take to give partitions up; `None`: as before.
+    /// Rebalance timeout: the time that the member may take to revoke partitions. `None`:
+    /// unchanged.
     #[n(3)]
     pub rebalance_ms: Option<u32>,
-    /// It is gone when it isn't heard of for so long; `None`: as before, or the default.
+    /// Session timeout: the member is removed after this long without a heartbeat. `None`:
+    /// unchanged, or the default.
     #[n(4)]
     pub session_ms: Option<u32>,
-    /// What it reads; `None`: as before.
+    /// Subscribed topics. `None`: unchanged.
     #[n(5)]
     pub subscription: Option<Subscription>,
-    /// How it wants partitions to be shared out; `None`: as before, or the default.
+    /// Name of the preferred assignor. `None`: unchanged, or the default.
     #[n(6)]
     pub assignor: Option<String>,
-    /// What it has; `None`: as before.
+    /// Partitions that the member currently owns. `None`: unchanged.
     #[n(7)]
     pub owned: Option<Partitions>,
-    /// It is answered after so long, or when there is something to say.
+    /// Long-poll timeout: the response is delayed up to this long while the member's epoch and
+    /// assignment are unchanged.
     #[n(8)]
     pub wait_ms: u32,
-    /// Of a member that is heard over connections that follow each other: which one this is, as the
-    /// answer to the first question over it said; 0 in that one. What comes over a former one isn't
-    /// heard any more.
+    /// Sequence number of the member's connection, for members that can reconnect. The first
+    /// heartbeat on a connection sends 0, and later ones send the number from its response.
+    /// Requests from an earlier connection are fenced.
     #[n(9)]
     pub line: Option<u32>,
-    /// The part of `subscription` that stays as it was.
+    /// The part of `subscription` that keeps its previous value.
     #[n(10)]
     pub unchanged: Option<Unchanged>,
 }
 
-/// Kafka's clients send only the part of a subscription that has changed.
+/// The part of a subscription that a heartbeat omits. Kafka clients send only the changed part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Unchanged {
-    /// The names of topics.
+    /// The topic names.
     #[n(0)]
     Topics,
     /// The pattern.
@@ -227,243 +234,244 @@ pub enum Unchanged {
 }
 
 impl Heartbeat {
-    /// The epoch of a member that leaves.
+    /// Epoch sent by a member that leaves the group.
     pub const LEAVES: i32 = -1;
-    /// The epoch of one that comes back soon: what it has is kept for it until its session ends.
+    /// Epoch sent by a static member that leaves temporarily. Its assignment is reserved until its
+    /// session times out.
     pub const PAUSES: i32 = -2;
 }
 
-/// Who commits.
+/// Identity of the client that commits offsets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Committer {
-    /// Its id; empty: nobody's.
+    /// Member id; empty if the client is not a member.
     #[n(0)]
     pub member: String,
-    /// By which name it is known again.
+    /// Instance id, if the member is static.
     #[n(1)]
     pub instance: Option<String>,
-    /// The generation or epoch that it was told; `None`: whoever commits is no member.
+    /// The member's generation or epoch; `None` if the client is not a member.
     #[n(2)]
     pub epoch: Option<u32>,
-    /// See [`Heartbeat::line`].
+    /// Sequence number of the member's connection; see [`Heartbeat::line`].
     #[n(3)]
     pub line: Option<u32>,
 }
 
-/// What a coordinator answers.
+/// A coordinator's response to a successful request.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Answer {
-    /// To [`Ask::Join`]: join again, with this id.
+    /// Response to [`Ask::Join`]: the client must join again with this member id.
     #[n(0)]
     TakeId(#[n(0)] String),
-    /// To [`Ask::Join`].
+    /// Response to [`Ask::Join`].
     #[n(1)]
     Joined(#[n(0)] Joined),
-    /// To [`Ask::Sync`].
+    /// Response to [`Ask::Sync`].
     #[n(2)]
     Synced(#[n(0)] Synced),
-    /// It is so, or is done.
+    /// The request succeeded and returns no data.
     #[n(3)]
     Done,
-    /// To [`Ask::Leave`], one for each.
+    /// Response to [`Ask::Leave`]: one entry per member, `None` on success.
     #[n(4)]
     Left(#[n(0)] Vec<Option<Refusal>>),
-    /// To [`Ask::Heartbeat`].
+    /// Response to [`Ask::Heartbeat`].
     #[n(5)]
     Beaten(#[n(0)] Beaten),
-    /// To [`Ask::Describe`].
+    /// Response to [`Ask::Describe`].
     #[n(6)]
     Described(#[n(0)] Description),
 }
 
-/// A member has joined.
+/// The result of a successful join.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Joined {
-    /// Of the group.
+    /// The group's generation.
     #[n(0)]
     pub generation: u32,
-    /// What the members are for.
+    /// Protocol type of the group, such as `consumer` or `connect`.
     #[n(1)]
     pub protocol_type: String,
-    /// What they agree upon.
+    /// Name of the selected protocol.
     #[n(2)]
     pub protocol: String,
-    /// The member that says who gets what.
+    /// Member id of the group leader, which computes the assignments.
     #[n(3)]
     pub leader: String,
-    /// The one that has joined.
+    /// Id of the member that joined.
     #[n(4)]
     pub member: String,
-    /// For the leader: everybody.
+    /// All members if the recipient is the group leader, otherwise empty.
     #[n(5)]
     pub members: Vec<Peer>,
 }
 
-/// A member, as the leader is told.
+/// A member as listed in the group leader's join response.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Peer {
-    /// Its id.
+    /// Member id.
     #[n(0)]
     pub member: String,
-    /// By which name it is known again.
+    /// Instance id, if the member is static.
     #[n(1)]
     pub instance: Option<String>,
-    /// What it says to what they have agreed upon.
+    /// The member's metadata for the selected protocol.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub metadata: Vec<u8>,
 }
 
-/// What a member gets, as the leader has said it.
+/// The result of a successful sync: the assignment that the group leader computed for the member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Synced {
-    /// What the members are for.
+    /// Protocol type of the group, such as `consumer` or `connect`.
     #[n(0)]
     pub protocol_type: String,
-    /// What they agree upon.
+    /// Name of the selected protocol.
     #[n(1)]
     pub protocol: String,
-    /// What it gets.
+    /// The encoded assignment, opaque to the coordinator.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub assignment: Vec<u8>,
 }
 
-/// What a member has to know.
+/// Response to a heartbeat: the member's epoch and current assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Beaten {
-    /// Its id.
+    /// Member id.
     #[n(0)]
     pub member: String,
-    /// To be said with the next heartbeat, and with commits.
+    /// Member epoch, to be sent with the next heartbeat and with commits.
     #[n(1)]
     pub epoch: i32,
-    /// When the next heartbeat is due.
+    /// Heartbeat interval: time until the next heartbeat is due.
     #[n(2)]
     pub heartbeat_ms: u32,
-    /// What it may read. What it has and isn't here, it gives up.
+    /// Partitions that the member may read. It must revoke any others that it owns.
     #[n(3)]
     pub assignment: Partitions,
-    /// It is not what it was told before.
+    /// Whether the assignment differs from the one in the previous response.
     #[n(4)]
     pub changed: bool,
-    /// See [`Heartbeat::line`].
+    /// Sequence number of the member's connection; see [`Heartbeat::line`].
     #[n(5)]
     pub line: u32,
 }
 
-/// How a group stands.
+/// The state of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum State {
-    /// It has no members.
+    /// The group has no members.
     #[n(0)]
     Empty,
-    /// Members are to join.
+    /// A rebalance is waiting for the members to join (Kafka's PreparingRebalance).
     #[n(1)]
     Joining,
-    /// The leader is to say who gets what.
+    /// A rebalance is waiting for the leader's assignments (Kafka's CompletingRebalance).
     #[n(2)]
     Syncing,
-    /// Partitions move from one member to another.
+    /// Partitions are moving between members.
     #[n(3)]
     Reconciling,
-    /// Everybody has what they get.
+    /// Every member has its target assignment.
     #[n(4)]
     Stable,
 }
 
-/// A group.
+/// A group's state and members.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Description {
-    /// Who assigns.
+    /// Group type, which determines whether a member or the coordinator assigns partitions.
     #[n(0)]
     pub kind: Kind,
-    /// How it stands.
+    /// Current state of the group.
     #[n(1)]
     pub state: State,
-    /// Generation or epoch.
+    /// Generation of a classic group, otherwise the group epoch.
     #[n(2)]
     pub epoch: u32,
-    /// What the members are for.
+    /// Protocol type of the group, such as `consumer` or `connect`.
     #[n(3)]
     pub protocol_type: String,
-    /// How partitions are shared out.
+    /// Name of the selected protocol or assignor.
     #[n(4)]
     pub protocol: String,
-    /// By their ids.
+    /// Members, sorted by id.
     #[n(5)]
     pub members: Vec<Described>,
 }
 
-/// A member of a group.
+/// A member in a group description.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Described {
-    /// Its id.
+    /// Member id.
     #[n(0)]
     pub member: String,
-    /// Who it is.
+    /// Client id, host and instance id of the member.
     #[n(1)]
     pub about: About,
-    /// The epoch that it has come to; with a leader that assigns, the generation.
+    /// Member epoch; in a classic group, the generation.
     #[n(2)]
     pub epoch: u32,
-    /// What it reads; empty where a leader assigns: then it is in the metadata.
+    /// Subscribed topics. Empty in a classic group, where `metadata` holds them.
     #[n(3)]
     pub subscription: Subscription,
-    /// What it has, and what it is to have.
+    /// Partitions that are currently assigned to the member.
     #[n(4)]
     pub assignment: Partitions,
-    /// What it is to have.
+    /// Target assignment: the member's partitions once reconciliation completes.
     #[n(5)]
     pub target: Partitions,
-    /// Where a leader assigns: what the member says to what they have agreed upon.
+    /// Classic groups only: the member's metadata for the selected protocol.
     #[cbor(n(6), with = "minicbor::bytes")]
     pub metadata: Vec<u8>,
-    /// Where a leader assigns: what it has said.
+    /// Classic groups only: the encoded assignment from the group leader.
     #[cbor(n(7), with = "minicbor::bytes")]
     pub assigned: Vec<u8>,
 }
 
-/// Why something isn't done.
+/// The reason why the coordinator rejected a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Refusal {
-    /// No member has this id: it was silent for too long, or has left.
+    /// No member has this id: its session timed out, or it left the group.
     #[n(0)]
     UnknownMember,
-    /// The group has another generation.
+    /// The request's generation is not the group's current one.
     #[n(1)]
     OldGeneration,
-    /// The members are to join again.
+    /// A rebalance is in progress, and the member must rejoin.
     #[n(2)]
     Rebalancing,
-    /// Another member has come with the same instance.
+    /// A newer member with the same instance id, or a newer connection, has replaced this one.
     #[n(3)]
     InstanceFenced,
-    /// Another member has this instance, and hasn't left.
+    /// Another member has this instance id and has not left.
     #[n(4)]
     InstanceInUse,
-    /// The other members do something else.
+    /// The member's protocol is incompatible with that of the other members.
     #[n(5)]
     OtherProtocol,
-    /// The session is too short or too long.
+    /// The session timeout is outside the allowed range.
     #[n(6)]
     SessionTime,
-    /// There are as many members as there may be.
+    /// The group has reached its member limit.
     #[n(7)]
     Full,
-    /// The member is to join again: it has an epoch that it can't have.
+    /// The member epoch is invalid, and the member must rejoin.
     #[n(8)]
     EpochFenced,
-    /// The member has a newer epoch by now.
+    /// The request's epoch is older than the member's current epoch.
     #[n(9)]
     EpochStale,
-    /// There is no such way to share partitions out.
+    /// No assignor has the requested name.
     #[n(10)]
     UnknownAssignor,
-    /// A pattern that can't be.
+    /// The topic pattern is invalid.
     #[n(11)]
     InvalidPattern,
-    /// It has members.
+    /// The operation requires a group without members.
     #[n(12)]
     NotEmpty,
 }

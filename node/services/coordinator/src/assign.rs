@@ -1,4 +1,4 @@
-//! How partitions are shared out where the coordinator does it.
+//! Server-side partition assignors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,22 +7,22 @@ use kontiki_storage::id::TopicId;
 
 use crate::partitions::Partitions;
 
-/// A way to share partitions out.
+/// A strategy for assigning partitions to members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// Everybody has as many, and as few as possible move.
+    /// Balances partition counts across members and moves as few partitions as possible.
     #[default]
     Uniform,
-    /// Of each topic, neighbours go to the same member: so who reads two topics with equally many
-    /// partitions gets the same numbers of both.
+    /// Assigns each member a contiguous range of each topic. A member that subscribes to two topics
+    /// with the same partition count gets the same partition numbers in both.
     Range,
 }
 
 impl Assignor {
-    /// All of them; the first one is the default.
+    /// All assignors; the first is the default.
     pub const ALL: [Self; 2] = [Self::Uniform, Self::Range];
 
-    /// Its name for clients.
+    /// Returns the name by which clients select this assignor.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -31,24 +31,24 @@ impl Assignor {
         }
     }
 
-    /// The one of this name.
+    /// Returns the assignor with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|one| one.name() == name)
     }
 }
 
-/// A member that wants partitions.
+/// A member, as input to an assignor.
 #[derive(Debug, Clone, Default)]
 pub struct Reader<'a> {
-    /// The topics that it reads.
+    /// The topics that the member subscribes to.
     pub topics: BTreeSet<TopicId>,
-    /// What it was to have before.
+    /// The member's previous target assignment.
     pub former: Option<&'a Partitions>,
 }
 
-/// Says who gets what, in the order of the readers. Each partition of a topic that somebody reads
-/// has one reader. `topics`: how many partitions each has.
+/// Returns one assignment per member, in the order of `readers`. Each partition of a subscribed
+/// topic goes to exactly one member. `topics` holds the partition count of each topic.
 #[must_use]
 pub fn assign(
     assignor: Assignor,
@@ -74,7 +74,7 @@ fn range(readers: &[Reader<'_>], topics: &BTreeMap<TopicId, u32>) -> Vec<Partiti
             if by.is_empty() {
                 break;
             }
-            // The first ones get one more where it doesn't come out even.
+            // If the count does not divide evenly, the first members get one extra partition.
             let (count, readers) = (*count as usize, by.len());
             let (each, more) = (count / readers, count % readers);
             let number = partition as usize;
@@ -91,7 +91,7 @@ fn range(readers: &[Reader<'_>], topics: &BTreeMap<TopicId, u32>) -> Vec<Partiti
 fn uniform(readers: &[Reader<'_>], topics: &BTreeMap<TopicId, u32>) -> Vec<Partitions> {
     let by: BTreeMap<TopicId, Vec<usize>> =
         topics.keys().map(|topic| (*topic, readers_of(readers, *topic))).collect();
-    // First, everybody keeps what they had.
+    // First, each member keeps its previous partitions that are still valid.
     let mut taken: BTreeSet<TopicPartition> = BTreeSet::new();
     let mut shares: Vec<Partitions> = Vec::with_capacity(readers.len());
     for reader in readers {
@@ -102,7 +102,7 @@ fn uniform(readers: &[Reader<'_>], topics: &BTreeMap<TopicId, u32>) -> Vec<Parti
         });
         shares.push(still.collect());
     }
-    // What nobody has goes to whoever has the least.
+    // Each unassigned partition goes to the subscriber with the fewest partitions.
     for (topic, count) in topics {
         for partition in 0..*count {
             let at = TopicPartition { topic: *topic, partition };
@@ -121,8 +121,9 @@ fn poorest(readers: &[usize], shares: &[Partitions]) -> Option<usize> {
     readers.iter().copied().min_by_key(|reader| shares[*reader].0.len())
 }
 
-/// Moves one partition from the one who has the most to somebody who has less and reads its topic.
-/// Each move makes the shares more alike, so it ends; and none is made that isn't needed.
+/// Moves one partition from the most loaded member to a subscriber of its topic that has at least
+/// two fewer. Returns whether a partition moved. Each move reduces the imbalance, so repeated calls
+/// terminate, and no move is unnecessary.
 fn even_out(by: &BTreeMap<TopicId, Vec<usize>>, shares: &mut [Partitions]) -> bool {
     let mut richest: Vec<usize> = (0..shares.len()).collect();
     richest.sort_by_key(|reader| std::cmp::Reverse(shares[*reader].0.len()));

@@ -1,8 +1,9 @@
-//! Groups in which one of the members says who gets what.
+//! Kafka's classic group protocol, in which one member, the group leader, assigns the partitions.
 //!
-//! All members meet at a barrier: each joins, and when the last one is there, all are told the new
-//! generation, and the leader who the others are. It says who gets what, and everybody is told.
-//! Whoever reads hears of a new round with its next sign of life, and joins again.
+//! A rebalance is a barrier. When the last member has joined, all members receive the new
+//! generation, and the leader also receives the member list. The leader then submits the
+//! assignments, and each member receives its own. Members learn of a new rebalance from a heartbeat
+//! response and rejoin.
 
 mod members;
 
@@ -18,12 +19,13 @@ use crate::ask::{
 use crate::context::{Context, Token};
 use crate::stored::StoredClassic;
 
-/// A member that was given an id is waited for so long, if others wait to begin.
+/// Maximum time that a rebalance waits for a client that received a member id but has not joined
+/// with it yet.
 const PROMISED_MS: u64 = 1_000;
-/// The first members wait for others so many times as long as for one of them, at most.
+/// Maximum total delay of a group's initial rebalance, as a multiple of the delay per new member.
 const FIRST_WAITS: u64 = 10;
 
-/// See the module.
+/// The state of a group that uses the classic protocol.
 #[derive(Debug, Default)]
 pub(crate) struct Classic {
     protocol_type: String,
@@ -31,15 +33,15 @@ pub(crate) struct Classic {
     leader: String,
     members: BTreeMap<String, Member>,
     phase: Phase,
-    /// Ids that were given to clients which are to join with them, and until when.
+    /// Member ids that were issued to clients that have not joined with them yet.
     promised: BTreeMap<String, Promised>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Promised {
-    /// It is waited for; `None`: no longer.
+    /// Time until which a rebalance waits for this client; `None` once that time has passed.
     expected_until: Option<u64>,
-    /// It may join.
+    /// Time at which the member id expires.
     valid_until: u64,
 }
 
@@ -47,12 +49,13 @@ struct Promised {
 enum Phase {
     #[default]
     Empty,
-    /// Until then, members are waited for. The first ones of a group also wait for others.
+    /// Waiting for members to join, until the rebalance deadline. The initial rebalance is also
+    /// delayed for more members: `first_until` holds the current and the latest end of that delay.
     Joining {
         until: u64,
         first_until: Option<(u64, u64)>,
     },
-    /// Until then, the leader and the others are waited for.
+    /// Waiting for the sync requests of the leader and the other members, until the deadline.
     Syncing {
         until: u64,
     },
@@ -75,7 +78,8 @@ impl Classic {
         group
     }
 
-    /// Those of the last generation: who has joined since will have to do it again.
+    /// Returns the members of the last generation for storage. Members that joined since are
+    /// omitted and must rejoin after a failover.
     pub(crate) fn stored(&self) -> StoredClassic {
         let members = self.members.iter().filter(|(_, member)| member.takes_part);
         StoredClassic {
@@ -93,7 +97,7 @@ impl Classic {
 
     pub(crate) fn join(&mut self, context: &mut Context<'_>, token: Token, join: Join) {
         match self.admit(context, token, join) {
-            // It waits for the others.
+            // The response is deferred until the other members have joined.
             Ok(None) => self.advance(context),
             Ok(Some(answer)) => context.answer(token, Ok(answer)),
             Err(refusal) => context.answer(token, Err(refusal)),
@@ -142,7 +146,7 @@ impl Classic {
         }
     }
 
-    /// Somebody new.
+    /// Adds a new member and starts a rebalance.
     fn enter(
         &mut self,
         context: &mut Context<'_>,
@@ -159,7 +163,8 @@ impl Classic {
         Ok(None)
     }
 
-    /// Somebody who is known, from whom others wait to hear, or who wants something else now.
+    /// Handles a join from an existing member, which is rejoining for a rebalance or has changed
+    /// its protocols.
     fn join_again(
         &mut self,
         context: &mut Context<'_>,
@@ -168,12 +173,12 @@ impl Classic {
         join: Join,
     ) -> Option<Answer> {
         let is_leader = self.leader == id;
-        let member = self.members.get_mut(id).expect("it was looked up");
+        let member = self.members.get_mut(id).expect("the caller checked that the member exists");
         let is_same = member.row.protocols == join.protocols;
         member.update(join, context.now());
         let goes_on = match self.phase {
             Phase::Joining { .. } | Phase::Empty => false,
-            // It has lost the answer.
+            // The client lost the previous join response.
             Phase::Syncing { .. } => is_same,
             Phase::Stable => is_same && !is_leader,
         };
@@ -187,7 +192,7 @@ impl Classic {
         None
     }
 
-    /// A member that is known by its instance has come back and has no id any more.
+    /// Handles a static member that rejoins without a member id: replaces its previous entry.
     fn replace(
         &mut self,
         context: &mut Context<'_>,
@@ -196,7 +201,8 @@ impl Classic {
         join: Join,
     ) -> Option<Answer> {
         let id = context.new_id(&join.about);
-        let mut member = self.members.remove(former).expect("it was looked up");
+        let mut member =
+            self.members.remove(former).expect("the caller checked that the member exists");
         for waiting in member.joining.take().into_iter().chain(member.syncing.take()) {
             context.answer(waiting, Err(Refusal::InstanceFenced));
         }
@@ -213,23 +219,24 @@ impl Classic {
         }
         *context.changed = true;
         if goes_on {
-            // It is told that its former self leads: so it takes what it had, and begins nothing.
+            // Report the previous member id as the leader, so that the client fetches its existing
+            // assignment and does not compute a new one.
             let joined = self.joined(*context.epoch, &id);
             let leader = if was_leader { former.to_owned() } else { joined.leader };
             return Some(Answer::Joined(Joined { leader, members: Vec::new(), ..joined }));
         }
-        self.members.get_mut(&id).expect("it is there").joining = Some(token);
+        self.members.get_mut(&id).expect("the member was just inserted").joining = Some(token);
         self.begin(context);
         None
     }
 
-    /// Everybody is to join again.
+    /// Starts a rebalance, in which all members must rejoin.
     fn begin(&mut self, context: &mut Context<'_>) {
         let now = context.now();
         let first_wait = u64::from(context.limits.first_wait_ms);
         let first_until = match self.phase {
             Phase::Empty => Some((now + first_wait, now + first_wait * FIRST_WAITS)),
-            // One more has come while the first ones wait.
+            // Another member joined during the initial delay: extend the delay.
             Phase::Joining { first_until: Some((_, last)), .. } => {
                 Some(((now + first_wait).min(last), last))
             }
@@ -239,17 +246,17 @@ impl Classic {
         let was_stable = self.phase == Phase::Stable;
         for member in self.members.values_mut() {
             if let Some(token) = member.syncing.take() {
-                // It could send no heartbeat while it waited.
+                // The member could not send heartbeats while its sync was pending.
                 member.hear(now);
                 context.answer(token, Err(Refusal::Rebalancing));
             }
         }
         self.phase = Phase::Joining { until: now + self.rebalance_ms(), first_until };
-        // What is stored says that it is settled: another leader would leave it at that.
+        // Store the new phase: otherwise the next shard leader would consider the group stable.
         *context.changed |= was_stable;
     }
 
-    /// Goes on if everybody is there.
+    /// Completes the join phase if all members have joined or the rebalance timeout has expired.
     fn advance(&mut self, context: &mut Context<'_>) {
         let Phase::Joining { until, first_until } = self.phase else { return };
         let now = context.now();
@@ -260,7 +267,7 @@ impl Classic {
         if !is_late && (waits_for_first || is_expected || !all_there) {
             return;
         }
-        // Who has an instance may be away for the whole of its session.
+        // A static member that has not rejoined stays until its session times out.
         self.members
             .retain(|_, member| member.joining.is_some() || member.row.about.instance.is_some());
         if self.members.is_empty() {
@@ -292,7 +299,7 @@ impl Classic {
         }
     }
 
-    /// The last member has gone.
+    /// Marks the group as empty after its last member has left.
     fn end(&mut self, context: &mut Context<'_>) {
         self.phase = Phase::Empty;
         self.protocol.clear();
@@ -316,7 +323,7 @@ impl Classic {
     ) -> Result<Option<Answer>, Refusal> {
         self.check(&sync.member, sync.instance.as_deref())?;
         let now = context.now();
-        self.members.get_mut(&sync.member).expect("it was checked").hear(now);
+        self.members.get_mut(&sync.member).expect("the member was checked above").hear(now);
         if matches!(self.phase, Phase::Joining { .. }) {
             return Err(Refusal::Rebalancing);
         }
@@ -332,7 +339,7 @@ impl Classic {
         if self.phase == Phase::Stable {
             return Ok(Some(Answer::Synced(self.synced(&sync.member))));
         }
-        let member = self.members.get_mut(&sync.member).expect("it was checked");
+        let member = self.members.get_mut(&sync.member).expect("the member was checked above");
         if let Some(former) = member.syncing.replace(token) {
             context.answer(former, Err(Refusal::Rebalancing));
         }
@@ -352,7 +359,7 @@ impl Classic {
             .filter_map(|(id, member)| Some((member.syncing.take()?, id.clone())))
             .collect();
         for (token, id) in waiting {
-            self.members.get_mut(&id).expect("it is there").hear(now);
+            self.members.get_mut(&id).expect("the id comes from the member map").hear(now);
             context.answer(token, Ok(Answer::Synced(self.synced(&id))));
         }
         Ok(None)
@@ -360,7 +367,7 @@ impl Classic {
 
     pub(crate) fn beat(&mut self, context: &Context<'_>, beat: &Beat) -> Result<(), Refusal> {
         self.check(&beat.member, beat.instance.as_deref())?;
-        let member = self.members.get_mut(&beat.member).expect("it was checked");
+        let member = self.members.get_mut(&beat.member).expect("the member was checked above");
         member.hear(context.now());
         if matches!(self.phase, Phase::Joining { .. }) {
             return Err(Refusal::Rebalancing);
@@ -409,12 +416,12 @@ impl Classic {
         by: &Committer,
     ) -> Result<(), Refusal> {
         self.check(&by.member, by.instance.as_deref())?;
-        let member = self.members.get_mut(&by.member).expect("it was checked");
+        let member = self.members.get_mut(&by.member).expect("the member was checked above");
         member.hear(context.now());
         if by.epoch != Some(*context.epoch) {
             return Err(Refusal::OldGeneration);
         }
-        // While others join, it notes how far it came before it joins as well.
+        // Commits are allowed in the join phase, so that a member can commit before it rejoins.
         if matches!(self.phase, Phase::Syncing { .. }) {
             return Err(Refusal::Rebalancing);
         }
@@ -424,7 +431,7 @@ impl Classic {
     pub(crate) fn tick(&mut self, context: &mut Context<'_>) {
         let now = context.now();
         self.promised.retain(|_, one| now < one.valid_until);
-        // A time that has passed must not be due again.
+        // Clear expired deadlines, so that they do not trigger another tick.
         for one in self.promised.values_mut() {
             one.expected_until.take_if(|until| *until <= now);
         }
@@ -439,7 +446,7 @@ impl Classic {
         if let Phase::Syncing { until } = self.phase
             && now >= until
         {
-            // Who leads hasn't said a word, or others don't ask for what they get.
+            // The leader sent no assignments in time: remove the members that have not synced.
             let is_late = |member: &Member| member.syncing.is_none() && !member.is_away;
             let late = self.members.iter().filter(|(_, member)| is_late(member));
             let late: Vec<String> = late.map(|(id, _)| id.clone()).collect();

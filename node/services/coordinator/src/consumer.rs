@@ -1,9 +1,10 @@
-//! Groups in which the coordinator says who gets what.
+//! Groups in which the coordinator assigns the partitions, as in Kafka's consumer protocol
+//! (KIP-848).
 //!
-//! When members come, go or want something else, the group has a new epoch and everybody a new
-//! target. Each member comes to it by itself: first it gives up what it is not to have any more,
-//! then it gets what nobody else has. So whoever keeps what they have reads on all the time, and no
-//! partition has two readers.
+//! When a member joins, leaves or changes its subscription, the group epoch increases and every
+//! member gets a new target assignment. Each member reconciles independently: it first revokes the
+//! partitions that are not in its target, then receives those that no other member owns. Partitions
+//! that do not move are consumed without interruption, and no partition has two owners.
 
 mod members;
 mod reconcile;
@@ -22,18 +23,18 @@ use crate::context::{Context, Token};
 use crate::partitions::Partitions;
 use crate::stored::StoredConsumer;
 
-/// Waiting answers come at the latest after this part of a session: then the client is heard again.
+/// Minimum number of heartbeats per session timeout. Also bounds the duration of a long poll.
 const SESSION_PART: u32 = 3;
-/// A member that waits for partitions asks so many times as often.
+/// Factor by which a member heartbeats more often while it waits for partitions.
 const HURRY: u32 = 5;
 
-/// See the module.
+/// The state of a group with server-side assignment.
 #[derive(Debug, Default)]
 pub(crate) struct Consumer {
-    /// Those that the members read, with the number of their partitions.
+    /// The subscribed topics and their partition counts.
     topics: BTreeMap<TopicId, u32>,
     members: BTreeMap<String, Member>,
-    /// The version of the topics that were looked at last.
+    /// Version of the topic metadata when the subscriptions were last resolved.
     seen: Option<u64>,
 }
 
@@ -78,7 +79,7 @@ impl Consumer {
         let changed = self.reconcile(context, &id, said.1.as_ref().map(|owned| (said.0, owned)));
         let beaten = self.beaten(context, &id, changed);
         let is_known = beaten.epoch == said.0 && said.1.as_ref() == Some(&beaten.assignment);
-        let member = self.members.get_mut(&id).expect("it was heard");
+        let member = self.members.get_mut(&id).expect("the heartbeat was accepted for this member");
         if is_known && wait_ms > 0 {
             let wait_ms = wait_ms.min(member.row.session_ms / SESSION_PART);
             let until = context.now() + u64::from(wait_ms);
@@ -93,7 +94,7 @@ impl Consumer {
         self.wake(context);
     }
 
-    /// What a member says, and who it is; `None`: it has gone.
+    /// Validates and applies a heartbeat. Returns the member id, or `None` if the member left.
     fn hear(
         &mut self,
         context: &mut Context<'_>,
@@ -129,7 +130,7 @@ impl Consumer {
         member.check_line(beat.line)?;
         if beat.epoch == Heartbeat::PAUSES && member.row.about.instance.is_some() {
             member.row.away = true;
-            // It reads nothing any more, and has nothing to give up.
+            // The member has stopped reading, so its pending revocations are complete.
             member.row.revoked.0.clear();
             member.revoke_until = None;
             *context.changed = true;
@@ -165,8 +166,8 @@ impl Consumer {
         found.next().map(|(id, _)| id.clone())
     }
 
-    /// Begins a new epoch if the members read other topics than before, or these have other
-    /// partitions.
+    /// Resolves the subscriptions, and starts a new epoch if the subscribed topics or their
+    /// partition counts have changed.
     fn look_at_topics(&mut self, context: &mut Context<'_>, news: bool) -> Result<(), Refusal> {
         let version = context.moment.topics.version();
         if !news && self.seen == Some(version) {
@@ -191,10 +192,10 @@ impl Consumer {
         Ok(())
     }
 
-    /// Everybody has a new target.
+    /// Starts a new epoch and computes every member's target assignment.
     fn share_out(&mut self, context: &mut Context<'_>) {
         context.next_epoch();
-        // What most members want; the default where that is undecided.
+        // Use the assignor that most members prefer; on a tie, the default.
         let votes = |assignor: Assignor| {
             let wants = |member: &&Member| member.assignor() == assignor;
             self.members.values().filter(wants).count()
@@ -230,14 +231,15 @@ impl Consumer {
         let gone = self.members.iter().filter(|(_, member)| member.is_gone(now));
         let gone: Vec<String> = gone.map(|(id, _)| id.clone()).collect();
         for id in gone {
-            self.remove(context, &id).expect("it was found");
+            self.remove(context, &id).expect("the id comes from the member map");
         }
-        // A pattern was checked when it came.
-        self.look_at_topics(context, false).expect("patterns stay what they were");
+        // Patterns were validated with the heartbeat that set them.
+        self.look_at_topics(context, false).expect("stored patterns are valid");
         self.wake(context);
     }
 
-    /// Tells those that wait what is new for them.
+    /// Responds to long-polling heartbeats that have timed out or whose epoch or assignment
+    /// changed.
     fn wake(&mut self, context: &mut Context<'_>) {
         let now = context.now();
         let waits = |member: &Member| member.waiting.is_some();
@@ -246,7 +248,7 @@ impl Consumer {
         for id in waiting {
             let changed = self.reconcile(context, &id, None);
             let beaten = self.beaten(context, &id, changed);
-            let member = self.members.get_mut(&id).expect("it waits");
+            let member = self.members.get_mut(&id).expect("the id comes from the member map");
             let is_due = member.waiting.as_ref().is_some_and(|waiting| {
                 waiting.until <= now
                     || waiting.epoch != beaten.epoch

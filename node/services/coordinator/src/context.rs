@@ -1,35 +1,35 @@
-//! What a coordinator is told from outside, and what it leaves there.
+//! The coordinator's inputs (time, topics, limits) and the context that collects its outputs.
 
 use kontiki_storage::id::TopicId;
 use minicbor::{Decode, Encode};
 
 use crate::ask::{About, Answer, Refusal};
 
-/// Who waits for an answer.
+/// Identifies a request, so that its response can be matched to it.
 pub type Token = u64;
 
-/// How a pattern is written.
+/// The syntax of a topic pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum PatternSyntax {
-    /// A regular expression for the whole name.
+    /// A regular expression that must match the whole name.
     #[n(0)]
     Regex,
-    /// Words between dots, `*` for one and `#` for any number of them.
+    /// Dot-separated words; `*` matches one word and `#` any number of words.
     #[n(1)]
     Amqp,
-    /// Words between dots, `*` for one and `>` for all that follow.
+    /// Dot-separated words; `*` matches one word and `>` all remaining words.
     #[n(2)]
     Nats,
 }
 
-/// Topics by their names.
+/// A pattern that selects topics by name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Pattern {
-    /// What it says.
+    /// The pattern's source text.
     #[n(0)]
     pub text: String,
-    /// How it is written.
+    /// The syntax of `text`.
     #[n(1)]
     pub syntax: PatternSyntax,
     /// Only topics that this user may read match; `None`: all do. Needs feature level 8.
@@ -37,7 +37,7 @@ pub struct Pattern {
     pub reader: Option<Box<Reader>>,
 }
 
-/// The user of a member, as far as rules depend on it.
+/// The user behind a member, with the attributes that authorization rules depend on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Reader {
     /// The user's name.
@@ -48,42 +48,42 @@ pub struct Reader {
     pub roles: Vec<String>,
 }
 
-/// The topics that there are.
+/// The topic metadata that a coordinator needs.
 pub trait Topics {
-    /// Rises when a topic, or the right to read it, changes.
+    /// Returns a version that increases when a topic, or the permission to read it, changes.
     fn version(&self) -> u64;
-    /// A topic with the number of its partitions.
+    /// Returns the id and partition count of the topic with this name.
     fn named(&self, name: &str) -> Option<(TopicId, u32)>;
-    /// Those that match a pattern; `None`: it can't be understood.
+    /// Returns the ids and partition counts of matching topics; `None` if the pattern is invalid.
     fn matching(&self, pattern: &Pattern) -> Option<Vec<(TopicId, u32)>>;
 }
 
-/// What is true while a question is answered.
+/// The external inputs while the coordinator handles a request or a tick.
 pub struct Moment<'a> {
-    /// Milliseconds since any moment; they never fall.
+    /// Monotonic time in milliseconds since an arbitrary origin.
     pub now_ms: u64,
-    /// The topics that there are.
+    /// The existing topics.
     pub topics: &'a dyn Topics,
-    /// A name that nobody else has.
+    /// Generates a unique suffix for a member id.
     pub new_name: &'a dyn Fn() -> String,
 }
 
-/// How large a group may become, and how long things take.
+/// Size limit and timeouts of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Members of one group.
+    /// Maximum number of members per group.
     pub members_max: usize,
-    /// The shortest session that a member may ask for.
+    /// Minimum session timeout that a member may request.
     pub session_min_ms: u32,
-    /// The longest one.
+    /// Maximum session timeout that a member may request.
     pub session_max_ms: u32,
-    /// The session of who doesn't say.
+    /// Session timeout of members that do not specify one.
     pub session_ms: u32,
-    /// How long a member that doesn't say it may take to give partitions up.
+    /// Rebalance timeout of members that do not specify one.
     pub rebalance_ms: u32,
-    /// How often members are to be heard.
+    /// Heartbeat interval that is returned to members.
     pub heartbeat_ms: u32,
-    /// The first members of a group wait so long for others before they begin.
+    /// Initial rebalance delay: the time that an empty group waits for more members to join.
     pub first_wait_ms: u32,
 }
 
@@ -101,13 +101,13 @@ impl Default for Limits {
     }
 }
 
-/// What both kinds of groups have in common while they answer.
+/// The inputs and outputs that both group protocols use while handling a request.
 pub(crate) struct Context<'a> {
     pub(crate) moment: &'a Moment<'a>,
     pub(crate) limits: &'a Limits,
-    /// Of the group; it never falls.
+    /// The group's generation or epoch; it never decreases.
     pub(crate) epoch: &'a mut u32,
-    /// What is stored is out of date.
+    /// Whether the group has changed since it was last stored.
     pub(crate) changed: &'a mut bool,
     pub(crate) answers: &'a mut Vec<(Token, Result<Answer, Refusal>)>,
 }
@@ -125,7 +125,7 @@ impl Context<'_> {
         about.new_id(&(self.moment.new_name)())
     }
 
-    /// The members change: another epoch begins.
+    /// Starts a new generation or epoch, and marks the group as changed.
     pub(crate) fn next_epoch(&mut self) {
         *self.epoch += 1;
         *self.changed = true;

@@ -1,4 +1,4 @@
-//! One group, on the leader of its shard.
+//! The coordinator of one group, which runs on the leader of the group's shard.
 
 use kontiki_state::codec::Undecodable;
 use kontiki_state::group::Kind;
@@ -11,7 +11,8 @@ use crate::context::{Context, Limits, Moment, Token};
 use crate::partitions::Partitions;
 use crate::stored::Stored;
 
-/// Decides for a group. Nobody may hear an answer before what [`Step::save`] says is stored.
+/// The state machine of one group. The caller must store [`Step::save`] before it sends any of that
+/// step's responses.
 #[derive(Debug, Default)]
 pub struct Coordinator {
     limits: Limits,
@@ -29,41 +30,41 @@ enum Members {
     Consumer(Consumer),
 }
 
-/// What has come of the questions since the last step.
+/// The coordinator's output since the previous step.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Step {
-    /// What is to be stored before anybody is answered.
+    /// Group state that must be stored before any response is sent.
     pub save: Option<Saved>,
-    /// Who is answered what.
+    /// Responses to send, each with the token of its request.
     pub answers: Vec<(Token, Result<Answer, Refusal>)>,
 }
 
-/// A group, as it is stored.
+/// A group in its stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Saved {
-    /// Who assigns.
+    /// Group type, which determines whether a member or the coordinator assigns partitions.
     pub kind: Kind,
-    /// Generation or epoch.
+    /// Generation of a classic group, otherwise the group epoch.
     pub epoch: u32,
-    /// How many members there are.
+    /// Number of members.
     pub members: u32,
-    /// What the members are for.
+    /// Protocol type of the group, such as `consumer` or `connect`.
     pub protocol: String,
-    /// The members, as bytes.
+    /// The encoded members.
     pub state: Vec<u8>,
 }
 
 impl Coordinator {
-    /// Of a group that is new.
+    /// Creates the coordinator of a new group.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self { limits, ..Self::default() }
     }
 
-    /// Goes on with what is stored. Everybody has the whole of their session to be heard.
+    /// Restores a coordinator from stored state. Every member's session timeout starts again.
     ///
     /// # Errors
-    /// The bytes are damaged, or a newer release has written them.
+    /// The bytes are corrupt or were written by a newer release.
     pub fn load(
         limits: Limits,
         epoch: u32,
@@ -79,12 +80,13 @@ impl Coordinator {
         Ok(Self { limits, epoch, members, ..Self::default() })
     }
 
-    /// From now on, members are asked to be heard as often as this.
+    /// Sets the heartbeat interval that later responses return to members.
     pub fn hear_every(&mut self, heartbeat_ms: u32) {
         self.limits.heartbeat_ms = heartbeat_ms;
     }
 
-    /// Takes a question. It is answered in a [step](Self::take), perhaps in a much later one.
+    /// Handles a request. Its response is returned by [`take`](Self::take), possibly in a much
+    /// later step.
     pub fn ask(&mut self, moment: &Moment<'_>, token: Token, ask: Ask) {
         if let Err(refusal) = self.make_ready(&ask) {
             self.answers.push((token, Err(refusal)));
@@ -96,7 +98,7 @@ impl Coordinator {
         let context = &mut context;
         match (ask, members) {
             (Ask::Describe, _) => {
-                let described = description.expect("it is what was asked for");
+                let described = description.expect("computed above for a describe request");
                 context.answer(token, Ok(Answer::Described(described)));
             }
             (Ask::Join(join), Members::Classic(group)) => group.join(context, token, join),
@@ -129,14 +131,15 @@ impl Coordinator {
                     if members.is_empty() { Ok(Answer::Done) } else { Err(Refusal::NotEmpty) };
                 context.answer(token, may);
             }
-            // Whoever isn't a member of this kind of group isn't one of this group.
+            // The group uses the other protocol or has no members, so the sender is not a member.
             (Ask::Join(_) | Ask::Sync(_) | Ask::Beat(_) | Ask::Heartbeat(_), _) => {
                 context.answer(token, Err(Refusal::UnknownMember));
             }
         }
     }
 
-    /// Time has passed: to be called when [`due_ms`](Self::due_ms) says so.
+    /// Processes timeouts and topic changes. Call it at the time that [`due_ms`](Self::due_ms)
+    /// returns.
     pub fn tick(&mut self, moment: &Moment<'_>) {
         let Self { limits, epoch, members, changed, answers } = self;
         let mut context = Context { moment, limits, epoch, changed, answers };
@@ -147,7 +150,7 @@ impl Coordinator {
         }
     }
 
-    /// When time changes something; `None`: never.
+    /// Returns the time of the next timeout, if there is one.
     #[must_use]
     pub fn due_ms(&self) -> Option<u64> {
         match &self.members {
@@ -157,20 +160,21 @@ impl Coordinator {
         }
     }
 
-    /// What has come of it. An answer is only true once the rest is stored.
+    /// Takes the pending state change and responses. The responses are valid only once the state is
+    /// stored.
     pub fn take(&mut self) -> Step {
         let changed = std::mem::take(&mut self.changed);
         let answers = std::mem::take(&mut self.answers);
         Step { save: changed.then(|| self.saved()), answers }
     }
 
-    /// It has no members.
+    /// Whether the group has no members.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// How it is stored.
+    /// Returns the group in its stored form.
     #[must_use]
     pub fn saved(&self) -> Saved {
         let (kind, members, protocol, stored) = match &self.members {
@@ -189,7 +193,8 @@ impl Coordinator {
         Saved { kind, epoch: self.epoch, members, protocol, state: stored.encode() }
     }
 
-    /// A group without members becomes what its next one needs.
+    /// Switches an empty group to the protocol of a joining member. Rejects a join whose protocol
+    /// differs from that of the existing members.
     fn make_ready(&mut self, ask: &Ask) -> Result<(), Refusal> {
         let is_empty = self.members.is_empty();
         match (ask, &self.members) {

@@ -1,18 +1,19 @@
-//! Consumer groups: who their members are, and which of them reads what.
+//! Consumer group coordination: membership and partition assignment.
 //!
-//! Pure: no clock, no randomness, no I/O. The leader of a group's shard has a [`Coordinator`] for
-//! it, hands it what members [ask](Ask), and after each step stores what has changed before anybody
-//! is answered. Another leader begins with what is stored, and the group goes on without a
-//! rebalance. Who was heard when, and who waits for what, is known to the coordinator alone.
+//! This crate is pure: no clock, no randomness, no I/O. The leader of a group's shard runs a
+//! [`Coordinator`] for the group, passes it the members' [requests](Ask), and after each step
+//! stores the changes before it sends the responses. A new shard leader starts from the stored
+//! state, so the group continues without a rebalance. Heartbeat times and pending requests exist
+//! only in the coordinator's memory.
 //!
-//! There are two ways to share partitions out, and one group knows one of them at a time:
+//! A group uses one of two protocols at a time:
 //!
-//! * `classic`: the members meet at a barrier, and one of them says who gets what
-//! * `consumer`: the coordinator says it ([`assign`]), and moves only what has to move: nobody gets
-//!   a partition before its former reader has given it up
+//! * `classic`: the members join at a barrier, and the group leader assigns the partitions
+//! * `consumer`: the coordinator assigns the partitions ([`assign`]) and moves as few as possible;
+//!   a partition is reassigned only after its previous owner has revoked it
 //!
-//! The others: `ask` is what members say and hear, `stored` what is stored, `coordinator` leads
-//! each question to where it belongs.
+//! Other modules: `messages` has the requests and responses, `stored` has the storage format, and
+//! `coordinator` dispatches each request to the group's protocol.
 
 mod ask;
 pub mod assign;

@@ -8,12 +8,12 @@ use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 
-/// Partitions of topics. As bytes, each topic with the numbers of its partitions.
+/// A set of topic partitions. Encoded as a map from topic id to partition numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Partitions(pub BTreeSet<TopicPartition>);
 
 impl Partitions {
-    /// The numbers of the partitions, by topic.
+    /// Returns the partition numbers, grouped by topic.
     #[must_use]
     pub fn by_topic(&self) -> BTreeMap<TopicId, Vec<u32>> {
         let mut topics: BTreeMap<TopicId, Vec<u32>> = BTreeMap::new();
@@ -53,8 +53,8 @@ impl<'b, C> Decode<'b, C> for Partitions {
     }
 }
 
-/// Partitions that a member has, each since an epoch of the group: what it commits with an earlier
-/// one is not about them.
+/// A member's partitions, each with the group epoch in which it was assigned. A commit with an
+/// earlier epoch is not valid for that partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Held(pub(crate) BTreeMap<TopicPartition, u32>);
 

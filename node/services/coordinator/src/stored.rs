@@ -1,4 +1,4 @@
-//! What is stored of a group's members. Numbers are only ever appended.
+//! The storage format of a group's members. CBOR field numbers are only ever appended.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ const VERSION: u8 = 1;
 /// The members of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum Stored {
-    /// There are none.
+    /// The group has no members.
     #[default]
     #[n(0)]
     Nobody,
-    /// One of them assigns.
+    /// A classic group, in which the group leader assigns the partitions.
     #[n(1)]
     Classic(#[n(0)] StoredClassic),
-    /// The coordinator assigns.
+    /// A group in which the coordinator assigns the partitions.
     #[n(2)]
     Consumer(#[n(0)] StoredConsumer),
 }
@@ -31,7 +31,7 @@ impl Stored {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
-        // A restore removes the members without knowing this format.
+        // Restoring a backup removes the members by storing empty bytes.
         if bytes.is_empty() {
             return Ok(Self::Nobody);
         }
@@ -39,7 +39,7 @@ impl Stored {
     }
 }
 
-/// The members of the last generation.
+/// A classic group with the members of its last generation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct StoredClassic {
     #[n(0)]
@@ -48,14 +48,14 @@ pub(crate) struct StoredClassic {
     pub(crate) protocol: String,
     #[n(2)]
     pub(crate) leader: String,
-    /// The leader has said who gets what, and nobody has gone since.
+    /// Whether the leader has submitted the assignments and no rebalance has started since.
     #[n(3)]
     pub(crate) settled: bool,
     #[n(4)]
     pub(crate) members: BTreeMap<String, StoredPeer>,
 }
 
-/// A member of a group in which one of them assigns.
+/// A member of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct StoredPeer {
     #[n(0)]
@@ -70,17 +70,17 @@ pub(crate) struct StoredPeer {
     pub(crate) assignment: Vec<u8>,
 }
 
-/// The members, and what they were last assigned by.
+/// A group with server-side assignment: its members and the topics of their last assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct StoredConsumer {
-    /// The topics that they read, with the number of their partitions.
+    /// The subscribed topics and their partition counts.
     #[n(0)]
     pub(crate) topics: BTreeMap<u64, u32>,
     #[n(1)]
     pub(crate) members: BTreeMap<String, StoredReader>,
 }
 
-/// A member of a group in which the coordinator assigns.
+/// A member of a group with server-side assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct StoredReader {
     #[n(0)]
@@ -91,29 +91,29 @@ pub(crate) struct StoredReader {
     pub(crate) rebalance_ms: u32,
     #[n(3)]
     pub(crate) subscription: Subscription,
-    /// The topics that the subscription stands for.
+    /// Ids of the topics that the subscription resolves to.
     #[n(4)]
     pub(crate) topics: Vec<u64>,
     #[n(5)]
     pub(crate) assignor: Option<String>,
-    /// What it was told last, and before.
+    /// The member epoch in the latest response to the member.
     #[n(6)]
     pub(crate) epoch: u32,
     #[n(7)]
     pub(crate) former_epoch: u32,
-    /// What it may read.
+    /// Partitions that the member may read.
     #[n(8)]
     pub(crate) held: Held,
-    /// What it is to give up, and nobody else gets until then.
+    /// Partitions that the member must revoke. They are not reassigned until it has done so.
     #[n(9)]
     pub(crate) revoked: Held,
-    /// What it is to have in the end.
+    /// Target assignment: the member's partitions once reconciliation completes.
     #[n(10)]
     pub(crate) target: Partitions,
-    /// It has left for a while.
+    /// Whether this is a static member that has left temporarily.
     #[n(11)]
     pub(crate) away: bool,
-    /// The last of the connections over which it was heard.
+    /// Sequence number of the member's latest connection.
     #[n(12)]
     pub(crate) line: u32,
 }

@@ -10,22 +10,23 @@ use kontiki_storage::id::ShardId;
 use crate::Groups;
 use crate::question::{Question, Told, What};
 
-/// A page of a list.
+/// One page of a list of groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listed {
-    /// By name.
+    /// Groups, sorted by name.
     pub groups: Vec<(String, Head)>,
-    /// More follow the last one.
+    /// Whether more groups follow this page.
     pub more: bool,
-    /// Shards that didn't answer: their groups are missing.
+    /// Shards that did not respond; their groups are missing from the page.
     pub silent: Vec<u32>,
 }
 
 impl Groups {
-    /// The groups after a name, at most `limit` (0 is the default).
+    /// Lists up to `limit` groups whose names sort after `after`. A `limit` of 0 selects the
+    /// default.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// The limit is out of range, or the catalog is not available yet.
     pub async fn list(&self, after: &str, limit: u32, seen: &Seen) -> Result<Listed, Error> {
         let limit = bounds::LIST_ASKED.size(limit)?;
         let count = self.node.catalog.look(|catalog| catalog.cluster().map(|one| one.shard_count));
@@ -40,7 +41,7 @@ impl Groups {
             match told {
                 Ok(Told::Listed(groups)) => {
                     if groups.len() > limit as usize {
-                        // Beyond its last one, this shard may have more.
+                        // This shard may have more groups after the last one that it returned.
                         let last = groups.last().map(|(name, _)| name.clone());
                         cut_off = cut_off.into_iter().chain(last).min();
                     }
@@ -50,7 +51,7 @@ impl Groups {
                     return Err(Self::misunderstood());
                 }
                 Err(error) => {
-                    tracing::debug!(shard, %error, "groups of a shard can't be listed");
+                    tracing::debug!(shard, %error, "failed to list groups of shard");
                     listed.silent.push(shard);
                 }
             }
@@ -66,10 +67,10 @@ impl Groups {
         Ok(listed)
     }
 
-    /// How a group is, and who its members are.
+    /// Returns a group's state and members.
     ///
     /// # Errors
-    /// There is none of that name, or its leader can't be asked.
+    /// The group does not exist, or its coordinator is unavailable.
     pub async fn describe(&self, group: &str, routing: Routing) -> Result<Description, Error> {
         match self.ask(group, Ask::Describe, routing).await? {
             Answer::Described(description) => Ok(description),
@@ -85,7 +86,7 @@ impl Groups {
     /// Deletes a group with its offsets, if it has no members.
     ///
     /// # Errors
-    /// It has members, doesn't exist, or its leader can't be asked.
+    /// The group has members or does not exist, or its coordinator is unavailable.
     pub async fn delete(&self, group: &str, routing: Routing) -> Result<(), Error> {
         match self.ask_leader(group, What::Delete, routing).await? {
             Told::Done => Ok(()),

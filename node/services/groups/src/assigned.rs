@@ -1,4 +1,4 @@
-//! Which partitions a member has, by name.
+//! Resolves members' assignments and subscriptions to topic names and partition numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,8 @@ use crate::Groups;
 use crate::offsets::Position;
 
 impl Groups {
-    /// The partitions of a member. Where one of the members shares them out, they are what it has
-    /// said in the way of Kafka's consumers; nothing, if it has said something else.
+    /// Returns a member's assigned partitions. In a classic group they are decoded from Kafka's
+    /// consumer assignment format; any other format yields an empty list.
     #[must_use]
     pub fn partitions_of(&self, member: &Described) -> Vec<(String, u32)> {
         if !member.assigned.is_empty() {
@@ -77,8 +77,8 @@ fn take_string<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
     std::str::from_utf8(text).ok()
 }
 
-/// `ConsumerProtocolAssignment` of Kafka's protocol, of any version: a version, topics with their
-/// partitions, and whatever the members want to say beside.
+/// Returns the partitions in a `ConsumerProtocolAssignment` of Kafka's protocol, of any version.
+/// The layout is a version, topics with their partitions, and user data, which is ignored.
 fn assigned(mut bytes: &[u8]) -> Option<Vec<(String, u32)>> {
     take::<2>(&mut bytes)?;
     let mut partitions = Vec::new();
@@ -121,10 +121,10 @@ mod tests {
             partitions.iter().for_each(|partition| bytes.extend(partition.to_be_bytes()));
         }
         bytes.extend((-1_i32).to_be_bytes());
-        let named = assigned(&bytes).expect("it is one");
+        let named = assigned(&bytes).expect("a valid assignment");
         let expected = [("aa", 0), ("aa", 1), ("b", 2), ("b", 7)];
         assert_eq!(named, expected.map(|(topic, partition)| (topic.to_owned(), partition)));
-        // A length that claims more than there is costs nothing.
+        // A length that exceeds the input must not cause an allocation.
         for wrong in [&b""[..], b"\0\x01\xff\xff\xff\xff", b"\0\x01\0\0\0\x01\xff\xffx", b"other"] {
             assert_eq!(assigned(wrong), None);
         }

@@ -1,4 +1,4 @@
-//! Asks a coordinator for a member, until it can answer.
+//! Sends a member's heartbeat to its coordinator, with retries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use tokio::time::Instant;
 
 use crate::Groups;
 
-/// What the coordinator said, with what the client has to know of it.
+/// A heartbeat response, with the topic names and committed offsets that the client needs.
 pub(crate) struct Heard {
     pub(crate) beaten: Beaten,
     pub(crate) names: BTreeMap<TopicId, String>,
-    /// Where the group has come to in partitions that the client didn't have.
+    /// Committed offsets of newly assigned partitions.
     pub(crate) committed: BTreeMap<TopicPartition, Option<Committed>>,
 }
 
@@ -28,8 +28,8 @@ pub(crate) fn should_retry(error: &Error) -> bool {
 }
 
 impl Groups {
-    /// A place among those that the coordinator tells of changes at once; `None`: it is on another
-    /// node, and there are too many of them.
+    /// Reserves a slot for a long-polling heartbeat. Returns `None` if the coordinator is on
+    /// another node and all slots are in use; a local coordinator needs no slot.
     pub(crate) fn hold(&self, group: &str) -> Option<OwnedSemaphorePermit> {
         let is_here = self.coordinator(group).is_ok_and(|node| node == Some(self.node.id));
         Arc::clone(&self.held).try_acquire_many_owned(u32::from(!is_here)).ok()
@@ -41,7 +41,8 @@ impl Groups {
         Ok(beaten)
     }
 
-    /// Asks the coordinator, again until this time where it can't answer.
+    /// Sends a heartbeat and resolves the returned assignment. Retries transient errors until the
+    /// deadline.
     pub(crate) async fn hear(
         &self,
         group: &str,
@@ -83,7 +84,7 @@ impl Groups {
                     if self.node.is_stopping() {
                         return Err(error);
                     }
-                    tracing::debug!(%error, "a group's coordinator is asked again");
+                    tracing::debug!(%error, "retrying coordinator request");
                     tokio::time::sleep(error.retry_after().unwrap_or(pause)).await;
                 }
                 done => return done,
@@ -91,8 +92,8 @@ impl Groups {
         }
     }
 
-    /// The names of topics, as soon as this node has heard of them; those of deleted ones are left
-    /// out.
+    /// Returns the names of the partitions' topics, waiting for the local catalog to catch up if
+    /// necessary. Deleted topics are omitted.
     async fn names(&self, partitions: &Partitions) -> BTreeMap<TopicId, String> {
         let topics: BTreeSet<TopicId> = partitions.0.iter().map(|at| at.topic).collect();
         let mut versions = self.node.catalog.watch();

@@ -1,8 +1,9 @@
-//! Keeps one group, on the leader of its shard.
+//! The task that runs one group's coordinator on the leader of its shard.
 //!
-//! One task for each group that has members or was asked lately. It takes all questions that wait,
-//! lets the coordinator decide, stores what has changed, and answers: so many members that come at
-//! once cost one write. Offsets are committed in their order, and nobody waits for those of others.
+//! There is one task for each group that has members or had a recent request. It drains all queued
+//! requests, passes them to the coordinator, stores the changes and then responds, so many
+//! concurrent joins cost one write. Offset commits are proposed in order, and the task does not
+//! wait for one to complete before it handles other requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,27 +27,27 @@ use crate::offsets::Offset;
 use crate::question::{Told, What};
 use crate::topics::CatalogTopics;
 
-/// Questions that wait for one group.
+/// Maximum number of queued requests per group.
 const WAITING_MAX: usize = 1_024;
-/// A group without members is kept for so long after the last question.
+/// The task of a group without members ends after this long without a request.
 const IDLE: Duration = Duration::from_secs(5);
-/// Members are heard as often as this, however many there are.
+/// Bounds of the heartbeat interval, which grows with the number of groups on this node.
 const HEARTBEAT_MS: std::ops::RangeInclusive<u32> = 500..=5_000;
 
-/// A group that is kept here.
+/// Handle to the task of a group that this node coordinates.
 pub(crate) struct Open {
-    /// The term in which this node leads.
+    /// The Raft term in which the task was started.
     term: u64,
     questions: mpsc::Sender<Asked>,
 }
 
-/// A question, and where its answer goes.
+/// A queued request and the channel for its response.
 pub(crate) struct Asked {
     what: What,
     answer: oneshot::Sender<Result<Told, Error>>,
 }
 
-/// What is done when the coordinator permits it.
+/// The action to perform once the coordinator has accepted a request.
 enum Waiting {
     Answer,
     Commit(Vec<Commit>),
@@ -60,7 +61,7 @@ struct Keeper {
     term: u64,
     name: String,
     coordinator: Coordinator,
-    /// How often the group was saved; 0: there is none yet.
+    /// Number of times that the group was stored; 0 if it does not exist yet.
     version: u64,
     waiting: HashMap<Token, (Waiting, oneshot::Sender<Result<Told, Error>>)>,
     tokens: Token,
@@ -68,7 +69,7 @@ struct Keeper {
 }
 
 impl Groups {
-    /// Asks whoever keeps the group here.
+    /// Sends a request to the group's task on this node, and waits for the response.
     pub(crate) async fn ask_keeper(
         self: &Arc<Self>,
         reading: &Reading<'_>,
@@ -88,21 +89,22 @@ impl Groups {
             let questions = self.keeper(shard, &group);
             match questions.send(asked).await {
                 Ok(()) => return,
-                // It ended in this moment: there is another one now.
+                // The task has just ended: the next iteration starts a new one.
                 Err(mpsc::error::SendError(back)) => asked = back,
             }
         }
     }
 
-    /// Starts the sessions of a group's members, unless it is kept already.
+    /// Starts the group's task unless it is running, so that its members' sessions can time out.
     pub(crate) fn wake(self: &Arc<Self>, shard: &Shard, group: &str) {
         self.keeper(shard, group);
     }
 
-    /// The one that keeps the group in this term.
+    /// Returns the request channel of the group's task in the current term, starting the task if
+    /// necessary.
     fn keeper(self: &Arc<Self>, shard: &Shard, group: &str) -> mpsc::Sender<Asked> {
         let term = shard.role().term;
-        let mut open = self.open.lock().expect("nothing panics under this lock");
+        let mut open = self.open.lock().expect("the lock is not poisoned");
         let key = (shard.id(), group.to_owned());
         if let Some(known) = open.get(&key)
             && known.term == term
@@ -130,7 +132,7 @@ impl Groups {
         let failed = match Keeper::load(&self, &shard, term, name).await {
             Ok(mut keeper) => {
                 if let Err(error) = keeper.run(&mut asked).await {
-                    tracing::debug!(group = keeper.name, %error, "a group is kept no longer");
+                    tracing::debug!(group = keeper.name, %error, "group task stopped");
                     for (_, (_, answer)) in keeper.waiting.drain() {
                         let _ = answer.send(Err(error.clone()));
                     }
@@ -139,13 +141,14 @@ impl Groups {
             }
             Err(error) => Some(error),
         };
-        // Before nobody can ask here any more: else this would remove the next one of this term.
-        let mut open = self.open.lock().expect("nothing panics under this lock");
+        // Unregister before closing the channel. Otherwise this could remove a successor task of
+        // the same term.
+        let mut open = self.open.lock().expect("the lock is not poisoned");
         if open.get(&key).is_some_and(|known| known.term == term) {
             open.remove(&key);
         }
         drop(open);
-        // Whoever has asked since then asks the next one.
+        // Forward the requests that are still queued to a new task.
         asked.close();
         while let Ok(one) = asked.try_recv() {
             if let Some(error) = &failed {
@@ -157,14 +160,15 @@ impl Groups {
         }
     }
 
-    /// The groups that are kept here, in no particular order; all with members are among them.
+    /// Returns the groups with a running task, in no particular order. This includes every group
+    /// with members.
     pub(crate) fn kept_names(&self) -> Vec<(ShardId, String)> {
-        self.open.lock().expect("nothing panics under this lock").keys().cloned().collect()
+        self.open.lock().expect("the lock is not poisoned").keys().cloned().collect()
     }
 
-    /// How many groups are kept here.
+    /// Returns the number of running group tasks.
     pub(crate) fn kept(&self) -> usize {
-        self.open.lock().expect("nothing panics under this lock").len()
+        self.open.lock().expect("the lock is not poisoned").len()
     }
 }
 
@@ -212,7 +216,8 @@ impl Keeper {
         Ok(Self { groups, shard, term, name, coordinator, version, waiting, tokens: 0, begun })
     }
 
-    /// Ends with an error when another node may lead, and without one when nobody needs the group.
+    /// Handles requests and timeouts. Returns an error if this node may have lost leadership, and
+    /// `Ok` when the group is idle.
     async fn run(&mut self, asked: &mut mpsc::Receiver<Asked>) -> Result<(), Error> {
         let mut role = self.shard.watch();
         let node = Arc::clone(&self.groups.node);
@@ -307,7 +312,7 @@ impl Keeper {
             }
             Waiting::Commit(mut offsets) => {
                 if self.version == 0 {
-                    // So that it can be found.
+                    // Create the group first, so that it can be listed and described.
                     let saved = self.coordinator.saved();
                     self.save(saved).await?;
                 }
@@ -336,7 +341,7 @@ impl Keeper {
                 return Ok(());
             }
         };
-        // It has its place in the order now, and others don't wait for it.
+        // The command is already ordered, so other requests need not wait for its result.
         let node = &self.groups.node;
         let done = node.ask_group(self.shard.id(), command, node.default_deadline());
         let shard = self.shard.clone();
@@ -358,9 +363,8 @@ impl Keeper {
         let limit = node.options.groups.members_bytes_max;
         if state.len() > limit {
             let detail = format!(
-                "the members of group {} say {} bytes of themselves, more than \
-                 broker.groups.members_bytes_max = {limit}: let it have fewer members, or raise \
-                 the limit",
+                "member metadata of group {} is {} bytes, which exceeds \
+                 broker.groups.members_bytes_max = {limit}: use fewer members, or raise the limit",
                 self.name,
                 state.len()
             );
@@ -385,8 +389,8 @@ impl Keeper {
         self.groups.recent.record_use(self.shard.id(), &self.name, self.groups.node.time_ms());
     }
 
-    /// Changes the group; the version that it has then. Whoever hears that it failed, or that it is
-    /// not known, begins anew with what is stored.
+    /// Proposes a command and returns the group's new version. After a failure or an unknown
+    /// outcome, the caller must restart from the stored state.
     async fn change(&self, command: Command) -> Result<u64, Error> {
         let node = &self.groups.node;
         let deadline = node.default_deadline();

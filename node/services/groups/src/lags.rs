@@ -1,8 +1,9 @@
-//! How far groups are behind, for `/metrics`: those whose shards this node leads.
+//! Consumer lag metrics for the groups whose shards this node leads.
 //!
-//! Their offsets are here, and most of their partitions are led elsewhere. So leaders are asked
-//! from time to time, about many partitions at once; it takes a fiftieth of a core at most. Only
-//! groups with members, the [recent](crate::recent) ones and those shown last time are read.
+//! The committed offsets are local, but most partitions are led by other nodes. So end offsets are
+//! requested periodically, many partitions per request, using at most 2% of a core. Only groups
+//! with members, [recently used](crate::recent) groups and those exported in the last round are
+//! read.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,30 +29,30 @@ use crate::Groups;
 use crate::offsets::Position;
 use crate::recent::used_ms;
 
-/// Between two looks at all groups, at least.
+/// Minimum interval between two rounds over all groups.
 const EVERY: Duration = Duration::from_secs(10);
-/// ... and so long for each group with members, where that is more.
+/// Interval per group with members; applies if the total exceeds the minimum interval.
 const FOR_EACH: Duration = Duration::from_millis(30);
-/// ... and after each question, so many times as long as it took.
+/// Pause after each request, as a multiple of the request's duration.
 const REST: u32 = 50;
-/// Groups that are read in one step.
+/// Number of groups to read before yielding to other tasks.
 const PAGE: usize = 100;
-/// One in so many places is reserved for groups that are behind and have no members: their
-/// consumers may have crashed.
+/// One in this many exported series is reserved for groups that have lag and no members, because
+/// their consumers may have crashed.
 const RESERVED_PART: usize = 10;
 
-/// What a group hasn't read.
+/// A group's lag over all its partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Behind {
     records: u64,
-    /// When the oldest of them was stored, in milliseconds since 1970.
+    /// Append time of the oldest unread record, in milliseconds since the Unix epoch.
     oldest_ms: Option<i64>,
-    /// Not all leaders have answered.
+    /// Whether the lag is incomplete because a partition leader did not respond.
     unknown: bool,
     has_members: bool,
-    /// It has had members at some time.
+    /// Whether the group has ever had members.
     was_joined: bool,
-    /// The time of its last commit or change of members.
+    /// Time of the group's last commit or membership change.
     used_ms: i64,
 }
 
@@ -60,17 +61,17 @@ type Found = BTreeMap<(ShardId, String), Behind>;
 /// The results of the last round.
 #[derive(Debug, Default)]
 pub(crate) struct Lags {
-    /// The groups that are shown, and how many are not.
+    /// The exported groups, and the number of omitted groups.
     shown: Mutex<(Found, usize)>,
     /// Starts the next round early.
     pub(crate) refresh: Notify,
 }
 
-/// Ends never.
+/// Recomputes the lag of groups periodically. Never returns.
 pub(crate) async fn run(groups: &Arc<Groups>) {
     let every = EVERY.min(Duration::from_millis(groups.node.options.timers.expiry_check_ms));
     let max = groups.node.options.groups.gauges_max;
-    // Candidates from the last round, so that newer groups cannot push out one that is behind.
+    // Candidates from the last round, so that newer groups cannot displace one that has lag.
     let mut kept: BTreeSet<(ShardId, String)> = BTreeSet::new();
     loop {
         let mut names: BTreeSet<(ShardId, String)> = groups.kept_names().into_iter().collect();
@@ -79,7 +80,8 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
         let mut found = Found::new();
         for shard in groups.node.led() {
             if let Err(error) = of_shard(groups, &shard, &names, &mut found).await {
-                tracing::debug!(shard = %shard.id(), %error, "groups of a shard aren't shown");
+                tracing::debug!(shard = %shard.id(), %error, "failed to compute group lag for \
+                     shard");
                 found.retain(|(id, _), _| *id != shard.id());
             }
         }
@@ -94,10 +96,11 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
     }
 }
 
-/// At most `max` groups: those with members that are furthest behind, then those without that are
-/// behind, then the others. Among those without members, the last used come first.
+/// Selects at most `max` groups to export: groups with members by descending lag, then groups
+/// without members that have lag, then the rest. Groups without members are ordered by last use,
+/// newest first.
 fn select(found: Found, max: usize) -> Found {
-    // Unknown is not zero.
+    // Omit groups with unknown lag instead of reporting zero.
     let known = found.into_iter().filter(|(_, one)| !one.unknown);
     let (mut active, mut idle): (Vec<_>, Vec<_>) = known.partition(|(_, one)| one.has_members);
     active.sort_by_key(|(_, one)| Reverse(one.records));
@@ -152,7 +155,7 @@ async fn of_shard(
     ask(groups, id, positions, found).await
 }
 
-/// Adds what is unread in these partitions.
+/// Adds the lag of these partitions to their groups' totals.
 async fn ask(
     groups: &Groups,
     shard: ShardId,
@@ -187,7 +190,7 @@ async fn ask(
     Ok(())
 }
 
-/// For `/metrics`.
+/// Collector that exports group lag on `/metrics`.
 pub(crate) struct ShowLags(pub(crate) Weak<Groups>);
 
 impl fmt::Debug for ShowLags {
@@ -197,12 +200,13 @@ impl fmt::Debug for ShowLags {
 }
 
 impl ShowLags {
-    /// Names, records and seconds of the groups that are shown, and how many are not.
+    /// Returns the name, lag in records and lag in seconds of each exported group, and the number
+    /// of omitted groups.
     fn figures(groups: &Groups) -> (Vec<(String, u64, u64)>, usize) {
         let node = &groups.node;
         let (found, omitted) =
             groups.lags.shown.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // One that has moved away since is shown by its new leader.
+        // A group whose shard has a new leader is exported by that node.
         let is_here = |id: ShardId| node.raft.shard(id).is_some_and(|shard| leads(&shard));
         let shown = found.into_iter().filter(|((id, _), _)| is_here(*id));
         let now_ms = node.time_ms();
@@ -220,22 +224,21 @@ impl Collector for ShowLags {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let (figures, omitted) =
             self.0.upgrade().map(|groups| Self::figures(&groups)).unwrap_or_default();
-        let help = "Records that a consumer group hasn't read yet, of groups that this node \
-                    coordinates";
+        let help = "Consumer group lag in records, for groups that this node coordinates";
         let name = "broker_group_behind_records";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (group, records, _) in &figures {
             let labels = [("group", group.as_str())];
             ConstGauge::new(*records).encode(family.encode_family(&labels)?)?;
         }
-        let help = "Age of the oldest of these records";
+        let help = "Age in seconds of the oldest record that a consumer group has not committed";
         let name = "broker_group_behind_seconds";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (group, _, seconds) in &figures {
             let labels = [("group", group.as_str())];
             ConstGauge::new(*seconds).encode(family.encode_family(&labels)?)?;
         }
-        let help = "Consumer groups that this node coordinates and whose lag is not shown";
+        let help = "Consumer groups that this node coordinates and whose lag is not exported";
         let family =
             encoder.encode_descriptor("broker_groups_omitted", help, None, MetricType::Gauge)?;
         ConstGauge::new(omitted as u64).encode(family)

@@ -1,18 +1,18 @@
-//! Consumer groups: their coordinators, their offsets, and how they are reached.
+//! Consumer groups: runs their coordinators, stores their offsets and routes their requests.
 //!
-//! A group lives on the shard that its name leads to. The leader of that shard keeps a coordinator
-//! for each group that has members; what it decides is stored before anybody hears of it, so that
-//! the next leader goes on with it. Any node may be asked: the question goes to the leader.
+//! A group's name determines its shard. The leader of that shard runs a coordinator for each group
+//! that has members. Changes are stored before any response is sent, so the next leader can
+//! continue from them. Any node accepts a request and forwards it to the leader.
 //!
-//! * `question`: what is asked of the leader, and how it travels
-//! * `serve`: answers it; `keeper`: keeps one group
-//! * `members`: join, heartbeat, leave; [`offsets`]: how far a group has come
-//! * [`membership`]: a member whose client is connected here; `hear`: what it is told
-//! * [`admin`]: list, describe, delete; `assigned`: what members have, by name
-//! * `topics`: the topics that there are, for coordinators
-//! * `error`: why a coordinator refuses something, in words
-//! * `lags`: how far groups are behind, for metrics; `recent`: which groups they cover
-//! * `upkeep`: groups that nobody uses any more are forgotten; `metrics`
+//! * `request`: requests to the shard leader and their encoding
+//! * `serve`: handles those requests; `task`: runs one group's coordinator
+//! * `members`: join, heartbeat, leave; [`offsets`]: committed offsets and lag
+//! * [`membership`]: a member whose client is connected to this node; `heartbeat`: its heartbeats
+//! * [`admin`]: list, describe, delete; `assignments`: members' partitions by topic name
+//! * `topics`: topic metadata for coordinators
+//! * `error`: client-facing errors
+//! * `lags`: lag metrics; `recent`: the groups without members that those metrics cover
+//! * `maintenance`: expires unused groups; `metrics`: counters
 
 pub mod admin;
 mod assigned;
@@ -53,9 +53,9 @@ use self::topics::TopicIndex;
 pub struct Groups {
     node: Arc<Node>,
     log: Arc<Log>,
-    /// Those that are kept here.
+    /// Tasks of the groups that this node coordinates.
     open: Mutex<HashMap<(ShardId, String), Open>>,
-    /// Members that coordinators on other nodes tell of changes at once.
+    /// Limits long-polling heartbeats to coordinators on other nodes.
     held: Arc<Semaphore>,
     metrics: Metrics,
     lags: Lags,
@@ -64,7 +64,7 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// The groups of a node.
+    /// Creates the consumer group service of a node.
     #[must_use]
     pub fn new(node: &Arc<Node>, log: &Arc<Log>) -> Arc<Self> {
         Arc::new(Self {
@@ -79,26 +79,27 @@ impl Groups {
         })
     }
 
-    /// What leaders do for groups in the background. Ends never.
+    /// Runs group maintenance and lag collection for the shards that this node leads. Never
+    /// returns.
     pub async fn run(self: &Arc<Self>) {
         tokio::join!(upkeep::run(self), lags::run(self));
     }
 
-    /// Registers its metrics.
+    /// Registers the consumer group metrics.
     pub fn register(&self, broker: &mut Registry) {
         self.metrics.register(broker);
     }
 
-    /// How far groups are behind, read when somebody asks.
+    /// Returns the collector of the lag gauges, which are encoded on each scrape.
     #[must_use]
     pub fn gauges(self: &Arc<Self>) -> Box<dyn Collector> {
         Box::new(ShowLags(Arc::downgrade(self)))
     }
 
-    /// The node that coordinates a group, where it is known.
+    /// Returns the node that coordinates a group, if it is known.
     ///
     /// # Errors
-    /// A name that can't be, or no catalog yet.
+    /// The group name is invalid, or the catalog is not available yet.
     pub fn coordinator(&self, name: &str) -> Result<Option<NodeId>, Error> {
         Ok(self.node.router.leader(self.shard_of(name)?))
     }
@@ -106,7 +107,7 @@ impl Groups {
     fn shard_of(&self, name: &str) -> Result<ShardId, Error> {
         if name.is_empty() || name.len() > bounds::GROUP_NAME_BYTES_MAX {
             let expected = format!("1 to {} bytes", bounds::GROUP_NAME_BYTES_MAX);
-            return Err(Error::invalid("the length of a group's name", name.len(), &expected));
+            return Err(Error::invalid("the length of the group name", name.len(), &expected));
         }
         let shards = self.node.catalog.look(|catalog| catalog.cluster().map(|one| one.shard_count));
         Ok(group::shard_of(name, shards.ok_or_else(Error::not_ready)?))

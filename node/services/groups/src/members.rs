@@ -1,4 +1,4 @@
-//! Members join, say that they are there, and leave.
+//! Forwards members' join, heartbeat and leave requests to the coordinator, and checks patterns.
 
 use kontiki_coordinator::{Answer, Ask, Pattern, Refusal};
 use kontiki_shards::{Code, Error, Kind, Routing};
@@ -9,11 +9,11 @@ use crate::question::{Told, What};
 use crate::topics::matcher;
 
 impl Groups {
-    /// Asks the coordinator of a group. It may take long: until all members have joined, for
-    /// example.
+    /// Sends a request to a group's coordinator. The call can block for long: a join, for example,
+    /// waits for all other members.
     ///
     /// # Errors
-    /// It refuses, or can't be asked.
+    /// The coordinator rejects the request or is unavailable.
     pub async fn ask(&self, group: &str, ask: Ask, routing: Routing) -> Result<Answer, Error> {
         match self.ask_leader(group, What::Ask(ask), routing).await? {
             Told::Answer(answer) => Ok(answer),
@@ -21,10 +21,10 @@ impl Groups {
         }
     }
 
-    /// Refuses a pattern that matches topics which a client may not read.
+    /// Checks that the client may read every topic that a pattern matches.
     ///
     /// # Errors
-    /// It does, or can't be understood.
+    /// The pattern is invalid or matches a topic that the client may not read.
     pub fn check_pattern(
         &self,
         pattern: &Pattern,
@@ -39,8 +39,8 @@ impl Groups {
             return Ok(());
         }
         let detail = format!(
-            "the pattern {:?} matches topics that you may not read: make it narrower, or name the \
-             topics",
+            "pattern {:?} matches topics that you are not permitted to read: narrow the pattern, \
+             or list the topics by name",
             pattern.text
         );
         Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, detail))

@@ -1,8 +1,8 @@
-//! A member whose client is connected to this node.
+//! A group member whose client is connected to this node.
 //!
-//! This node asks the group's coordinator in the client's place, and the coordinator answers when
-//! something changes for the member: so everybody hears of it within milliseconds. Where the
-//! coordinator moves to another node, that one is asked, and nobody has to join again.
+//! This node sends long-polling heartbeats on the client's behalf, and the coordinator responds as
+//! soon as the member's assignment changes, so changes reach clients within milliseconds. If the
+//! coordinator moves to another node, the heartbeats follow it and no member has to rejoin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,89 +19,92 @@ use crate::Groups;
 use crate::hear::{Heard, should_retry};
 use crate::offsets::Position;
 
-/// A client whose connection broke may come back for so long before others get what it has.
+/// Grace period in which a disconnected client may reconnect before its partitions are reassigned.
 const LINGER: Duration = Duration::from_secs(3);
-/// So often in a session the coordinator hears of the member.
+/// Number of heartbeats per session timeout.
 const SESSION_PART: u32 = 3;
-/// Questions that are under way: one that waits, and one that says what has changed.
+/// Maximum heartbeats in flight: one long poll, and one that reports released partitions.
 const ASKS_MAX: usize = 2;
-/// How often is asked about a topic that can't be told of yet.
+/// Heartbeat interval while an assigned partition cannot be passed to the client yet.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// What a client wants to read, and what it knows of its membership.
+/// A client's request to join a group or to resume its membership.
 #[derive(Debug, Clone, Default)]
 pub struct Join {
-    /// The group.
+    /// Group name.
     pub group: String,
-    /// The member's id, where it goes on after its connection broke; else empty.
+    /// Member id when resuming after a reconnect, otherwise empty.
     pub member: String,
-    /// What it was told last; else 0.
+    /// The last epoch that the client received, or 0.
     pub epoch: i32,
-    /// The partitions that it has.
+    /// The partitions that the client currently owns.
     pub owned: Vec<(String, u32)>,
-    /// Who it is.
+    /// Client id, host and instance id of the member.
     pub about: About,
-    /// What it reads.
+    /// Subscribed topics.
     pub subscription: Subscription,
-    /// How it wants partitions to be shared out; `None`: as by default.
+    /// Name of the preferred assignor; `None` for the default.
     pub assignor: Option<String>,
-    /// It is gone when it isn't heard of for so long; `None`: as by default.
+    /// Session timeout: the member is removed after this long without a message from the client.
+    /// `None` for the default.
     pub session_ms: Option<u32>,
-    /// So long it may take to give partitions up; `None`: as by default.
+    /// Rebalance timeout: the time that the client may take to revoke partitions. `None` for the
+    /// default.
     pub rebalance_ms: Option<u32>,
 }
 
-/// What a member hears.
+/// An event to pass to the member's client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum News {
-    /// It is still a member, and nothing has changed.
+    /// The client is still a member, and its epoch and assignment are unchanged.
     Still,
-    /// It has something else to read, or another epoch.
+    /// The member has a new assignment or epoch.
     Assigned(Assignment),
 }
 
-/// What a member is to read. What it had and isn't here any more, it gives up.
+/// A member's full assignment. The client must revoke any partition that is not listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
-    /// Its id.
+    /// Member id.
     pub member: String,
-    /// To be said when it goes on over another connection.
+    /// Member epoch, which the client sends when it resumes on another connection.
     pub epoch: i32,
-    /// It is gone when it isn't heard of for so long.
+    /// Session timeout: the member is removed after this long without a message from the client.
     pub session_ms: u32,
-    /// Where the group has come to is said of those that it didn't have.
+    /// Assigned partitions. Only newly assigned ones carry a committed offset.
     pub partitions: Vec<Position>,
 }
 
-/// See the module. To be ended with [`leave`](Self::leave) or [`linger`](Self::linger).
+/// The group membership of a client that is connected to this node. End it with
+/// [`leave`](Self::leave) or [`linger`](Self::linger).
 pub struct Membership {
     groups: Arc<Groups>,
     join: Join,
-    /// Which of its connections this is; 0: the coordinator hasn't answered yet.
+    /// Sequence number of this connection of the member; 0 until the coordinator first responds.
     line: u32,
-    /// The client has brought its id, and may use it over another connection.
+    /// Whether the client supplied its member id, which it may also be using on another connection.
     resumes: bool,
     session: Duration,
     heard_at: Instant,
-    /// What the client has: also what it is still giving up.
+    /// Partitions that the client owns, including those that it is still revoking.
     owned: BTreeMap<(String, u32), TopicPartition>,
-    /// What it was told to read, and with which epoch.
+    /// The epoch and assignment that were last sent to the client.
     told: (i32, BTreeSet<TopicPartition>),
-    /// Something can't be told of yet.
+    /// Whether an assigned partition cannot be passed to the client yet.
     hides: bool,
-    /// The client has given something up since the coordinator was asked last.
+    /// Whether the client has released a partition since the last heartbeat.
     released: bool,
     heartbeat: Duration,
-    /// The next question waits until then, unless the client gives something up.
+    /// Earliest time of the next heartbeat, unless the client releases a partition.
     paused_until: Option<Instant>,
     asks: FuturesUnordered<BoxFuture<'static, Asked>>,
     asked: u64,
-    /// The newest question that was answered.
+    /// Sequence number of the newest heartbeat that got a response.
     answered: u64,
     _counted: Counted,
 }
 
-/// A question that has ended.
+/// A completed heartbeat request.
 struct Asked {
     number: u64,
     outcome: Result<Heard, Error>,
@@ -116,16 +119,16 @@ impl Drop for Counted {
 }
 
 impl Groups {
-    /// Takes care of a member whose client is connected here. It joins with the first
-    /// [`next`](Membership::next).
+    /// Creates the membership of a client that is connected to this node. The member joins on the
+    /// first call of [`next`](Membership::next).
     ///
     /// # Errors
-    /// A name that can't be, or no catalog yet.
+    /// The group name is invalid, or the catalog is not available yet.
     pub fn attend(self: &Arc<Self>, mut join: Join) -> Result<Membership, Error> {
         self.shard_of(&join.group)?;
         let resumes = !join.member.is_empty();
         if !resumes {
-            // Known before it joins, so that it joins once where an answer is lost.
+            // Generate the id before joining, so that a retry after a lost response is idempotent.
             join.member = join.about.new_id(&self.node.random_name());
             join.epoch = 0;
         }
@@ -145,7 +148,7 @@ impl Groups {
             session: Duration::from_millis(session_ms.into()),
             heard_at: Instant::now(),
             owned,
-            // Whatever is said first is news.
+            // An impossible epoch, so that the first response counts as a change.
             told: (-1, BTreeSet::new()),
             hides: false,
             released: false,
@@ -161,18 +164,18 @@ impl Groups {
 }
 
 impl Membership {
-    /// The client has said something: it is there.
+    /// Records activity from the client, which renews its session.
     pub fn heard(&mut self) {
         self.heard_at = Instant::now();
     }
 
-    /// Its group.
+    /// Returns the group name.
     #[must_use]
     pub fn group(&self) -> &str {
         &self.join.group
     }
 
-    /// Who commits offsets.
+    /// Returns the identity with which this member commits offsets.
     #[must_use]
     pub fn committer(&self) -> Committer {
         Committer {
@@ -183,24 +186,23 @@ impl Membership {
         }
     }
 
-    /// Refuses to commit for a partition that the member doesn't have (any more): whoever has it
-    /// does that.
+    /// Checks that the member owns a partition. Only the current owner may commit its offset.
     ///
     /// # Errors
-    /// It is none of its own.
+    /// The partition is not assigned to this member.
     pub fn check(&self, topic: &str, partition: u32) -> Result<(), Error> {
         if self.owned.contains_key(&(topic.to_owned(), partition)) {
             return Ok(());
         }
         let detail = format!(
-            "group {}: {topic}/{partition} is not assigned to this member: leave it to the one \
-             that has it",
+            "group {}: {topic}/{partition} is not assigned to this member: commit offsets only for \
+             assigned partitions",
             self.join.group
         );
         Err(Error::new(Kind::Conflict, Code::GROUP_NOT_ASSIGNED, detail))
     }
 
-    /// The client is done with partitions that were taken away from it: others may have them.
+    /// Records that the client has stopped reading revoked partitions, so they can be reassigned.
     pub fn release(&mut self, partitions: impl IntoIterator<Item = (String, u32)>) {
         for place in partitions {
             let is_taken = |at: &TopicPartition| !self.told.1.contains(at);
@@ -211,11 +213,10 @@ impl Membership {
         }
     }
 
-    /// What is new for the member; at the latest after a third of its session. Nothing is lost
-    /// where the future is dropped.
+    /// Waits for the member's next event, at most a third of the session timeout. Cancel safe.
     ///
     /// # Errors
-    /// It is a member no more: it has to join again, or may not.
+    /// The membership has ended: the client must rejoin, or is not allowed to.
     pub async fn next(&mut self) -> Result<News, Error> {
         loop {
             self.ask();
@@ -230,8 +231,8 @@ impl Membership {
                 }
                 () = tokio::time::sleep_until(silent_at) => {
                     let detail = format!(
-                        "group {}: nothing was heard of this client for its session of {} ms: join \
-                         again",
+                        "group {}: session timed out after {} ms without a heartbeat from this \
+                         client: rejoin the group",
                         self.join.group,
                         self.session.as_millis()
                     );
@@ -241,7 +242,7 @@ impl Membership {
         }
     }
 
-    /// Asks the coordinator, if there is anything to ask.
+    /// Sends a heartbeat to the coordinator if one is due.
     fn ask(&mut self) {
         let joined = self.line > 0;
         let room = self.released && joined && self.asks.len() < ASKS_MAX;
@@ -249,7 +250,7 @@ impl Membership {
             return;
         }
         let every = self.session / SESSION_PART;
-        // Until it has given up what it is to give up, there is nothing else for it.
+        // The member gets no new partitions until it has released the revoked ones.
         let gives_up = self.owned.len() > self.told.1.len();
         let place = self.groups.hold(&self.join.group);
         let (wait, pause) = match &place {
@@ -268,7 +269,7 @@ impl Membership {
         self.asked += 1;
         let (number, beat) = (self.asked, self.beat(wait));
         let (groups, group) = (Arc::clone(&self.groups), self.join.group.clone());
-        // Whoever joins hears at once why that can't be.
+        // The initial join is not retried, so that the client gets the error immediately.
         let until = now + if joined { self.session } else { Duration::ZERO };
         self.asks.push(Box::pin(async move {
             let outcome = groups.hear(&group, beat, until).await;
@@ -300,16 +301,17 @@ impl Membership {
         }
     }
 
-    /// What is new for the client; `None`: it was an answer to an older question.
+    /// Applies a heartbeat's result. Returns the event for the client, or `None` if a newer
+    /// heartbeat supersedes this one.
     fn take(&mut self, Asked { number, outcome }: Asked) -> Result<Option<News>, Error> {
         let heard = match outcome {
             Ok(heard) if number > self.answered => heard,
             Ok(_) => return Ok(None),
-            // The other question has taken its place.
+            // The other in-flight heartbeat has replaced this long poll.
             Err(error) if error.code == Code::GROUP_EPOCH_STALE && !self.asks.is_empty() => {
                 return Ok(None);
             }
-            // It was late: a newer question has said more, and it is that one's answer that counts.
+            // This heartbeat arrived after a newer one; only the newer one's response counts.
             Err(error) if number < self.asked && error.code == Code::GROUP_EPOCH_FENCED => {
                 return Ok(None);
             }
@@ -323,7 +325,7 @@ impl Membership {
         self.hides = false;
         let (mut partitions, mut told) = (Vec::new(), BTreeSet::new());
         for at in beaten.assignment.0 {
-            // Of a topic that is deleted, there is nothing to read.
+            // A deleted topic has no name and nothing to read.
             let known = names.get(&at.topic).map(|name| (name.clone(), at.partition));
             let Some(place) = known else {
                 self.hides = true;
@@ -331,14 +333,16 @@ impl Membership {
             };
             let committed = match self.owned.get(&place) {
                 Some(its) if *its == at => None,
-                // It has one of a former topic of this name, and gives that up first.
+                // The client must first release this partition of a deleted topic with the same
+                // name.
                 Some(_) => {
                     self.hides = true;
                     continue;
                 }
                 None => match committed.remove(&at) {
                     Some(committed) => committed,
-                    // It was given up since the question: the next answer says where it begins.
+                    // Released after the heartbeat was sent: the next response brings its committed
+                    // offset.
                     None => {
                         self.released = true;
                         continue;
@@ -360,15 +364,15 @@ impl Membership {
         Ok(Some(News::Assigned(Assignment { member, epoch, session_ms, partitions })))
     }
 
-    /// The client leaves in order. What one with an instance has is kept for it until its session
-    /// ends.
+    /// Leaves the group. A static member's partitions stay reserved until its session times out.
     ///
     /// # Errors
-    /// The coordinator can't be asked.
+    /// The coordinator is unavailable.
     pub async fn leave(self) -> Result<(), Error> {
         let Self { groups, join, line, resumes, .. } = self;
         if resumes && line == 0 {
-            // The coordinator can't tell this connection from one that the member still uses.
+            // The coordinator cannot distinguish this connection from one that the member still
+            // uses.
             return Ok(());
         }
         let epoch = match join.about.instance {
@@ -378,13 +382,14 @@ impl Membership {
         let line = Some(line).filter(|line| *line > 0);
         let leaves = Heartbeat { member: join.member, epoch, line, ..Heartbeat::default() };
         match groups.beat(&join.group, leaves, Instant::now() + LINGER).await {
-            // It has left before, or goes on elsewhere.
+            // The member has already left, or has resumed on another connection.
             Err(error) if !should_retry(&error) => Ok(()),
             done => done.map(drop),
         }
     }
 
-    /// The client has gone without a word: it leaves, unless it soon comes back, to whichever node.
+    /// Handles a disconnect: the member leaves after a grace period, unless the client reconnects
+    /// to any node before then.
     pub fn linger(self) {
         let left = (self.heard_at + self.session).min(Instant::now() + LINGER);
         let node = Arc::clone(&self.groups.node);
@@ -392,12 +397,13 @@ impl Membership {
             let leaves = async {
                 tokio::time::sleep_until(left).await;
                 if let Err(error) = self.leave().await {
-                    tracing::debug!(%error, "a member of a group is gone when its session ends");
+                    tracing::debug!(%error, "failed to leave group; the member stays until its \
+                         session times out");
                 }
             };
             tokio::select! {
                 () = leaves => {}
-                // Its client goes on at another node.
+                // This node is stopping, and the client will reconnect to another one.
                 () = node.stopped() => {}
             }
         });

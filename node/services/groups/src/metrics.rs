@@ -1,10 +1,10 @@
-//! Figures of groups.
+//! Consumer group metrics.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// See the module.
+/// The consumer group counters and gauges of one node.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) saved: Counter,
@@ -14,12 +14,11 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn register(&self, broker: &mut Registry) {
-        let help = "Changes of consumer groups that coordinators of this node have stored";
+        let help = "Consumer group state changes stored by coordinators on this node";
         broker.register("group_changes", help, self.saved.clone());
-        let help = "Consumer groups that were forgotten because nobody used them any more";
+        let help = "Unused consumer groups deleted after the retention period";
         broker.register("groups_forgotten", help, self.forgotten.clone());
-        let help =
-            "Members of consumer groups whose clients are connected with this node over gRPC";
+        let help = "Consumer group members connected to this node over gRPC";
         broker.register("group_members", help, self.attached.clone());
     }
 }

@@ -1,4 +1,4 @@
-//! How far groups have come.
+//! Committed offsets and lag of consumer groups.
 
 use std::collections::BTreeMap;
 
@@ -12,50 +12,50 @@ use kontiki_storage::id::TopicId;
 use crate::Groups;
 use crate::question::{Told, What};
 
-/// An offset that a group wants to begin with next time.
+/// An offset to commit: the position from which the group resumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offset {
-    /// The topic's name.
+    /// Topic name.
     pub topic: String,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// The next record that it wants.
+    /// Offset of the next record to read.
     pub offset: u64,
-    /// Leader epoch of the record before, where it is known.
+    /// Leader epoch of the last record read, if known.
     pub leader_epoch: Option<u32>,
-    /// Whatever the client wants to note with it.
+    /// Arbitrary client metadata that is stored with the offset.
     pub metadata: String,
 }
 
 impl Offset {
-    /// Committing it removes the offset, as a negative one does for Kafka's clients.
+    /// Committing this value deletes the offset, as a negative offset does for Kafka clients.
     pub const NONE: u64 = u64::MAX;
 }
 
-/// How far a group is in a partition.
+/// A group's committed offset in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
-    /// The topic's name.
+    /// Topic name.
     pub topic: String,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// What it has committed; `None`: nothing.
+    /// The committed offset, if there is one.
     pub committed: Option<Committed>,
 }
 
-/// How far a group is behind in a partition.
+/// A group's lag in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lag {
-    /// How far it is.
+    /// The partition and the group's committed offset.
     pub position: Position,
-    /// Where the partition begins and ends.
+    /// The partition's log start offset and high watermark.
     pub range: Result<(u64, u64), Error>,
-    /// When the oldest record that it hasn't read was appended, in milliseconds since 1970.
+    /// Append time of the oldest unread record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
 }
 
 impl Lag {
-    /// Records that it hasn't read; `None`: that isn't known.
+    /// Returns the number of unread records, or `None` if it is unknown.
     #[must_use]
     pub fn records(&self) -> Option<u64> {
         let (start, end) = *self.range.as_ref().ok()?;
@@ -65,10 +65,10 @@ impl Lag {
 }
 
 impl Groups {
-    /// Commits offsets: one answer for each, in their order.
+    /// Commits offsets. Returns one result per offset, in request order.
     ///
     /// # Errors
-    /// Too many of them; or whoever commits may not, and nothing is committed.
+    /// There are too many offsets, or the coordinator rejects the committer. Nothing is committed.
     pub async fn commit(
         &self,
         group: &str,
@@ -99,8 +99,8 @@ impl Groups {
         let limit = bounds::OFFSET_METADATA_BYTES_MAX;
         if metadata.len() > limit {
             let detail = format!(
-                "{topic}/{partition}: metadata of {} bytes with an offset, more than {limit}: \
-                 shorten it",
+                "{topic}/{partition}: offset metadata of {} bytes exceeds the limit of {limit} \
+                 bytes: shorten it",
                 metadata.len()
             );
             return Err(Error::new(Kind::Invalid, Code::OFFSET_METADATA, detail));
@@ -109,18 +109,19 @@ impl Groups {
         Ok(TopicPartition { topic: place.topic, partition: *partition })
     }
 
-    /// How far a group has come: in these partitions, in their order, or in all in which it has
-    /// committed anything.
+    /// Returns a group's committed offsets for the given partitions, in the same order, or for all
+    /// partitions that have one.
     ///
     /// # Errors
-    /// Its leader can't be asked.
+    /// The group's coordinator is unavailable.
     pub async fn committed(
         &self,
         group: &str,
         wanted: Option<Vec<(String, u32)>>,
         routing: Routing,
     ) -> Result<Vec<Position>, Error> {
-        // An old catalog would hide the offsets of new topics, and the consumer would skip records.
+        // A stale catalog would hide the offsets of new topics, and the consumer would skip
+        // records.
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         let Some(wanted) = wanted else {
             let found = self.read_committed(group, None, routing).await?;
@@ -157,7 +158,7 @@ impl Groups {
         }
     }
 
-    /// With the names of their topics; those of deleted ones are left out.
+    /// Resolves topic ids to names. Offsets of deleted topics are omitted.
     pub(crate) fn named(&self, found: Vec<(TopicPartition, Committed)>) -> Vec<Position> {
         let mut names: BTreeMap<TopicId, Option<String>> = BTreeMap::new();
         self.node.catalog.look(|catalog| {
@@ -173,10 +174,10 @@ impl Groups {
         })
     }
 
-    /// Forgets how far a group has come in some partitions, if it has no members.
+    /// Deletes a group's committed offsets for the given partitions. The group must be empty.
     ///
     /// # Errors
-    /// It has members, doesn't exist, or its leader can't be asked.
+    /// The group has members or does not exist, or its coordinator is unavailable.
     pub async fn forget(
         &self,
         group: &str,
@@ -199,7 +200,7 @@ impl Groups {
     /// Covers the partitions with a committed offset and those that members subscribe to.
     ///
     /// # Errors
-    /// Its leader can't be asked.
+    /// The group's coordinator is unavailable.
     pub async fn lag(
         &self,
         group: &str,

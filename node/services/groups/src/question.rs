@@ -1,5 +1,5 @@
-//! What is asked of the leader of a group's shard, as bytes between nodes: one version byte, then
-//! CBOR with numbers that are only ever appended to.
+//! Requests to the leader of a group's shard, and their encoding between nodes: one version byte,
+//! then CBOR whose field numbers are only ever appended.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use tokio::time::Instant;
 use crate::Groups;
 
 const VERSION: u8 = 1;
-/// A member may wait so long for the leader of its group to say who gets what.
+/// Maximum time that a sync request waits for the group leader's assignments.
 const SYNC: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Question {
-    /// Which group; of a list: the name after which it begins.
+    /// Group name; for a list request, the name after which the page starts.
     #[n(0)]
     pub(crate) group: String,
     #[n(1)]
@@ -29,10 +29,10 @@ pub(crate) struct Question {
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum What {
-    /// Of its coordinator.
+    /// A request for the group's coordinator.
     #[n(0)]
     Ask(#[n(0)] Ask),
-    /// Note how far it has come.
+    /// Commits offsets.
     #[n(1)]
     Commit {
         #[n(0)]
@@ -40,16 +40,16 @@ pub(crate) enum What {
         #[n(1)]
         offsets: Vec<Commit>,
     },
-    /// How far has it come? In these partitions; `None`: in all.
+    /// Reads the committed offsets of these partitions; `None` for all partitions.
     #[n(2)]
     Committed(#[n(0)] Option<Vec<TopicPartition>>),
-    /// Forget how far it has come, if it has no members.
+    /// Deletes the committed offsets of these partitions, if the group has no members.
     #[n(3)]
     Forget(#[n(0)] Vec<TopicPartition>),
-    /// Delete it, if it has no members.
+    /// Deletes the group, if it has no members.
     #[n(4)]
     Delete,
-    /// The groups of the shard; at most so many.
+    /// Lists up to this many groups of the shard.
     #[n(5)]
     List(#[n(0)] u32),
 }
@@ -67,7 +67,7 @@ pub(crate) enum Told {
 }
 
 impl What {
-    /// So long it may take to answer, on top of what any call may take.
+    /// Returns how long the operation may block, in addition to the default request timeout.
     fn wait(&self) -> Duration {
         let ms = |ms: u32| Duration::from_millis(ms.into());
         match self {
@@ -85,7 +85,7 @@ impl What {
         }
     }
 
-    /// Done twice, it is as if it were done once: it may be asked again where an answer is lost.
+    /// Whether the operation can safely be retried after a lost response.
     fn may_repeat(&self) -> bool {
         match self {
             Self::Ask(Ask::Heartbeat(beat)) => !beat.member.is_empty(),
@@ -112,7 +112,7 @@ impl From<Told> for Response {
 }
 
 impl Groups {
-    /// Asks the leader of a group's shard.
+    /// Sends an operation to the leader of the group's shard.
     pub(crate) async fn ask_leader(
         &self,
         group: &str,
@@ -138,6 +138,6 @@ impl Groups {
     }
 
     pub(crate) fn misunderstood() -> Error {
-        Error::internal("the answer of a group's leader doesn't fit the question")
+        Error::internal("unexpected response from the group coordinator")
     }
 }

@@ -1,9 +1,9 @@
-//! The groups without members that were used last, and the number of all groups, for each shard
-//! that this node leads.
+//! Tracks, for each shard that this node leads, the most recently used groups without members and
+//! the total number of groups.
 //!
-//! Upkeep fills it from the rows and coordinators keep it current, so that lags are found without
-//! reading every abandoned group. It only selects groups for metrics: a race costs no more than a
-//! wrong selection until the next scan.
+//! Maintenance scans fill this index and coordinators keep it current, so that lag can be computed
+//! without reading every abandoned group. It only selects groups for metrics: a race causes at most
+//! a wrong selection until the next scan.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use kontiki_state::group::{Committed, Head, TopicPartition};
 use kontiki_storage::id::ShardId;
 
-/// See the module.
+/// Index of the most recently used groups without members, per shard.
 #[derive(Debug)]
 pub(crate) struct RecentGroups {
-    /// Names kept for each shard.
+    /// Maximum number of group names per shard.
     names_max: usize,
     shards: Mutex<BTreeMap<ShardId, ShardGroups>>,
 }
@@ -35,7 +35,7 @@ impl RecentGroups {
         self.shards.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A group without members committed, or lost its last member, at `used_ms`.
+    /// Records that a group without members committed, or lost its last member, at `used_ms`.
     pub(crate) fn record_use(&self, shard: ShardId, name: &str, used_ms: i64) {
         let mut shards = self.lock();
         let names = &mut shards.entry(shard).or_default().used_ms;
@@ -51,31 +51,31 @@ impl RecentGroups {
         names.insert(name.to_owned(), used_ms);
     }
 
-    /// A group has members again, or is deleted.
+    /// Removes a group that has members again or was deleted.
     pub(crate) fn remove(&self, shard: ShardId, name: &str) {
         if let Some(groups) = self.lock().get_mut(&shard) {
             groups.used_ms.remove(name);
         }
     }
 
-    /// Changes the number of a shard's groups.
+    /// Updates the number of groups in a shard.
     pub(crate) fn update_count(&self, shard: ShardId, update: impl FnOnce(usize) -> usize) {
         let mut shards = self.lock();
         let groups = shards.entry(shard).or_default();
         groups.count = update(groups.count);
     }
 
-    /// Forgets the shards that are led elsewhere.
+    /// Removes the shards that this node no longer leads.
     pub(crate) fn retain(&self, is_led: impl Fn(ShardId) -> bool) {
         self.lock().retain(|shard, _| is_led(*shard));
     }
 
-    /// The number of all groups, with or without members.
+    /// Returns the total number of groups, with or without members.
     pub(crate) fn count(&self) -> usize {
         self.lock().values().map(|groups| groups.count).sum()
     }
 
-    /// The groups that were used last, over all shards.
+    /// Returns the most recently used groups across all shards.
     pub(crate) fn latest(&self) -> Vec<(ShardId, String)> {
         let shards = self.lock();
         let all = shards.iter().flat_map(|(shard, groups)| {
@@ -87,7 +87,7 @@ impl RecentGroups {
     }
 }
 
-/// The time of a group's last commit or change of members.
+/// Returns the time of a group's last commit or membership change.
 pub(crate) fn used_ms(head: &Head, committed: &[(TopicPartition, Committed)]) -> i64 {
     committed.iter().map(|(_, one)| one.committed_ms).fold(head.saved_ms, i64::max)
 }

@@ -1,4 +1,4 @@
-//! Answers what is asked of the leader of a shard about its groups.
+//! Handles group requests on the leader of a shard.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use crate::Groups;
 use crate::question::{Question, Told, What};
 
 impl Groups {
-    /// Answers another node, or this one.
+    /// Handles an encoded group request from this node or another one.
     ///
     /// # Errors
-    /// This node doesn't lead the shard, or the group's coordinator refuses.
+    /// This node does not lead the shard, or the group's coordinator rejects the request.
     pub async fn serve(
         self: &Arc<Self>,
         reading: &Reading<'_>,

@@ -1,4 +1,4 @@
-//! The topics that there are, for coordinators.
+//! Provides coordinators with topic metadata from the catalog.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,29 +12,29 @@ use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_storage::id::TopicId;
 use regex::RegexBuilder;
 
-/// What a compiled pattern may take.
+/// Maximum size of a compiled regular expression, in bytes.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// Patterns whose matches are cached; the cache is emptied when it is full.
+/// Maximum number of patterns whose matches are cached. The cache is cleared when it is full.
 const CACHED_MAX: usize = 256;
 
-/// Those of this node's copy of the catalog; queues are none.
+/// The topics in this node's copy of the catalog, excluding queues.
 pub(crate) struct CatalogTopics<'a> {
     pub(crate) catalog: &'a CatalogCopy,
     pub(crate) index: &'a Mutex<TopicIndex>,
 }
 
-/// The topics without the queues, and the matches of patterns. All groups of a node share it, and a
-/// change of the catalog that concerns neither topics nor rights leaves it valid.
+/// Cache of topics (excluding queues) and pattern matches, shared by all groups of a node. Only
+/// catalog changes to topics or permissions invalidate it.
 #[derive(Default)]
 pub(crate) struct TopicIndex {
     catalog_version: u64,
-    /// Topics below this id have been looked at.
+    /// Topics with a lower id have already been indexed.
     next_topic: u64,
     /// The number of partitions of each topic.
     topics: BTreeMap<TopicId, u32>,
     access: Arc<Access>,
-    /// Rises when `topics` or `access` changes.
+    /// Increases when `topics` or `access` changes.
     version: u64,
     matches: HashMap<Pattern, Vec<(TopicId, u32)>>,
 }
@@ -108,10 +108,10 @@ impl Topics for CatalogTopics<'_> {
     }
 }
 
-/// Says of a name whether it matches.
+/// Returns whether a topic name matches.
 type Matcher = Box<dyn Fn(&str) -> bool>;
 
-/// A pattern, compiled; `None`: it can't be understood.
+/// Compiles a pattern; returns `None` if it is invalid.
 pub(crate) fn matcher(pattern: &Pattern) -> Option<Matcher> {
     let syntax = match pattern.syntax {
         PatternSyntax::Regex => {
@@ -143,7 +143,7 @@ mod tests {
         ];
         for (syntax, text, name, expected) in rows {
             let pattern = Pattern { text: text.to_owned(), syntax, reader: None };
-            let matches = matcher(&pattern).expect("it can be understood");
+            let matches = matcher(&pattern).expect("the pattern is valid");
             assert_eq!(matches(name), expected, "{text} {name}");
         }
         let pattern = Pattern { text: "(".to_owned(), syntax: PatternSyntax::Regex, reader: None };

@@ -1,4 +1,4 @@
-//! Groups that nobody uses any more are forgotten, and offsets of topics that are deleted.
+//! Deletes unused groups after the retention period, and the offsets of deleted topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use tokio::time::Instant;
 use crate::Groups;
 use crate::recent::used_ms;
 
-/// Groups looked at in one step.
+/// Number of groups to scan before yielding to other tasks.
 const PAGE: usize = 100;
-/// A shard that this node has begun to lead is scanned within this time.
+/// Maximum delay before a shard is scanned after this node becomes its leader.
 const POLL: Duration = Duration::from_secs(5);
-/// Groups that are scanned per `timers.expiry_check_ms`. More groups make scans rarer, so that
-/// their cost stays the same.
+/// Number of groups scanned per `timers.expiry_check_ms`. With more groups, scans run less often,
+/// so that their cost stays constant.
 const GROUPS_PER_CHECK: usize = 1_000;
 
-/// Ends never.
+/// Scans the shards that this node leads periodically. Never returns.
 pub(crate) async fn run(groups: &Arc<Groups>) {
     let every = Duration::from_millis(groups.node.options.timers.expiry_check_ms);
     // The term and the time of each shard's last scan.
@@ -40,8 +40,9 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
                 continue;
             }
             if let Err(error) = scan(groups, shard).await {
-                // Retried soon: until a scan ends, the lag metrics miss the groups after the error.
-                tracing::debug!(shard = %shard.id(), %error, "groups are kept for now");
+                // Retry soon: until a scan completes, the lag metrics miss the groups after the
+                // error.
+                tracing::debug!(shard = %shard.id(), %error, "group maintenance scan failed");
                 continue;
             }
             scanned.insert(shard.id(), (term, Instant::now()));
@@ -53,7 +54,7 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
     }
 }
 
-/// Looks at all groups of a shard.
+/// Scans all groups of a shard, and deletes expired groups and the offsets of deleted topics.
 async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
     let (mut after, mut count) = (String::new(), 0_usize);
     while leads(shard) {
@@ -65,7 +66,7 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             let command = due(groups, name.clone(), &head, &committed);
             let is_end = matches!(command, Some(Command::Delete { .. }));
             if head.members > 0 {
-                // Members that died with the former coordinator never ask this one.
+                // Start the task, so that members that died with the previous coordinator time out.
                 groups.wake(shard, &name);
             } else if is_end {
                 groups.recent.remove(shard.id(), &name);
@@ -74,7 +75,7 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             }
             if let Some(command) = command {
                 let deadline = groups.node.default_deadline();
-                // Where somebody has changed it since, nothing happens.
+                // The command has no effect if the group has changed since it was read.
                 groups.node.ask_group(shard.id(), command, deadline).await?;
                 groups.metrics.forgotten.inc_by(is_end.into());
             }
@@ -103,7 +104,7 @@ fn due(
     }
     let is_gone = |at: &TopicPartition| {
         node.catalog.look(|catalog| {
-            // A copy that lags behind doesn't know new topics yet: their ids are higher.
+            // A lagging catalog copy lacks new topics, whose ids are higher; they are not deleted.
             let is_known = catalog.topic(at.topic).is_some_and(|topic| topic.is_active());
             !is_known && at.topic < catalog.next_topic()
         })

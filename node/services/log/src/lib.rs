@@ -1,10 +1,10 @@
-//! Records of topics: written, read, and subscribed to.
+//! The log service: produces, fetches and subscribes to the records of topics.
 //!
 //! * [`produce`], [`fetch`], [`offsets`], [`records`]: the data path
-//! * [`subscriptions`]: records of topics that match a pattern and a filter
-//! * `producers`: ids for idempotent producers; `remembered`: what partitions know of them
-//! * `traffic`: what comes and goes by topic
-//! * `serve`: what leaders answer when they are asked for any of that
+//! * [`subscriptions`]: filtered records of all topics that match a pattern
+//! * `producers`: ids for idempotent producers; `producer_state`: their state in a partition
+//! * `traffic`: record and byte counters per topic
+//! * `serve`: handles these requests on the shard leader
 
 pub mod fetch;
 mod metrics;
@@ -38,7 +38,7 @@ use self::subscriptions::{Attachments, Filters, Sessions};
 pub use self::traffic::Passed;
 use self::traffic::{ShowTraffic, Traffic};
 
-/// The records of a cluster, as seen from one node.
+/// One node's access to the records of all topics in the cluster.
 pub struct Log {
     node: Arc<Node>,
     topics: Arc<Topics>,
@@ -53,7 +53,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// The log of a node.
+    /// Creates the log service of a node.
     #[must_use]
     pub fn new(node: &Arc<Node>, topics: &Arc<Topics>) -> Arc<Self> {
         let (metrics, options) = (Metrics::default(), &node.options.subscribe);
@@ -71,7 +71,8 @@ impl Log {
         })
     }
 
-    /// What leaders do for subscriptions in the background. Ends never.
+    /// Runs the background tasks: subscription maintenance, lag collection and cleanup of topic
+    /// counters. Never returns.
     pub async fn run(self: &Arc<Self>) {
         tokio::join!(
             subscriptions::upkeep::run(self),
@@ -80,37 +81,38 @@ impl Log {
         );
     }
 
-    /// The subscriptions that are open on this node, for another one that lists them.
+    /// Returns the subscriptions that are open on this node, in the format for other nodes.
     #[must_use]
     pub fn open_subscriptions(&self) -> Vec<subscriptions_response::Subscription> {
         self.sessions.all().into_iter().map(Into::into).collect()
     }
 
-    /// What came and went of each topic through this node.
+    /// Returns the records and bytes produced and fetched through this node, per topic.
     #[must_use]
     pub fn traffic(&self) -> Vec<(Arc<str>, Passed)> {
         self.traffic.all()
     }
 
-    /// What durable subscriptions lack in the partitions that this node leads, as it was found some
-    /// seconds ago.
+    /// Returns the lag of durable subscriptions in the partitions that this node leads. The values
+    /// are computed periodically and may be several seconds old.
     #[must_use]
     pub fn behind(&self) -> BTreeMap<SubscriptionId, Behind> {
         lags::led_here(self)
     }
 
-    /// Names of the durable subscriptions whose consumers are connected to this node.
+    /// Returns the names of the durable subscriptions whose consumers are connected to this node.
     #[must_use]
     pub fn attached(&self) -> Vec<String> {
         self.sessions.names()
     }
 
-    /// Registers its metrics.
+    /// Registers the log service's metrics.
     pub fn register(&self, broker: &mut Registry) {
         self.metrics.register(broker);
     }
 
-    /// Its figures that are read when somebody asks: of subscriptions and topics, one by one.
+    /// Returns the collectors of per-topic and per-subscription metrics, which are encoded on each
+    /// scrape.
     #[must_use]
     pub fn collectors(self: &Arc<Self>) -> [Box<dyn Collector>; 2] {
         let traffic =

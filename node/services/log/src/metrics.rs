@@ -1,11 +1,11 @@
-//! What the log says about itself.
+//! Metrics of the log service.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-/// Counters of one node's log.
+/// Produce, fetch and subscription metrics of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     pub(crate) produce_seconds: Histogram,
@@ -20,7 +20,7 @@ pub(crate) struct Metrics {
     pub(crate) subscriptions: SubscriptionMetrics,
 }
 
-/// All subscriptions that are, or were, open on one node.
+/// Totals over all current and past subscriptions on one node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SubscriptionMetrics {
     pub(crate) open: Gauge,
@@ -37,22 +37,22 @@ impl SubscriptionMetrics {
         let help = "Subscriptions whose consumers are connected to this node";
         broker.register("subscriptions_open", help, self.open.clone());
         let counters = [
-            ("matched", "Records that matched a subscription of this node", &self.matched),
-            ("unmatched", "Records that the filter of a subscription left out", &self.unmatched),
+            ("matched", "Records that matched a subscription on this node", &self.matched),
+            ("unmatched", "Records that did not match a subscription's filter", &self.unmatched),
             (
                 "filter_errors",
-                "Records on which the filter of a subscription could not be evaluated: no match",
+                "Records skipped because a subscription's filter failed to evaluate",
                 &self.filter_errors,
             ),
-            ("delivered", "Records given to consumers of subscriptions", &self.delivered),
+            ("delivered", "Records delivered to subscription consumers", &self.delivered),
             (
                 "taken_over",
-                "Consumers that ended because another one took their subscription over",
+                "Consumers disconnected because another consumer took over their subscription",
                 &self.taken_over,
             ),
             (
                 "commit_failures",
-                "Commits of positions that failed; they are tried again while a consumer is there",
+                "Failed commits of subscription positions; retried while the consumer is attached",
                 &self.commit_failures,
             ),
         ];
@@ -81,9 +81,9 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Registers everything.
+    /// Registers all metrics of the log service.
     pub(crate) fn register(&self, broker: &mut Registry) {
-        let help = "Time from a produce request to its answer, in seconds";
+        let help = "Latency of produce requests, in seconds";
         broker.register("produce_seconds", help, self.produce_seconds.clone());
         let help = "Record batches that clients produced through this node";
         broker.register("produced_batches", help, self.produced_batches.clone());
@@ -91,15 +91,15 @@ impl Metrics {
         broker.register("produced_records", help, self.produced_records.clone());
         let help = "Bytes of record batches that clients produced through this node";
         broker.register("produced_bytes", help, self.produced_bytes.clone());
-        let help = "Partitions of produce requests that were refused or failed";
+        let help = "Partitions of produce requests that were rejected or failed";
         broker.register("produce_failures", help, self.produce_failures.clone());
-        let help = "Time from a fetch request to its answer, waiting included, in seconds";
+        let help = "Latency of fetch requests, including the wait for records, in seconds";
         broker.register("fetch_seconds", help, self.fetch_seconds.clone());
         let help = "Record batches that clients fetched through this node";
         broker.register("fetched_batches", help, self.fetched_batches.clone());
         let help = "Bytes of record batches that clients fetched through this node";
         broker.register("fetched_bytes", help, self.fetched_bytes.clone());
-        let help = "Partitions of fetch requests that were refused or failed";
+        let help = "Partitions of fetch requests that were rejected or failed";
         broker.register("fetch_failures", help, self.fetch_failures.clone());
         self.subscriptions.register(broker);
     }

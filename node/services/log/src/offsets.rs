@@ -1,4 +1,4 @@
-//! Finds offsets: the earliest, the latest, or by time.
+//! Looks up offsets: earliest, latest, by timestamp or by leader epoch.
 
 use std::collections::BTreeMap;
 
@@ -9,49 +9,50 @@ use kontiki_storage::id::{PartitionId, ShardId};
 
 use crate::Log;
 
-/// Which offset.
+/// The offset to look up in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum At {
-    /// The log start.
+    /// The log start offset.
     Earliest,
     /// The high watermark.
     Latest,
-    /// The first record with this timestamp or a later one, milliseconds since 1970.
+    /// The first record at or after this timestamp, in milliseconds since the Unix epoch.
     Timestamp(i64),
-    /// The record with the newest timestamp.
+    /// The record with the highest timestamp.
     Newest,
-    /// Where the records of a leader epoch end; or, where there are none of it, those of the one
-    /// before. [`Found::leader_epoch`] says which one it is.
+    /// The end offset of a leader epoch or, if that epoch has no records, of the previous one.
+    /// [`Found::leader_epoch`] identifies the epoch that was found.
     EpochEnd(u64),
-    /// This one, or the first that there is after it, with the time when it was appended.
+    /// The first retained record at or after this offset, with its append time.
     Offset(u64),
 }
 
-/// A question.
+/// An offset lookup in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
-    /// The topic's name.
+    /// Topic name.
     pub topic: String,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// Which offset.
+    /// The offset to look up.
     pub at: At,
 }
 
-/// An answer.
+/// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Found {
-    /// The offset and, of a record found by time, its timestamp. `None`: no record is that new.
+    /// The offset and, for a lookup by time, the record's timestamp. `None` if no record is recent
+    /// enough.
     pub offset: Option<(u64, Option<i64>)>,
-    /// Raft term of the shard, or the leader epoch that was asked for.
+    /// The shard's Raft term or, for a lookup by leader epoch, the epoch that was found.
     pub leader_epoch: u64,
 }
 
 impl Log {
-    /// Answers each query, in order.
+    /// Looks up offsets. Returns one result per query, in request order.
     ///
     /// # Errors
-    /// No queries, or more than [`bounds::PARTITIONS_MAX`].
+    /// There are no queries, or more than [`bounds::PARTITIONS_MAX`].
     pub async fn list_offsets(
         &self,
         queries: Vec<Query>,
@@ -95,7 +96,7 @@ impl Log {
             }
         }
         let outcomes = outcomes.into_iter();
-        Ok(outcomes.map(|outcome| outcome.expect("every query was asked or refused")).collect())
+        Ok(outcomes.map(|outcome| outcome.expect("every query has a result or an error")).collect())
     }
 }
 

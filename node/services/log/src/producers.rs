@@ -1,4 +1,4 @@
-//! Ids for idempotent producers, out of ranges that the catalog gives to each node.
+//! Issues ids to idempotent producers, from ranges that the catalog allocates to each node.
 
 use std::ops::Range;
 
@@ -8,20 +8,20 @@ use tokio::sync::Mutex;
 
 use crate::Log;
 
-/// The last epoch of an id: epochs are signed 16-bit numbers in record batches.
+/// Highest producer epoch: record batches store epochs as signed 16-bit integers.
 const EPOCH_MAX: u32 = 32_767;
 
-/// The range that this node gives ids from. Whoever finds it empty takes another from the catalog,
-/// while the others wait.
+/// This node's range of unused producer ids. The caller that finds it empty allocates a new range
+/// from the catalog, while other callers wait.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds(Mutex<Range<u64>>);
 
 impl Log {
-    /// A new producer id with epoch 0, or the next epoch of one. After the last epoch of an id
-    /// comes a new id.
+    /// Returns a new producer id with epoch 0 or, if `current` is given, the same id with the next
+    /// epoch. An id that has reached the highest epoch is replaced by a new one.
     ///
     /// # Errors
-    /// The catalog can't be asked, or an id or epoch that can't be.
+    /// The catalog is unavailable, or the id or epoch is invalid.
     pub async fn init_producer(&self, current: Option<(u64, u32)>) -> Result<(u64, u32), Error> {
         let Some((id, epoch)) = current else {
             return Ok((self.new_producer_id().await?, 0));
@@ -31,10 +31,10 @@ impl Log {
             return Err(Error::invalid("producer_epoch", epoch, &expected));
         }
         if !self.was_given_out(id) {
-            // Another node may have taken a range that this one hasn't heard of.
+            // Another node may have allocated a range that this catalog copy does not have yet.
             self.node.catalog_here().await;
             if !self.was_given_out(id) {
-                return Err(Error::invalid("producer_id", id, "one that InitProducer returned"));
+                return Err(Error::invalid("producer_id", id, "an id that InitProducer returned"));
             }
         }
         match next_epoch(epoch) {
@@ -58,7 +58,7 @@ impl Log {
         if let Some(id) = left.next() {
             return Ok(id);
         }
-        // A range that was given out without this node hearing of it is lost; there are many.
+        // If the reply is lost, its range is never used. Ids are plentiful, so that is harmless.
         let count = self.node.options.topics.producer_ids;
         let command = Command::AllocateProducerIds { count };
         let asked = self
@@ -66,10 +66,10 @@ impl Log {
             .propose_to_catalog(command, Repeat::Always, self.node.default_deadline())
             .await;
         let Reply::ProducerIds { first, count } = asked.done()? else {
-            return Err(Error::internal("the catalog's answer about producer ids is another one"));
+            return Err(Error::internal("unexpected catalog reply to a producer id allocation"));
         };
         *left = first.0..first.0 + u64::from(count);
-        left.next().ok_or_else(|| Error::internal("the catalog gave an empty range"))
+        left.next().ok_or_else(|| Error::internal("the catalog allocated an empty id range"))
     }
 }
 

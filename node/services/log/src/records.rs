@@ -1,4 +1,4 @@
-//! Deletes records from the head of a partition.
+//! Deletes records from the start of a partition.
 
 use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
@@ -9,25 +9,25 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// The state machine's refusal of an offset above the high watermark.
+/// Code of the state machine's rejection of an offset above the high watermark.
 const OUT_OF_RANGE: u32 = 110;
 
-/// What to delete.
+/// The records to delete from one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
-    /// The topic's name.
+    /// Topic name.
     pub topic: String,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// Everything below it; `None` is everything there is.
+    /// Offset below which records are deleted; `None` deletes all records.
     pub before: Option<u64>,
 }
 
 impl Log {
-    /// Deletes records; answers with the new log start of each target, in order.
+    /// Deletes records. Returns the new log start offset of each target, in request order.
     ///
     /// # Errors
-    /// No targets, or more than [`bounds::PARTITIONS_MAX`].
+    /// There are no targets, or more than [`bounds::PARTITIONS_MAX`].
     pub async fn delete_records(
         &self,
         targets: Vec<Target>,
@@ -47,14 +47,14 @@ impl Log {
     async fn delete_below(&self, target: &Target, deadline: Instant) -> Result<u64, Error> {
         let Target { topic, partition, before } = target;
         let place = self.node.catalog.place(topic, *partition)?;
-        // The rest of the batches leaves with retention.
+        // Batches beyond `limit` are removed later by retention.
         let command = partition::Command::DeleteRecords {
             partition: place.partition,
             before: before.map(Offset),
             limit: self.node.options.timers.retention_batches,
         };
         let about = |error: Error| {
-            // The log has no such offset, but it is the request that is wrong.
+            // Report an out-of-range offset as an invalid request, not as a missing record.
             let invalid = error.code == Code(OUT_OF_RANGE);
             let kind = if invalid { Kind::Invalid } else { error.kind };
             Error { kind, ..error }.about(format_args!("{topic}/{partition}"))
@@ -64,6 +64,6 @@ impl Log {
         if let partition::Reply::RecordsDeleted(trimmed) = reply {
             return Ok(trimmed.log_start_offset.0);
         }
-        Err(Error::internal(format!("a deletion was answered with {reply:?}")))
+        Err(Error::internal(format!("unexpected reply to a record deletion: {reply:?}")))
     }
 }

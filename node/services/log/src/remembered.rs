@@ -1,4 +1,4 @@
-//! What a partition remembers of idempotent producers.
+//! Lists the idempotent producers that a partition tracks.
 
 use kontiki_shards::Error;
 use kontiki_shards::reading::Reading;
@@ -8,19 +8,19 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// A partition remembers no more: the bound of the setting `producers_max`.
+/// Upper bound of the `producers_max` setting: no partition tracks more producers.
 const ALL: usize = 50_000;
 
-/// An idempotent producer, as a partition remembers it.
+/// The state that a partition stores for an idempotent producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RememberedProducer {
-    /// Its id.
+    /// Producer id.
     pub id: u64,
-    /// Its newest epoch.
+    /// The producer's latest epoch.
     pub epoch: i16,
-    /// The sequence of its last record.
+    /// Sequence number of the producer's last record.
     pub last_sequence: i32,
-    /// When it last appended, in milliseconds since 1970.
+    /// Time of the producer's last append, in milliseconds since the Unix epoch.
     pub last_append_ms: i64,
 }
 
@@ -36,10 +36,10 @@ impl RememberedProducer {
 }
 
 impl Log {
-    /// The producers that a partition remembers, by id.
+    /// Returns the producers that a partition tracks, sorted by id.
     ///
     /// # Errors
-    /// No such partition, or another node leads it.
+    /// The partition does not exist, or another node leads it.
     pub async fn remembered_producers(
         &self,
         topic: &str,

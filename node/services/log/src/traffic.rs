@@ -1,7 +1,7 @@
-//! What is written to each topic, and read from it, through this node. `/metrics` shows the busiest
-//! ones.
+//! Per-topic counters of the records produced and fetched through this node. `/metrics` exports the
+//! busiest topics.
 //!
-//! Memory: some 200 bytes for each topic that had any traffic; those of deleted ones go within a
+//! Memory: about 200 bytes per topic with traffic. Counters of deleted topics are removed within a
 //! minute.
 
 use std::cmp::Reverse;
@@ -19,33 +19,33 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-/// Counts of one topic.
+/// The traffic counters of one topic.
 #[derive(Debug, Default)]
 struct Counts {
     produced_records: AtomicU64,
     produced_bytes: AtomicU64,
     fetched_records: AtomicU64,
     fetched_bytes: AtomicU64,
-    /// Bytes in both directions up to the last look.
+    /// Total bytes, produced and fetched, at the last scrape.
     looked_at: AtomicU64,
-    /// How busy it is: what came between looks, the latest counting most.
+    /// Activity score: bytes per scrape interval, with exponential decay.
     heat: AtomicU64,
 }
 
-/// What came and went since the node was started.
+/// A topic's traffic through this node since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Passed {
-    /// Records written.
+    /// Records produced.
     pub records_in: u64,
-    /// Bytes of their record batches.
+    /// Bytes of the produced record batches.
     pub bytes_in: u64,
-    /// Records read.
+    /// Records fetched.
     pub records_out: u64,
-    /// Their bytes.
+    /// Bytes fetched.
     pub bytes_out: u64,
 }
 
-/// See the module.
+/// The traffic counters of all topics, by topic name.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic(RwLock<HashMap<Arc<str>, Arc<Counts>>>);
 
@@ -62,7 +62,7 @@ impl Traffic {
         counts.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// The same for record batches as they are stored.
+    /// Counts fetched record batches, taking the record counts from their headers.
     pub(crate) fn fetched_batches(&self, topic: &str, batches: &[bytes::Bytes]) {
         if batches.is_empty() {
             return;
@@ -80,13 +80,14 @@ impl Traffic {
         })
     }
 
-    /// Every topic that had any.
+    /// Returns the totals of every topic with traffic.
     pub(crate) fn all(&self) -> Vec<(Arc<str>, Passed)> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
         all.iter().map(|(topic, counts)| (Arc::clone(topic), counts.passed())).collect()
     }
 
-    /// Forgets deleted topics, also on a node whose metrics nobody reads. Never returns.
+    /// Periodically removes the counters of deleted topics, even if metrics are never scraped.
+    /// Never returns.
     pub(crate) async fn run(&self, node: &Node) {
         loop {
             tokio::time::sleep(Duration::from_millis(node.options.timers.expiry_check_ms)).await;
@@ -97,7 +98,7 @@ impl Traffic {
         }
     }
 
-    /// The busiest topics, by name. Forgets those that are gone.
+    /// Returns the `most` busiest topics, sorted by name. Removes the counters of deleted topics.
     fn busiest(
         &self,
         most: usize,
@@ -131,12 +132,12 @@ impl Counts {
         }
     }
 
-    /// How busy the topic is.
+    /// Updates and returns the topic's activity score.
     fn look(&self) -> u64 {
         let bytes = [&self.produced_bytes, &self.fetched_bytes];
         let total: u64 = bytes.iter().map(|count| count.load(Ordering::Relaxed)).sum();
         let new = total.saturating_sub(self.looked_at.swap(total, Ordering::Relaxed));
-        // It cools slowly, so that series don't come and go with every pause.
+        // Decay slowly, so that a short pause does not remove a topic's series.
         let before = self.heat.load(Ordering::Relaxed);
         let heat = new.saturating_add(before - before / 8);
         self.heat.store(heat, Ordering::Relaxed);
@@ -144,7 +145,7 @@ impl Counts {
     }
 }
 
-/// For `/metrics`.
+/// Collector that exports per-topic traffic on `/metrics`.
 pub(crate) struct ShowTraffic {
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) node: Arc<Node>,
@@ -159,16 +160,18 @@ impl fmt::Debug for ShowTraffic {
 type Column = (&'static str, &'static str, fn(&Counts) -> &AtomicU64);
 
 const COLUMNS: [Column; 4] = [
-    ("topic_produced_records", "Records written to a topic through this node", |counts| {
+    ("topic_produced_records", "Records produced to a topic through this node", |counts| {
         &counts.produced_records
     }),
-    ("topic_produced_bytes", "Bytes of the record batches written to a topic", |counts| {
-        &counts.produced_bytes
-    }),
-    ("topic_fetched_records", "Records read from a topic through this node", |counts| {
+    (
+        "topic_produced_bytes",
+        "Bytes of record batches produced to a topic through this node",
+        |counts| &counts.produced_bytes,
+    ),
+    ("topic_fetched_records", "Records fetched from a topic through this node", |counts| {
         &counts.fetched_records
     }),
-    ("topic_fetched_bytes", "Bytes of records read from a topic through this node", |counts| {
+    ("topic_fetched_bytes", "Bytes of records fetched from a topic through this node", |counts| {
         &counts.fetched_bytes
     }),
 ];
@@ -187,7 +190,7 @@ impl Collector for ShowTraffic {
             }
         }
         let count = self.traffic.0.read().unwrap_or_else(PoisonError::into_inner).len();
-        let help = "Topics with traffic through this node that are not shown one by one";
+        let help = "Topics with traffic through this node whose per-topic metrics are not exported";
         let family = encoder.encode_descriptor("topics_omitted", help, None, MetricType::Gauge)?;
         ConstGauge::new(count.saturating_sub(shown.len()) as u64).encode(family)
     }
@@ -218,6 +221,10 @@ mod tests {
         }
         assert_eq!(shown(&traffic, 1), ["quiet"]);
         let counts = traffic.of("now");
-        assert_eq!(counts.fetched_bytes.load(Ordering::Relaxed), 61_000, "nothing is forgotten");
+        assert_eq!(
+            counts.fetched_bytes.load(Ordering::Relaxed),
+            61_000,
+            "totals include unexported periods"
+        );
     }
 }

@@ -1,21 +1,21 @@
-//! The members: who they are, and what they agree upon.
+//! Members of a classic group, and the selection of the group's protocol.
 
 use crate::ask::{Join, Refusal};
 use crate::classic::Classic;
 use crate::context::{Context, Token};
 use crate::stored::StoredPeer;
 
-/// A member, with what only the coordinator knows of it.
+/// A member: its stored row and the state that exists only in the coordinator's memory.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) row: StoredPeer,
-    /// It belongs to the last generation.
+    /// Whether the member belongs to the last completed generation.
     pub(super) takes_part: bool,
-    /// It hasn't joined when the others did, but comes back, as it has an instance.
+    /// Whether this is a static member that missed the last rebalance and is expected to return.
     pub(super) is_away: bool,
-    /// It waits for the others to join.
+    /// The member's pending join request, which waits for the other members.
     pub(super) joining: Option<Token>,
-    /// It waits for the leader.
+    /// The member's pending sync request, which waits for the leader's assignments.
     pub(super) syncing: Option<Token>,
     heard_until: u64,
 }
@@ -47,7 +47,7 @@ impl Member {
         self.heard_until = now + u64::from(self.row.session_ms);
     }
 
-    /// When it has been silent for too long; `None`: it waits for others.
+    /// Returns the time at which the session expires; `None` while a join or sync is pending.
     pub(super) fn silent_at(&self) -> Option<u64> {
         let waits = self.joining.is_some() || self.syncing.is_some();
         (!waits).then_some(self.heard_until)
@@ -57,7 +57,7 @@ impl Member {
         self.silent_at().is_some_and(|at| at <= now)
     }
 
-    /// What it has to say to a protocol.
+    /// Returns the member's metadata for `protocol`.
     pub(super) fn says_to(&self, protocol: &str) -> Vec<u8> {
         let known = self.row.protocols.iter().find(|one| one.name == protocol);
         known.map(|one| one.metadata.clone()).unwrap_or_default()
@@ -69,7 +69,8 @@ impl Member {
 }
 
 impl Classic {
-    /// Whoever joins does the same as the others, and something that all of them can do.
+    /// Whether a joining member has the group's protocol type and at least one protocol that all
+    /// other members support.
     pub(super) fn understands(&self, join: &Join) -> bool {
         let others = || self.members.iter().filter(|(id, _)| **id != join.member);
         let is_common = |protocol: &str| others().all(|(_, member)| member.knows(protocol));
@@ -79,7 +80,7 @@ impl Classic {
             && join.protocols.iter().any(|protocol| is_common(&protocol.name))
     }
 
-    /// What most members like best, of what all of them can do.
+    /// Returns the protocol that most members prefer, among those that all members support.
     pub(super) fn agreed(&self) -> String {
         let is_common = |name: &str| self.members.values().all(|member| member.knows(name));
         let mut votes: Vec<(&str, usize)> = Vec::new();
@@ -92,7 +93,7 @@ impl Classic {
                 None => votes.push((&best.name, 1)),
             }
         }
-        // The first of those with as many votes.
+        // On a tie, the first protocol wins.
         let best = votes.iter().rev().max_by_key(|(_, count)| *count);
         best.map(|(name, _)| (*name).to_owned()).unwrap_or_default()
     }
@@ -103,7 +104,7 @@ impl Classic {
         found.next().map(|(id, _)| id.clone())
     }
 
-    /// Whether it is a member, and nobody has come in its place.
+    /// Checks that `id` is a member and that no newer member has taken its instance id.
     pub(super) fn check(&self, id: &str, instance: Option<&str>) -> Result<(), Refusal> {
         if let Some(other) = instance.and_then(|name| self.of_instance(name))
             && other != id
@@ -120,7 +121,7 @@ impl Classic {
         Err(Refusal::Full)
     }
 
-    /// So long the slowest member may take.
+    /// Returns the longest rebalance timeout of any member.
     pub(super) fn rebalance_ms(&self) -> u64 {
         self.members.values().map(|member| u64::from(member.row.rebalance_ms)).max().unwrap_or(0)
     }

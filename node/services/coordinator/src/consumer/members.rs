@@ -1,4 +1,4 @@
-//! The members: who they are, what they read, and since when.
+//! Members of a group with server-side assignment: sessions, subscriptions and epoch checks.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +13,27 @@ use crate::context::{Context, Token, Topics};
 use crate::partitions::Partitions;
 use crate::stored::StoredReader;
 
-/// A member, with what only the coordinator knows of it.
+/// A member: its stored row and the state that exists only in the coordinator's memory.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) row: StoredReader,
     heard_until: u64,
-    /// Until then it has to give up what it is to give up.
+    /// Deadline by which the member must acknowledge its pending revocations.
     pub(super) revoke_until: Option<u64>,
     pub(super) waiting: Option<Waiting>,
-    /// What it was given a moment ago, and until when it may not know of it.
+    /// Recently assigned partitions, each with the time until which the member's heartbeats may
+    /// still omit it.
     pub(super) fresh: BTreeMap<TopicPartition, u64>,
 }
 
-/// A member that wants to hear when anything changes for it.
+/// A heartbeat whose response is deferred until the member's epoch or assignment changes.
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) token: Token,
     pub(super) until: u64,
-    /// What it knows.
+    /// The epoch that the member already has.
     pub(super) epoch: i32,
+    /// The assignment that the member already has.
     pub(super) assignment: Partitions,
 }
 
@@ -48,7 +50,7 @@ impl Member {
         self.heard_until = now + u64::from(if endless { u32::MAX } else { self.row.session_ms });
     }
 
-    /// It was silent, or has read on what it was to give up.
+    /// Whether the session has timed out, or the member did not revoke partitions in time.
     pub(super) fn is_gone(&self, now: u64) -> bool {
         let silent = self.waiting.is_none() && self.heard_until <= now;
         silent || self.revoke_until.is_some_and(|until| until <= now)
@@ -63,13 +65,14 @@ impl Member {
         self.row.assignor.as_deref().and_then(Assignor::named).unwrap_or_default()
     }
 
-    /// Whether it hasn't come over another connection since this one.
+    /// Rejects a request from a connection that a newer one of the same member has replaced.
     pub(super) fn check_line(&self, line: Option<u32>) -> Result<(), Refusal> {
         let is_former = line.is_some_and(|line| line != 0 && line != self.row.line);
         if is_former { Err(Refusal::InstanceFenced) } else { Ok(()) }
     }
 
-    /// Whether it may say this epoch: its own, or a former one if it hasn't heard of a newer one.
+    /// Validates a heartbeat's epoch. It must be the current one, or an earlier one if the member
+    /// missed a response.
     pub(super) fn check(&self, beat: &Heartbeat) -> Result<(), Refusal> {
         self.check_line(beat.line)?;
         let StoredReader { epoch, former_epoch, held, revoked, away, .. } = &self.row;
@@ -80,7 +83,7 @@ impl Member {
         let knows_less = || {
             let owned = beat.owned.as_ref()?;
             let its_own = |at| held.0.contains_key(at) || revoked.0.contains_key(at);
-            // Through another node, several answers in a row may be lost.
+            // If another node forwards the heartbeats, several responses in a row may be lost.
             let was_its = said == *former_epoch || beat.line.is_some() && said < *epoch;
             (was_its && owned.0.iter().all(its_own)).then_some(())
         };
@@ -90,7 +93,7 @@ impl Member {
         Err(Refusal::EpochFenced)
     }
 
-    /// Takes over what it says; whether the group has to be shared out anew.
+    /// Applies a heartbeat's settings. Returns whether the group needs a new assignment.
     pub(super) fn update(&mut self, context: &mut Context<'_>, beat: Heartbeat) -> bool {
         let row = &mut self.row;
         row.session_ms = beat.session_ms.unwrap_or(row.session_ms);
@@ -119,7 +122,7 @@ impl Member {
         news
     }
 
-    /// The topics that it reads, with the number of their partitions.
+    /// Returns the member's subscribed topics and their partition counts.
     pub(super) fn resolve(&self, topics: &dyn Topics) -> Result<BTreeMap<TopicId, u32>, Refusal> {
         let subscription = &self.row.subscription;
         let named = subscription.topics.iter().filter_map(|name| topics.named(name));
@@ -130,7 +133,8 @@ impl Member {
         Ok(found)
     }
 
-    /// It may for partitions that it has had without a break since it was told its epoch.
+    /// Checks a commit's epoch. An older epoch is accepted for partitions that the member has owned
+    /// continuously since that epoch.
     pub(super) fn may_commit(
         &self,
         by: &Committer,
@@ -149,7 +153,8 @@ impl Member {
 }
 
 impl Consumer {
-    /// Somebody joins, or joins again; returns their id. Whoever joins reads nothing.
+    /// Adds a member that joins or rejoins, and returns its id. The member starts without
+    /// partitions.
     pub(super) fn enter(
         &mut self,
         context: &mut Context<'_>,
@@ -164,7 +169,7 @@ impl Consumer {
             if !self.members[&former].row.away {
                 return Err(Refusal::InstanceInUse);
             }
-            let member = self.members.remove(&former).expect("it was found");
+            let member = self.members.remove(&former).expect("the id comes from the member map");
             self.members.insert(id.clone(), member);
         }
         if !self.members.contains_key(&id) {
@@ -178,7 +183,7 @@ impl Consumer {
             };
             self.members.insert(id.clone(), Member::load(row, context.now()));
         }
-        let member = self.members.get_mut(&id).expect("it was inserted");
+        let member = self.members.get_mut(&id).expect("the member was just inserted");
         member.row.about = beat.about.clone();
         member.row.away = false;
         member.row.revoked.0.clear();

@@ -1,4 +1,4 @@
-//! A member on its way to its target.
+//! Reconciliation: moves a member's assignment toward its target, one step per heartbeat.
 
 use kontiki_state::group::TopicPartition;
 use kontiki_state::mutant::{self, Mutant};
@@ -7,13 +7,14 @@ use super::Consumer;
 use crate::context::Context;
 use crate::partitions::Partitions;
 
-/// So long a member may say what it had before it was given something: two questions of one may be
-/// under way, and it hears of the answer to the one when the other is sent already.
+/// Time during which a member's heartbeats may omit a newly assigned partition. Two heartbeats can
+/// be in flight, so the second may be sent before the response to the first arrives.
 const FRESH_MS: u64 = 5_000;
 
 impl Consumer {
-    /// The next step of a member: it gives up what is not its own any more, or gets what is free.
-    /// `said` is the epoch and partitions that it knows. Returns whether its assignment changed.
+    /// Advances a member by one step: revokes partitions outside its target, or assigns target
+    /// partitions that are free. `said` holds the epoch and partitions that the member reported.
+    /// Returns whether its assignment changed.
     pub(super) fn reconcile(
         &mut self,
         context: &mut Context<'_>,
@@ -21,11 +22,11 @@ impl Consumer {
         said: Option<(i32, &Partitions)>,
     ) -> bool {
         let (now, epoch) = (context.now(), *context.epoch);
-        let member = self.members.get_mut(id).expect("it is a member");
+        let member = self.members.get_mut(id).expect("the caller passes an existing member");
         let says = |at: &TopicPartition| said.is_some_and(|(_, owned)| owned.0.contains(at));
         member.fresh.retain(|at, until| now < *until && !says(at));
         let (row, fresh) = (&mut member.row, &member.fresh);
-        // A late question says nothing about partitions of later epochs.
+        // A delayed heartbeat carries no information about partitions assigned in later epochs.
         let may_be_late = row.line > 0;
         let is_untold =
             |since: u32| said.is_none_or(|(known, _)| may_be_late && known.cast_unsigned() < since);
@@ -67,8 +68,9 @@ impl Consumer {
             return shrinks;
         }
         *context.changed = true;
-        let member = self.members.get_mut(id).expect("it is a member");
-        // Kafka's clients ask one question at a time, and say only once what they have.
+        let member = self.members.get_mut(id).expect("the caller passes an existing member");
+        // Kafka clients need no grace period: they have one heartbeat in flight at a time, and
+        // report their owned partitions only once.
         if member.row.line > 0 {
             member.fresh.extend(free.iter().map(|at| (*at, now + FRESH_MS)));
         }
@@ -76,7 +78,7 @@ impl Consumer {
         true
     }
 
-    /// Somebody else reads it, or may still do so.
+    /// Whether another member owns the partition or has not finished revoking it.
     fn is_taken(&self, id: &str, at: &TopicPartition) -> bool {
         let has = |row: &crate::stored::StoredReader| {
             row.held.0.contains_key(at) || row.revoked.0.contains_key(at)

@@ -1,4 +1,4 @@
-//! Groups in which a member assigns.
+//! Tests of the classic group protocol.
 
 use proptest::prelude::*;
 
@@ -47,20 +47,20 @@ fn beat(joined: &Joined) -> Ask {
     Ask::Beat(Beat { member, generation, instance: None })
 }
 
-/// Two members that have what they get.
+/// Returns a stable group with two members, and their join responses.
 fn two() -> (Group, Joined, Joined) {
     let mut group = Group::new();
     let (first, second) =
         (group.ask(Ask::Join(join("", None))), group.ask(Ask::Join(join("", None))));
-    assert!(group.answers.is_empty(), "they wait for others");
+    assert!(group.answers.is_empty(), "the initial rebalance is delayed");
     group.pass(1_000);
     let (first, second) = (joined(&mut group, first), joined(&mut group, second));
     assert_eq!((first.members.len(), second.members.len()), (2, 0));
     let waits = group.ask(Ask::Sync(sync(&second)));
-    assert!(!group.answers.contains_key(&waits), "the leader hasn't said it");
+    assert!(!group.answers.contains_key(&waits), "the leader has not synced yet");
     for (token, of) in [(group.ask(Ask::Sync(sync(&first))), &first), (waits, &second)] {
         let Some(Ok(Answer::Synced(synced))) = group.answers.remove(&token) else {
-            panic!("it is said")
+            panic!("expected a sync response")
         };
         assert_eq!(synced.assignment, of.member.as_bytes());
     }
@@ -81,7 +81,9 @@ fn members_outlive_a_leader_that_dies_before_it_assigns() {
 #[test]
 fn an_id_that_is_never_used_delays_a_rebalance_only_briefly() {
     let (mut group, first, _) = two();
-    group.hear(Ask::Join(Join { id_first: true, ..join("", None) })).expect("it gets an id");
+    group
+        .hear(Ask::Join(Join { id_first: true, ..join("", None) }))
+        .expect("a member id is issued");
     let again = group.ask(Ask::Join(join(&first.member, None)));
     group.pass(10_000);
     assert_eq!(joined(&mut group, again).members.len(), 1);
@@ -106,7 +108,7 @@ fn members_meet_and_the_leader_says_who_gets_what() {
     );
     let third = group.ask(Ask::Join(join("", None)));
     assert_eq!(group.hear(beat(&first)), Err(Refusal::Rebalancing));
-    // What it has read so far may be committed before it joins again.
+    // A member may still commit before it rejoins.
     let by = |of: &Joined| Committer {
         member: of.member.clone(),
         epoch: Some(of.generation),
@@ -136,9 +138,9 @@ fn another_leader_of_the_shard_goes_on_without_a_rebalance() {
 fn another_leader_in_the_middle_of_a_rebalance_begins_it_again() {
     let (mut group, first, second) = two();
     let leaver = Leaver { member: second.member, instance: None };
-    group.hear(Ask::Leave(vec![leaver])).expect("it may go");
+    group.hear(Ask::Leave(vec![leaver])).expect("the member can leave");
     group.fail_over();
-    // Nobody has what the other had.
+    // The partitions of the member that left are still unassigned.
     assert_eq!(group.hear(beat(&first)), Err(Refusal::Rebalancing));
     let again = group.ask(Ask::Join(join(&first.member, None)));
     assert_eq!(joined(&mut group, again).generation, first.generation + 1);
@@ -158,8 +160,13 @@ fn who_has_an_instance_comes_back_without_a_rebalance() {
         other => panic!("{other:?}"),
     };
     assert_eq!(back.generation, first.generation);
-    assert!(back.leader != back.member && back.members.is_empty(), "it would assign anew");
-    let Ok(Answer::Synced(synced)) = group.hear(Ask::Sync(sync(&back))) else { panic!("it has") };
+    assert!(
+        back.leader != back.member && back.members.is_empty(),
+        "the member must not be made the leader"
+    );
+    let Ok(Answer::Synced(synced)) = group.hear(Ask::Sync(sync(&back))) else {
+        panic!("no sync response")
+    };
     assert_eq!(synced.assignment, first.member.as_bytes());
     let former = Beat {
         member: first.member,
@@ -173,7 +180,7 @@ fn who_has_an_instance_comes_back_without_a_rebalance() {
 fn an_id_is_given_out_before_anybody_waits() {
     let mut group = Group::new();
     let ask = Join { id_first: true, ..join("", None) };
-    let Ok(Answer::TakeId(id)) = group.hear(Ask::Join(ask)) else { panic!("it gets an id") };
+    let Ok(Answer::TakeId(id)) = group.hear(Ask::Join(ask)) else { panic!("no member id") };
     assert!(group.coordinator.is_empty());
     let token = group.ask(Ask::Join(join(&id, None)));
     group.pass(100);
@@ -195,7 +202,7 @@ fn what_does_not_fit_the_others_is_refused() {
     assert_eq!(group.hear(Ask::Change), Err(Refusal::NotEmpty));
 }
 
-/// A client that does what Kafka's clients do.
+/// A client that behaves like a Kafka consumer.
 #[derive(Debug, Clone, Default)]
 struct Client {
     id: String,
@@ -244,7 +251,8 @@ impl Client {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Whoever comes, goes, is silent or cut off: those that are there agree in the end.
+    /// After any sequence of joins, restarts, timeouts and failovers, the remaining members
+    /// converge on one generation.
     #[test]
     fn members_agree_once_they_are_left_alone(
         steps in prop::collection::vec((0_usize..6, 0_u64..3_000, 0_u8..20), 1..100),
@@ -253,7 +261,7 @@ proptest! {
         let mut clients = vec![Client::default(); 4];
         for (who, ms, what) in steps {
             match (clients.get_mut(who), what) {
-                // It begins anew, and its former self is silent.
+                // The client restarts, and its previous member id stops sending heartbeats.
                 (Some(client), 0) => *client = Client::default(),
                 (_, 1) => {
                     group.fail_over();

@@ -1,4 +1,4 @@
-//! Groups in which the coordinator assigns.
+//! Tests of groups with server-side assignment.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::Group;
 use crate::{About, Answer, Ask, Beaten, Committer, Heartbeat, Partitions, Refusal, Subscription};
 
-/// A client, as far as it knows.
+/// A client's own view of its membership.
 #[derive(Debug, Clone, Default)]
 struct Client {
     name: String,
@@ -40,7 +40,7 @@ fn hear(group: &mut Group, client: &mut Client) {
             (client.name, client.epoch, client.reads) = (member, epoch, assignment);
             client.heard_ms = group.now_ms;
         }
-        // It begins anew, and reads nothing.
+        // The client drops its partitions and rejoins.
         Err(Refusal::UnknownMember | Refusal::EpochFenced) => {
             (client.epoch, client.reads) = (0, Partitions::default());
         }
@@ -61,7 +61,7 @@ fn check_owners(clients: &[Client]) {
     for client in clients {
         for at in &client.reads.0 {
             let other = owners.insert(*at, &client.name);
-            assert_eq!(other, None, "{at:?} is read by {} as well", client.name);
+            assert_eq!(other, None, "{at:?} is also owned by {}", client.name);
         }
     }
 }
@@ -74,15 +74,15 @@ fn a_partition_is_given_up_before_somebody_else_gets_it() {
     hear(&mut group, &mut ann);
     assert_eq!(ann.reads.0.len(), 4);
     hear(&mut group, &mut bob);
-    assert_eq!(bob.reads.0.len(), 0, "all are being read");
-    // She hears of it, and goes on with what she keeps.
+    assert_eq!(bob.reads.0.len(), 0, "ann owns all partitions");
+    // Ann's next heartbeat revokes two partitions; she keeps reading the other two.
     let kept = {
         hear(&mut group, &mut ann);
         ann.reads.clone()
     };
     assert_eq!(kept.0.len(), 2);
     hear(&mut group, &mut bob);
-    assert_eq!(bob.reads.0.len(), 0, "she may still read them");
+    assert_eq!(bob.reads.0.len(), 0, "ann has not acknowledged the revocation");
     hear(&mut group, &mut ann);
     hear(&mut group, &mut bob);
     assert_eq!((&ann.reads, bob.reads.0.len()), (&kept, 2));
@@ -101,14 +101,14 @@ fn who_waits_hears_at_once_of_what_is_free() {
     };
     let ask = wait(&group, &bob);
     let waiting = group.ask(ask);
-    assert!(!group.answers.contains_key(&waiting), "there is nothing for him");
+    assert!(!group.answers.contains_key(&waiting), "no partition is free for bob");
     let leave = Heartbeat { epoch: Heartbeat::LEAVES, ..beat(&group, &ann, "orders") };
-    group.hear(Ask::Heartbeat(leave)).expect("she may go");
+    group.hear(Ask::Heartbeat(leave)).expect("ann can leave");
     let Some(Ok(Answer::Beaten(beaten))) = group.answers.remove(&waiting) else {
-        panic!("he waits on")
+        panic!("bob's long poll is still pending")
     };
     assert_eq!(beaten.assignment.0.len(), 2);
-    // Without news, it is answered when its time is up.
+    // Without a change, the long poll completes at its timeout.
     (bob.epoch, bob.reads) = (beaten.epoch, beaten.assignment);
     let ask = wait(&group, &bob);
     let waiting = group.ask(ask);
@@ -118,8 +118,8 @@ fn who_waits_hears_at_once_of_what_is_free() {
     assert!(group.answers.contains_key(&waiting));
 }
 
-/// Two questions of a member may be under way: what the older one says isn't about what the answer
-/// to the other has given it.
+/// A member may have two heartbeats in flight. The older one must not release partitions that the
+/// response to the other one assigned.
 #[test]
 fn an_older_question_gives_up_nothing_that_came_later() {
     let mut group = Group::new();
@@ -129,11 +129,11 @@ fn an_older_question_gives_up_nothing_that_came_later() {
     hear(&mut group, &mut ann);
     let before = Client { reads: Partitions::default(), ..ann.clone() };
     hear(&mut group, &mut bob);
-    // Sent before she knew that she reads them; she does by now.
+    // This heartbeat was sent before Ann received the partitions that she now owns.
     let late = Ask::Heartbeat(beat(&group, &before, "orders"));
-    group.hear(late).expect("she is a member");
+    group.hear(late).expect("ann is a member");
     hear(&mut group, &mut bob);
-    assert!(bob.reads.0.is_empty(), "she reads them");
+    assert!(bob.reads.0.is_empty(), "ann still owns the partitions");
     settle(&mut group, std::slice::from_mut(&mut ann));
     hear(&mut group, &mut bob);
     assert_eq!((ann.reads.0.len(), bob.reads.0.len()), (1, 1));
@@ -165,7 +165,7 @@ fn an_instance_that_pauses_finds_what_it_had() {
         Ask::Heartbeat(Heartbeat { about: about.clone(), ..beat(group, client, "orders") })
     };
     let ask = join(&group, &clients[0]);
-    let Ok(Answer::Beaten(joined)) = group.hear(ask) else { panic!("it joins") };
+    let Ok(Answer::Beaten(joined)) = group.hear(ask) else { panic!("join failed") };
     (clients[0].name, clients[0].epoch) = (joined.member, joined.epoch);
     clients[0].reads = joined.assignment;
     settle(&mut group, &mut clients);
@@ -174,11 +174,11 @@ fn an_instance_that_pauses_finds_what_it_had() {
     let ask = join(&group, &twin);
     assert_eq!(group.hear(ask), Err(Refusal::InstanceInUse));
     let pause = Heartbeat { epoch: Heartbeat::PAUSES, ..beat(&group, &clients[0], "orders") };
-    group.hear(Ask::Heartbeat(pause)).expect("it may pause");
+    group.hear(Ask::Heartbeat(pause)).expect("a static member can leave temporarily");
     hear(&mut group, &mut clients[1]);
-    assert_eq!(clients[1].reads, others, "what the other had is kept for it");
+    assert_eq!(clients[1].reads, others, "the static member's partitions stay reserved");
     let ask = join(&group, &twin);
-    let Ok(Answer::Beaten(back)) = group.hear(ask) else { panic!("it comes back") };
+    let Ok(Answer::Beaten(back)) = group.hear(ask) else { panic!("rejoin failed") };
     assert_eq!(back.assignment, had);
 }
 
@@ -211,13 +211,13 @@ fn what_comes_over_a_former_connection_is_not_heard() {
         Ask::Heartbeat(Heartbeat { line: Some(line), epoch, ..told })
     };
     let mut take = |group: &mut Group, ask: Ask| {
-        let Ok(Answer::Beaten(beaten)) = group.hear(ask) else { panic!("she is heard") };
+        let Ok(Answer::Beaten(beaten)) = group.hear(ask) else { panic!("heartbeat failed") };
         (ann.name, ann.epoch, ann.reads) = (beaten.member, beaten.epoch, beaten.assignment);
         (ann.clone(), beaten.line)
     };
     let ask = over(&group, &Client::default(), 0, 0);
     let (ann, first) = take(&mut group, ask);
-    // She comes back over another one, also where the leader has changed meanwhile.
+    // Ann reconnects. The old connection stays fenced after a failover.
     let ask = over(&group, &ann, 0, ann.epoch);
     let (ann, second) = take(&mut group, ask);
     assert_eq!((first, second), (1, 2));
@@ -235,7 +235,7 @@ fn what_comes_over_a_former_connection_is_not_heard() {
     }
     assert_eq!(group.hear(commit(Some(second))), Ok(Answer::Done));
     let leaves = over(&group, &ann, second, Heartbeat::LEAVES);
-    group.hear(leaves).expect("she may go");
+    group.hear(leaves).expect("ann can leave");
     assert!(group.coordinator.is_empty());
 }
 
@@ -248,11 +248,11 @@ fn a_member_that_misses_several_epochs_stays_and_keeps_its_partitions() {
     let late = Ask::Heartbeat(beat(&group, &ann, "orders"));
     for partitions in 2..=4 {
         group.topics.set("orders", 1, partitions);
-        group.hear(late.clone()).expect("she is a member");
+        group.hear(late.clone()).expect("ann is a member");
     }
     settle(&mut group, std::slice::from_mut(&mut ann));
     hear(&mut group, &mut bob);
-    group.hear(late).expect("she is a member");
+    group.hear(late).expect("ann is a member");
     hear(&mut group, &mut bob);
     assert_eq!((ann.reads.0.len(), bob.reads.0.len()), (4, 0));
 }
@@ -285,19 +285,19 @@ fn a_member_that_waits_for_partitions_asks_sooner() {
     group.topics.set("orders", 1, 2);
     let ask = Ask::Heartbeat(beat(&group, &Client::default(), "orders"));
     for expected in [1_000, 200] {
-        let Ok(Answer::Beaten(beaten)) = group.hear(ask.clone()) else { panic!("it joins") };
+        let Ok(Answer::Beaten(beaten)) = group.hear(ask.clone()) else { panic!("join failed") };
         assert_eq!(beaten.heartbeat_ms, expected);
     }
 }
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// A client joins, or says that it is there.
+    /// A client joins or sends a heartbeat.
     Beat(usize),
-    /// The same, and the answer is lost.
+    /// A client joins or sends a heartbeat, and the response is lost.
     Unheard(usize),
     Leave(usize),
-    /// A client ends without a word.
+    /// A client stops without leaving the group.
     Crash(usize),
     Pass(u64),
     FailOver,
@@ -321,8 +321,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// Whatever clients and coordinators do, no partition has two readers, and when they have
-    /// calmed down, each has one.
+    /// Under any sequence of client and coordinator faults, no partition has two owners. Once the
+    /// faults stop, each partition has exactly one.
     #[test]
     fn no_partition_ever_has_two_readers(steps in steps()) {
         let mut group = Group::new();
@@ -333,7 +333,7 @@ proptest! {
             match step {
                 Step::Beat(at) => {
                     hear(&mut group, &mut clients[at]);
-                    // Whoever has given something up says so at once.
+                    // A client acknowledges a revocation immediately.
                     hear(&mut group, &mut clients[at]);
                 }
                 Step::Unheard(at) => {
@@ -354,7 +354,7 @@ proptest! {
                     group.topics.set("orders", 1, partitions);
                 }
             }
-            // Who has not been heard for a whole session knows that it must not read.
+            // A client stops reading after a full session timeout without a heartbeat response.
             for client in &mut clients {
                 if client.heard_ms + 45_000 <= group.now_ms {
                     *client = Client { name: client.name.clone(), ..Client::default() };
@@ -362,7 +362,7 @@ proptest! {
             }
             check_owners(&clients);
         }
-        // Those that have crashed are forgotten.
+        // Let the sessions of crashed clients time out.
         for _ in 0..4 {
             group.pass(15_000);
             settle(&mut group, &mut clients);

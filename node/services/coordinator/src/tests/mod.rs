@@ -1,4 +1,4 @@
-//! Coordinators with clients that do what real ones do, some of it wrong.
+//! Test fixtures that drive a coordinator with simulated clients, including faulty ones.
 
 mod classic;
 mod consumer;
@@ -13,7 +13,7 @@ use crate::{
     Answer, Ask, Coordinator, Limits, Moment, Pattern, PatternSyntax, Refusal, Saved, Token, Topics,
 };
 
-/// The topics of a test: numbers by name.
+/// Test topics: id and partition count by name, and the metadata version.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Known(pub(crate) BTreeMap<String, (TopicId, u32)>, pub(crate) u64);
 
@@ -33,7 +33,7 @@ impl Topics for Known {
         self.0.get(name).copied()
     }
 
-    /// A prefix, with a star behind it.
+    /// Supports only patterns that consist of a prefix followed by `*`.
     fn matching(&self, pattern: &Pattern) -> Option<Vec<(TopicId, u32)>> {
         assert_eq!(pattern.syntax, PatternSyntax::Regex);
         let prefix = pattern.text.strip_suffix('*')?;
@@ -42,14 +42,14 @@ impl Topics for Known {
     }
 }
 
-/// A coordinator with its time and its topics.
+/// A coordinator with a simulated clock, topics and storage.
 pub(crate) struct Group {
     pub(crate) coordinator: Coordinator,
     pub(crate) topics: Known,
     pub(crate) now_ms: u64,
     pub(crate) answers: BTreeMap<Token, Result<Answer, Refusal>>,
     pub(crate) saved: Option<Saved>,
-    /// How often it was stored.
+    /// Number of times that the group was stored.
     pub(crate) saves: usize,
     names: Cell<u32>,
     tokens: Token,
@@ -82,17 +82,17 @@ impl Group {
         let step = self.coordinator.take();
         if let Some(saved) = step.save {
             let epoch = self.saved.as_ref().map_or(0, |former| former.epoch);
-            assert!(saved.epoch >= epoch, "the epoch falls from {epoch} to {}", saved.epoch);
+            assert!(saved.epoch >= epoch, "the epoch decreased from {epoch} to {}", saved.epoch);
             self.saved = Some(saved);
             self.saves += 1;
         }
         for (token, answer) in step.answers {
-            assert!(self.answers.insert(token, answer).is_none(), "answered twice");
+            assert!(self.answers.insert(token, answer).is_none(), "duplicate response");
         }
         done
     }
 
-    /// Asks; the answer may come later.
+    /// Sends a request and returns its token; the response may come later.
     pub(crate) fn ask(&mut self, ask: Ask) -> Token {
         self.tokens += 1;
         let token = self.tokens;
@@ -100,32 +100,35 @@ impl Group {
         token
     }
 
-    /// Asks what is answered at once.
+    /// Sends a request that completes immediately, and returns the response.
     pub(crate) fn hear(&mut self, ask: Ask) -> Result<Answer, Refusal> {
         let token = self.ask(ask);
-        self.answers.remove(&token).expect("it is answered at once")
+        self.answers.remove(&token).expect("the request completes immediately")
     }
 
-    /// Time passes, and whatever is due happens when it is due.
+    /// Advances the clock by `ms`, and ticks the coordinator at each deadline on the way.
     pub(crate) fn pass(&mut self, ms: u64) {
         let until = self.now_ms + ms;
         while let Some(due) = self.coordinator.due_ms().filter(|due| *due <= until) {
             self.now_ms = self.now_ms.max(due);
             self.with(|coordinator, moment| coordinator.tick(moment));
             let next = self.coordinator.due_ms();
-            assert!(next.is_none_or(|next| next > self.now_ms), "it would tick without a pause");
+            assert!(
+                next.is_none_or(|next| next > self.now_ms),
+                "the next deadline is not in the future"
+            );
         }
         self.now_ms = until;
     }
 
-    /// Another leader goes on with what is stored; who waits for an answer gets none.
+    /// Simulates a new shard leader that loads the stored state. Pending requests get no response.
     pub(crate) fn fail_over(&mut self) {
         let Some(saved) = &self.saved else {
             self.coordinator = Coordinator::new(LIMITS());
             return;
         };
         let loaded = Coordinator::load(LIMITS(), saved.epoch, &saved.state, self.now_ms);
-        self.coordinator = loaded.expect("it was stored");
-        assert_eq!(self.coordinator.saved(), *saved, "it is what was stored");
+        self.coordinator = loaded.expect("the stored state decodes");
+        assert_eq!(self.coordinator.saved(), *saved, "the loaded state equals the stored one");
     }
 }

@@ -1,4 +1,4 @@
-//! How partitions are shared out.
+//! Tests of the partition assignors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ fn one_more_of_a_hundred_readers_moves_only_its_own_share() {
     let after = readers(&vec![one.clone(); 101], &before);
     assert_eq!(after[100].0.len(), 9);
     assert_eq!(moved(&before, &after), 9);
-    // It goes again: nobody else loses anything.
+    // When the new member leaves again, no other member loses a partition.
     let again = readers(&vec![one; 100], &after[..100]);
     assert_eq!(moved(&after[..100], &again), 0);
 }
@@ -51,8 +51,9 @@ fn neighbours_and_the_same_numbers_of_all_topics_go_to_one_reader() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Whatever members read and had, each partition that somebody reads has one reader, who reads
-    /// its topic; and nobody could give one to somebody who has two less.
+    /// For any subscriptions and previous assignments, each subscribed partition goes to exactly
+    /// one subscriber of its topic. With the uniform assignor, no partition could move to a member
+    /// that has two fewer.
     #[test]
     fn every_partition_has_one_reader_and_shares_are_even(
         wanted in prop::collection::vec(prop::collection::btree_set(0_u64..4, 0..4), 1..8),

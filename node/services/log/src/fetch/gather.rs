@@ -1,7 +1,8 @@
-//! One fetch of several partitions, on the leaders of all their shards at once.
+//! Fans a fetch of several partitions out to the leaders of their shards, concurrently.
 //!
-//! With one shard its leader waits. With several, all are first asked what there is; if that is
-//! too little, each of them waits for something more, until all together have enough.
+//! With one shard, its leader does the waiting. With several, all are first read without waiting.
+//! If that yields less than `min_bytes`, each shard is long-polled for more until the total is
+//! reached.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use super::{Fetched, Request, Shares};
 use crate::Log;
 use crate::serve::Part;
 
-/// When some shards have answered, the others have this much time more.
+/// Additional time that the remaining shards get once one shard has responded.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) async fn fetch(
@@ -40,7 +41,7 @@ pub(super) async fn fetch(
     let about = |(at, outcome): (usize, Result<Fetched, Error>)| {
         let asked = &request.partitions[at];
         outcome.map_err(|error| match error.code {
-            // It is named already.
+            // The error already names the topic.
             kontiki_shards::Code::UNKNOWN_TOPIC => error,
             _ => error.about(format_args!("{}/{}", asked.topic, asked.partition)),
         })
@@ -58,14 +59,14 @@ struct Gather<'a> {
     begun: Instant,
     until: Instant,
     asks: Vec<Ask>,
-    /// One for each partition of the request; `None` until its shard has answered.
+    /// One result per partition of the request; `None` until its shard has responded.
     outcomes: Vec<Option<Result<Part, Error>>>,
 }
 
 /// The part of a fetch that belongs to one shard.
 struct Ask {
     shard: ShardId,
-    /// Which partitions of the request these are.
+    /// Indexes of these partitions in the request.
     places: Vec<usize>,
     parts: Vec<FetchPart>,
     max_bytes: u32,
@@ -98,7 +99,7 @@ impl<'a> Gather<'a> {
             ask.parts.push(FetchPart { partition, offset, max_bytes: bytes });
         }
         let mut asks: Vec<Ask> = shards.into_values().collect();
-        let count = u32::try_from(asks.len()).expect("at most as many as partitions");
+        let count = u32::try_from(asks.len()).expect("at most one shard per partition");
         let share = max_bytes.checked_div(count).unwrap_or(0);
         for ask in &mut asks {
             ask.max_bytes = share.max(max_bytes.min(bounds::PARTITION_BYTES_DEFAULT));
@@ -120,7 +121,8 @@ impl<'a> Gather<'a> {
         Duration::from_millis(self.log.node.options.route.timeout_ms)
     }
 
-    /// Asks one shard; it waits, until `deadline` is near, for `min_bytes`.
+    /// Fetches from one shard. If `wait` is set, the leader waits for `min_bytes` until the fetch's
+    /// maximum wait has elapsed.
     fn ask(&self, at: usize, min_bytes: u32, wait: bool) -> BoxFuture<'static, Answered> {
         let ask = &self.asks[at];
         let left = self.until.saturating_duration_since(Instant::now());
@@ -146,21 +148,21 @@ impl<'a> Gather<'a> {
             }
             Err(error) => {
                 for place in places {
-                    // What was known before is still true.
+                    // Keep the result of an earlier response, which is still valid.
                     self.outcomes[*place].get_or_insert_with(|| Err(error.clone()));
                 }
             }
         }
     }
 
-    /// The only shard.
+    /// Fetches when all partitions are on one shard.
     async fn alone(&mut self) {
         let failed = self.outcomes.iter().any(Option::is_some);
         let (at, answer) = self.ask(0, self.min_bytes, !failed).await;
         self.settle(at, answer);
     }
 
-    /// What there is in all shards.
+    /// Reads all shards once, without waiting for new records.
     async fn look(&mut self) {
         let mut asked: FuturesUnordered<_> =
             (0..self.asks.len()).map(|at| self.ask(at, 0, false)).collect();
@@ -177,7 +179,7 @@ impl<'a> Gather<'a> {
         }
     }
 
-    /// Waits until there is enough in all shards together.
+    /// Long-polls all shards until their records add up to `min_bytes`, or the wait times out.
     async fn wait(&mut self) {
         if !self.wants_more() {
             return;
@@ -194,7 +196,8 @@ impl<'a> Gather<'a> {
                     if failed {
                         return;
                     }
-                    // One that answers early with nothing new is about to stop.
+                    // A shard that responds early with nothing new is shutting down; do not poll it
+                    // again.
                     let held = self.held(at);
                     let full = held >= u64::from(self.asks[at].max_bytes);
                     if held > before && !full && self.wants_more() {
@@ -206,7 +209,8 @@ impl<'a> Gather<'a> {
         }
     }
 
-    /// There is too little, there is time, and nothing has failed that should be told first.
+    /// Whether to keep waiting: `min_bytes` is not reached, time remains, and no partition has an
+    /// error to report.
     fn wants_more(&self) -> bool {
         let good = |outcome: &Option<Result<Part, Error>>| matches!(outcome, Some(Ok(_)));
         let all: u64 = (0..self.asks.len()).map(|at| self.held(at)).sum();
@@ -226,7 +230,7 @@ impl<'a> Gather<'a> {
 
     fn finish(self) -> Vec<Result<Fetched, Error>> {
         let unanswered = |outcome: Option<Result<Part, Error>>| {
-            outcome.unwrap_or_else(|| Err(Error::not_done_in_time("its shard")))
+            outcome.unwrap_or_else(|| Err(Error::not_done_in_time("the partition's shard")))
         };
         let outcomes = self.outcomes.into_iter().map(unanswered);
         let mut outcomes: Vec<_> = outcomes.map(|part| part.map(Fetched::from)).collect();
@@ -247,7 +251,7 @@ fn bytes(batches: &[Bytes]) -> u64 {
     batches.iter().map(|batch| batch.len() as u64).sum()
 }
 
-/// The bounds of a request: at least so many bytes, at most so many.
+/// Validates a request's limits, and returns its effective `min_bytes` and `max_bytes`.
 fn bounded(request: &Request) -> Result<(u32, u32), Error> {
     let count = request.partitions.len();
     if count == 0 || count > bounds::PARTITIONS_MAX {
@@ -270,8 +274,8 @@ fn bounded(request: &Request) -> Result<(u32, u32), Error> {
     Ok((request.min_bytes.clamp(1, max_bytes), max_bytes))
 }
 
-/// Several shards may have answered with more than all may be: what is over is left for the next
-/// fetch.
+/// Trims the combined responses of several shards to `max_bytes`. The next fetch returns the
+/// removed batches.
 fn cut(outcomes: &mut [Result<Fetched, Error>], offsets: &[u64], max_bytes: u32, turn: usize) {
     let held = |outcome: &Result<Fetched, Error>| match outcome {
         Ok(fetched) => u32::try_from(bytes(&fetched.batches)).unwrap_or(u32::MAX),

@@ -1,4 +1,4 @@
-//! What is left of the answers of several shards.
+//! Tests of request limits and of trimming the responses of several shards.
 
 use super::*;
 
@@ -39,7 +39,7 @@ fn what_is_over_is_left_for_the_next_fetch() {
 fn one_batch_is_kept_and_a_position_never_goes_back() {
     let mut outcomes = [fetched(vec![batch(0, 500)]), fetched(vec![batch(3, 500)])];
     cut(&mut outcomes, &[0, 5], 100, 0);
-    // The batch that was left out begins at 3, but 5 was asked for.
+    // The removed batch starts at offset 3, but the request was for offset 5.
     assert_eq!(left(&outcomes), [(1, 100), (0, 5)]);
 }
 

@@ -1,26 +1,26 @@
-//! How what one read may take is divided.
+//! Divides the byte limit of a fetch among its partitions.
 
-/// What may be taken of one partition.
+/// The number of bytes that a fetch may return from one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Allowed {
-    /// Bytes of batches.
+    /// Limit on the total size of the batches.
     pub bytes: u64,
-    /// What the first batch may be in any case.
+    /// Size up to which the first batch is allowed, even if it exceeds `bytes`.
     pub first: u64,
 }
 
 impl Allowed {
-    /// Everything.
+    /// No limit.
     pub const ALL: Self = Self { bytes: u64::MAX, first: u64::MAX };
 
-    /// Whether `more` may be taken after `taken`.
+    /// Whether a batch of `more` bytes fits after `taken` bytes.
     #[must_use]
     pub fn fits(self, taken: u64, more: u64) -> bool {
         let limit = if taken == 0 { self.first.max(self.bytes) } else { self.bytes };
         taken.saturating_add(more) <= limit
     }
 
-    /// How many of the first batches may be taken, by their sizes.
+    /// Returns how many leading batches fit, given their sizes.
     pub fn count(self, sizes: impl IntoIterator<Item = u64>) -> usize {
         let mut taken = 0;
         let fits = |size: &u64| {
@@ -32,29 +32,29 @@ impl Allowed {
     }
 }
 
-/// Divides what a read may take among partitions that have something: equally, and what one
-/// leaves goes to the others. The first batch of all is taken whatever its size.
+/// Divides a fetch's byte limit equally among the partitions that have records. Bytes that one
+/// partition does not use go to the others. The very first batch is allowed regardless of its size.
 #[derive(Debug)]
 pub struct Shares {
     left: u64,
     taken: u64,
     wanted: Vec<u32>,
-    /// Partitions that want something and have had no turn.
+    /// Number of partitions that have records and have not been visited yet.
     others: u64,
     begin: usize,
     at: usize,
 }
 
 impl Shares {
-    /// `wanted`: at most so much of each partition, 0 where there is nothing; `turn` decides which
-    /// of them is the first.
+    /// Creates a budget of `total` bytes. `wanted` holds each partition's byte limit, or 0 if it
+    /// has no records. `turn` selects the first partition, so that callers can rotate it.
     pub fn new(total: u64, wanted: Vec<u32>, turn: usize) -> Self {
         let others = wanted.iter().filter(|wanted| **wanted > 0).count() as u64;
         let begin = turn.checked_rem(wanted.len()).unwrap_or(0);
         Self { left: total, taken: 0, wanted, others, begin, at: 0 }
     }
 
-    /// So much was taken.
+    /// Subtracts the bytes that were read from the budget.
     pub fn took(&mut self, bytes: u64) {
         self.taken += bytes;
         self.left = self.left.saturating_sub(bytes);
@@ -64,7 +64,7 @@ impl Shares {
 impl Iterator for Shares {
     type Item = (usize, Allowed);
 
-    /// The next partition, by its place, and what may be taken of it.
+    /// Returns the index of the next partition and its allowance.
     fn next(&mut self) -> Option<Self::Item> {
         let place =
             (self.at < self.wanted.len()).then(|| (self.begin + self.at) % self.wanted.len())?;

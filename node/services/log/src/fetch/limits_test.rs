@@ -1,9 +1,9 @@
-//! How bytes are divided.
+//! Tests of how a fetch's byte limit is divided among partitions.
 
 use super::*;
 
-/// What each of several partitions gives, in the order of the partitions, when all its batches
-/// have the same size.
+/// Returns the bytes read from each partition, in partition order. `batches` holds each partition's
+/// byte limit and uniform batch size.
 fn divided(total: u64, batches: &[(u32, u64)], turn: usize) -> Vec<u64> {
     let wanted = batches.iter().map(|(wanted, _)| *wanted).collect();
     let mut shares = Shares::new(total, wanted, turn);
@@ -33,7 +33,7 @@ fn all_get_the_same_and_what_one_leaves_goes_to_the_others() {
 fn the_first_batch_of_all_is_given_whatever_its_size() {
     assert_eq!(divided(100, &[(50, 5_000), (50, 10)], 0), [5_000, 0]);
     assert_eq!(divided(100, &[(50, 5_000), (50, 10)], 1), [0, 50]);
-    // A batch that is larger than its share, but fits into what is left.
+    // A batch that exceeds its partition's share but fits into the remaining budget.
     assert_eq!(divided(100, &[(100, 60), (100, 30)], 0), [60, 30]);
 }
 

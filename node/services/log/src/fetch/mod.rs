@@ -1,4 +1,4 @@
-//! Reads records: waits for them, on the leader of each partition.
+//! Fetches records from the leader of each partition, with long polling.
 
 mod gather;
 mod limits;
@@ -17,84 +17,86 @@ pub use self::reader::{MayRead, ReaderControl, ReaderOutput};
 use crate::Log;
 use crate::serve::Part;
 
-/// What is wanted of one partition.
+/// One partition of a fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchPartition {
-    /// The topic's name.
+    /// Topic name.
     pub topic: String,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// The first offset wanted.
+    /// Offset of the first record to return.
     pub offset: u64,
-    /// Bytes of this partition; 0 is the default. One batch is always returned.
+    /// Byte limit for this partition; 0 selects the default. At least one batch is returned.
     pub max_bytes: u32,
 }
 
-/// A read.
+/// A fetch request.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// 1 ..= [`kontiki_shards::options::bounds::PARTITIONS_MAX`].
+    /// Partitions to read: 1 ..= [`kontiki_shards::options::bounds::PARTITIONS_MAX`].
     pub partitions: Vec<FetchPartition>,
-    /// Wait for this much; 0 is 1.
+    /// Number of bytes to wait for; 0 is treated as 1.
     pub min_bytes: u32,
-    /// At most this much in all; 0 is the default.
+    /// Byte limit for the whole response; 0 selects the default.
     pub max_bytes: u32,
-    /// How long to wait for `min_bytes`.
+    /// Maximum time to wait for `min_bytes`.
     pub max_wait: Duration,
-    /// Whether it is forwarded.
+    /// Whether the request may be forwarded to a leader on another node.
     pub routing: Routing,
 }
 
-/// What there is in a partition.
+/// The batches fetched from one partition, and the partition's offsets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fetched {
-    /// Everything below it is durable on a quorum.
+    /// Offset below which all records are durable on a quorum.
     pub high_watermark: u64,
-    /// The oldest offset.
+    /// Offset of the oldest retained record.
     pub log_start_offset: u64,
     /// Raft term of the shard.
     pub leader_epoch: u64,
-    /// Whole batches, in order, with their offsets and leader epochs; the first one may begin
-    /// before the offset that was asked for.
+    /// Whole batches in order, with their offsets and leader epochs set. The first one may start
+    /// before the requested offset.
     pub batches: Vec<Bytes>,
-    /// Where to go on.
+    /// Offset at which the next fetch continues.
     pub next_offset: u64,
 }
 
-/// One partition's part of an answer.
+/// One partition of a fetch response.
 #[derive(Debug, Clone)]
 pub struct FetchedPartition {
-    /// The topic's name.
+    /// Topic name.
     pub topic: String,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// What there is, or why nothing can be said.
+    /// The fetched records, or the partition's error.
     pub outcome: Result<Fetched, Error>,
 }
 
 impl Fetched {
-    /// Keeps the first batches; what is read on from `from` begins with the others.
+    /// Keeps the first `count` batches and moves `next_offset` back to the first removed one, but
+    /// not below `from`.
     pub fn keep(&mut self, count: usize, from: u64) {
         if let Some(next) = self.batches.get(count) {
-            // The first batch may begin before the offset that was asked for.
+            // The first batch may start before the requested offset.
             self.next_offset = base_offset(next).max(from);
             self.batches.truncate(count);
         }
     }
 }
 
-/// The first field of a record batch.
+/// Returns the base offset, which is the first field of a record batch.
 fn base_offset(batch: &[u8]) -> u64 {
     let first = batch.first_chunk().copied().expect("a batch has a header");
     u64::from_be_bytes(first)
 }
 
 impl Log {
-    /// Reads, waiting for records where there are none yet. One answer for each partition, in the
-    /// order of the request. Where a partition has failed, the others are not waited for.
+    /// Fetches records, waiting for new ones if there are too few. Returns one result per
+    /// partition, in request order. If a partition fails, the fetch returns without waiting for the
+    /// others.
     ///
     /// # Errors
-    /// The field that is out of bounds, or a limit of the node that is reached.
+    /// A request field is out of range, or the node has reached a limit.
     pub async fn fetch(self: &Arc<Self>, request: Request) -> Result<Vec<FetchedPartition>, Error> {
         let begun = Instant::now();
         let outcomes = gather::fetch(self, &request).await?;
@@ -110,8 +112,8 @@ impl Log {
         Ok(named.map(answer).collect())
     }
 
-    /// Reads continuously, for a client that may read some topics. Nothing is read unless
-    /// [`ReaderOutput::next`] is polled.
+    /// Creates a streaming reader, restricted to the topics that `may_read` allows. Nothing is read
+    /// unless [`ReaderOutput::next`] is polled.
     #[must_use]
     pub fn reader(self: &Arc<Self>, may_read: MayRead) -> (ReaderControl, ReaderOutput) {
         reader::new(Arc::clone(self), may_read)
@@ -135,7 +137,7 @@ impl Log {
 }
 
 impl FetchPartition {
-    /// At most this much of the partition.
+    /// Returns the effective byte limit for this partition.
     fn bytes_max(&self) -> Result<u32, Error> {
         match self.max_bytes {
             0 => Ok(bounds::PARTITION_BYTES_DEFAULT),

@@ -1,9 +1,9 @@
-//! Reads continuously: what a client has opened, as far as its credit goes.
+//! Streaming fetch: reads the partitions that a client has opened, limited by its credit in bytes.
 //!
-//! A partition that has something is *ready*, and the ready ones are read by turns, one message at
-//! a time. For each of the others there is a *probe*: a read without records that waits on the
-//! leader until there is something. Everything happens while [`ReaderOutput::next`] is polled: a
-//! reader that nobody polls does nothing, and holds one message at most.
+//! A partition with unread records is *ready*; ready partitions are read round-robin, one stream
+//! message at a time. Each other partition has a *probe*: a fetch without records that waits on the
+//! leader until records arrive. All work happens while [`ReaderOutput::next`] is polled, so a
+//! reader that is not polled does nothing and buffers at most one message.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -28,17 +28,17 @@ pub(super) fn new(log: Arc<Log>, may_read: MayRead) -> (ReaderControl, ReaderOut
     (control, ReaderOutput { log, shared, probes: FuturesUnordered::new(), reading: None })
 }
 
-/// Steers a reader. When it is dropped, the reader ends.
+/// The control half of a streaming reader. Dropping it ends the reader.
 pub struct ReaderControl {
     log: Arc<Log>,
     shared: Arc<Shared>,
     may_read: MayRead,
 }
 
-/// Whether the client may read a topic.
+/// Checks that the client may read a topic.
 pub type MayRead = Box<dyn Fn(&str) -> Result<(), Error> + Send + Sync>;
 
-/// What a reader reads.
+/// The output half of a streaming reader, which yields the records.
 pub struct ReaderOutput {
     log: Arc<Log>,
     shared: Arc<Shared>,
@@ -55,19 +55,19 @@ struct Shared {
 struct State {
     open: HashMap<u64, Open>,
     names: HashMap<(String, u32), u64>,
-    /// Those that have something, or of which it isn't known.
+    /// Cursors that have, or may have, unread records.
     ready: VecDeque<u64>,
-    /// Those that wait to be probed.
+    /// Cursors at the end of their partition, whose probe has not started yet.
     idle: Vec<u64>,
-    /// Those whose probes are under way.
+    /// Abort handles of the probes in flight, by cursor id.
     probes: HashMap<u64, AbortHandle>,
-    /// Number of the last one that was opened.
+    /// Id of the most recently opened cursor.
     last: u64,
     credit: u64,
     closed: bool,
 }
 
-/// A partition from one opening to the next.
+/// A read position in an open partition. Reopening the partition creates a new cursor.
 #[derive(Debug, Clone)]
 struct Open {
     topic: String,
@@ -76,13 +76,13 @@ struct Open {
     max_bytes: u32,
 }
 
-/// The end of a probe, or of a pause.
+/// The result of a probe, or the end of a retry backoff.
 struct Probed {
     number: u64,
     outcome: Result<Fetched, Error>,
 }
 
-/// The end of a read.
+/// The result of a read.
 struct Read {
     number: u64,
     outcome: Result<Fetched, Error>,
@@ -94,13 +94,13 @@ impl State {
         if !self.names.contains_key(&name) && self.names.len() >= limit {
             let name = "broker.fetch.stream_partitions_max";
             let detail = format!(
-                "{limit} partitions are open, which is {name}: close some, or read with several \
-                 streams"
+                "the stream has reached its limit of {limit} open partitions ({name}): close some, \
+                 or use several streams"
             );
             return Err(Error::new(Kind::Invalid, kontiki_shards::Code::THROTTLED, detail));
         }
         self.last += 1;
-        // What is under way for the former opening finds nothing any more.
+        // Remove the previous cursor, so that its in-flight results are discarded.
         if let Some(former) = self.names.insert(name, self.last) {
             self.forget(former);
         }
@@ -128,7 +128,7 @@ impl State {
         let sum = self.credit + u64::from(bytes);
         if sum > bounds::CREDIT_BYTES_MAX {
             let expected = format!(
-                "at most {} together with the {} that are left",
+                "at most {} including the unused credit of {}",
                 bounds::CREDIT_BYTES_MAX,
                 self.credit
             );
@@ -138,19 +138,21 @@ impl State {
         Ok(())
     }
 
-    /// What is to be read next, if there is credit, and how much of it.
+    /// Returns the next cursor to read and its byte limit, if there is credit.
     fn next_read(&mut self, message_bytes: u32) -> Option<(u64, Open, u32)> {
         if self.credit == 0 {
             return None;
         }
         let credit = u32::try_from(self.credit).unwrap_or(u32::MAX);
         let number = self.ready.pop_front()?;
-        let open = self.open.get(&number).cloned().expect("what is forgotten isn't ready");
+        let open =
+            self.open.get(&number).cloned().expect("removed cursors are not in the ready queue");
         let bytes = message_bytes.min(open.max_bytes).min(credit);
         Some((number, open, bytes))
     }
 
-    /// Records were read: the position moves, and the credit is used. Returns how much of it.
+    /// Advances the cursor past the fetched records and deducts their size from the credit. Returns
+    /// that size.
     fn deliver(&mut self, number: u64, fetched: &Fetched) -> u32 {
         let used: u64 = fetched.batches.iter().map(|batch| batch.len() as u64).sum();
         self.credit = self.credit.saturating_sub(used);
@@ -158,7 +160,7 @@ impl State {
         u32::try_from(used).unwrap_or(u32::MAX)
     }
 
-    /// It is known where a partition ends.
+    /// Updates a cursor's offset, and marks it as ready or idle depending on the high watermark.
     fn moved(&mut self, number: u64, fetched: &Fetched) {
         let Some(open) = self.open.get_mut(&number) else { return };
         open.offset = fetched.next_offset;
@@ -178,15 +180,15 @@ impl State {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
+        self.state.lock().expect("the lock is not poisoned")
     }
 }
 
 impl ReaderControl {
-    /// Begins to read a partition, or moves the position.
+    /// Starts reading a partition, or seeks to a new offset if it is already open.
     ///
     /// # Errors
-    /// A field that is out of bounds, or too many partitions.
+    /// The client may not read the topic, a field is out of range, or too many partitions are open.
     pub fn open(&self, partition: FetchPartition) -> Result<(), Error> {
         (self.may_read)(&partition.topic)?;
         let max_bytes = partition.bytes_max()?;
@@ -203,10 +205,10 @@ impl ReaderControl {
         self.shared.state().close(topic.to_owned(), partition);
     }
 
-    /// Allows this many more bytes to be sent.
+    /// Grants credit for this many more bytes.
     ///
     /// # Errors
-    /// More credit than [`bounds::CREDIT_BYTES_MAX`].
+    /// The total credit would exceed [`bounds::CREDIT_BYTES_MAX`].
     pub fn credit(&self, bytes: u32) -> Result<(), Error> {
         self.shared.state().add_credit(bytes)?;
         self.shared.news.notify_one();
@@ -222,11 +224,11 @@ impl Drop for ReaderControl {
 }
 
 impl ReaderOutput {
-    /// The next records (or a failure of one partition, which is not read any more then), with the
-    /// credit that they have used. `None` when the control is gone, or when the node stops. What
-    /// passes by itself, as a change of the leader, is not told: the partition is asked again.
+    /// Returns the next records and the credit that they used, or the error of a partition, which
+    /// is then closed. Returns `None` when the control half is dropped or the node stops. Transient
+    /// errors, such as a leader change, are retried and not reported.
     ///
-    /// Nothing is lost where the future is dropped before it has finished.
+    /// Cancel safe: no records are lost if the future is dropped before it completes.
     pub async fn next(&mut self) -> Option<(FetchedPartition, u32)> {
         let log = Arc::clone(&self.log);
         let stopped = log.node.stopped();
@@ -255,7 +257,7 @@ impl ReaderOutput {
         }
     }
 
-    /// Begins what can be begun.
+    /// Starts the next read if none is in flight, and a probe for each idle cursor.
     fn begin(&mut self) {
         let mut state = self.shared.state();
         if self.reading.is_none() {
@@ -266,7 +268,8 @@ impl ReaderOutput {
             }
         }
         while let Some(number) = state.idle.pop() {
-            let open = state.open.get(&number).cloned().expect("what is forgotten isn't idle");
+            let open =
+                state.open.get(&number).cloned().expect("removed cursors are not in the idle list");
             let (probe, handle) = abortable(probe(Arc::clone(&self.log), number, open));
             state.probes.insert(number, handle);
             self.probes.push(Box::pin(probe));
@@ -279,7 +282,7 @@ impl ReaderOutput {
             Err(error) => return self.failed(number, error),
         };
         let mut state = self.shared.state();
-        // Closed or moved meanwhile: it isn't wanted any more.
+        // Discard the result if the partition was closed or reopened meanwhile.
         let open = state.open.get(&number)?.clone();
         let used = state.deliver(number, &fetched);
         drop(state);
@@ -302,12 +305,13 @@ impl ReaderOutput {
         }
     }
 
-    /// Tries again later, or gives up a partition and says so.
+    /// Schedules a retry after a transient error. Otherwise closes the partition and returns the
+    /// error.
     fn failed(&mut self, number: u64, error: Error) -> Option<(FetchedPartition, u32)> {
         let mut state = self.shared.state();
         if error.is_retryable() {
             let open = state.open.get(&number)?.clone();
-            tracing::debug!(%error, topic = open.topic, "a reader asks again");
+            tracing::debug!(%error, topic = open.topic, "retrying streaming fetch");
             let pause = error.retry_after().unwrap_or_else(|| self.pause());
             let (paused, handle) = abortable(paused(number, open, pause));
             state.probes.insert(number, handle);
@@ -326,9 +330,9 @@ impl ReaderOutput {
     }
 }
 
-/// The future, which stays where it is if this one is dropped.
+/// Awaits the read in place, so that it survives if this future is dropped.
 async fn wait_for(reading: &mut Option<BoxFuture<'static, Read>>) -> Read {
-    reading.as_mut().expect("asked for only where there is one").await
+    reading.as_mut().expect("only polled while a read is in flight").await
 }
 
 async fn read(log: Arc<Log>, number: u64, open: Open, bytes: u32) -> Read {
@@ -341,7 +345,7 @@ async fn probe(log: Arc<Log>, number: u64, open: Open) -> Probed {
     Probed { number, outcome: ask(&log, &open, 0, log.node.reads.check(), timeout).await }
 }
 
-/// After it, the partition is read at once.
+/// Sleeps for the retry backoff, and then reports the partition as ready.
 async fn paused(number: u64, open: Open, pause: Duration) -> Probed {
     tokio::time::sleep(pause).await;
     let unknown =
@@ -376,7 +380,7 @@ async fn asked(
     deadline: Instant,
 ) -> Result<Part, Error> {
     let mut parts = log.read_records(shard, fetch, deadline, Routing::Forward).await?;
-    parts.pop().expect("as many parts as partitions")
+    parts.pop().expect("one part per requested partition")
 }
 
 #[cfg(test)]

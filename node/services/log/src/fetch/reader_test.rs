@@ -1,4 +1,4 @@
-//! Credit and turns of a reader.
+//! Tests of a streaming reader's credit and round-robin order.
 
 use bytes::Bytes;
 
@@ -16,28 +16,30 @@ fn fetched(length: usize, next_offset: u64, high_watermark: u64) -> Fetched {
 #[test]
 fn credit_is_used_and_never_owed() {
     let mut state = State::default();
-    state.open(open("a", 0), 2).expect("there is room");
-    assert!(state.next_read(500).is_none(), "without credit nothing is read");
-    state.add_credit(10).expect("little");
-    let (number, _, bytes) = state.next_read(500).expect("there is credit");
+    state.open(open("a", 0), 2).expect("below the partition limit");
+    assert!(state.next_read(500).is_none(), "nothing is read without credit");
+    state.add_credit(10).expect("within the limit");
+    let (number, _, bytes) = state.next_read(500).expect("credit is available");
     assert_eq!(bytes, 10);
-    // One batch is sent although it is larger than the credit.
+    // One batch is delivered even though it exceeds the credit.
     assert_eq!(state.deliver(number, &fetched(300, 1, 5)), 300);
     assert_eq!(state.credit, 0);
     assert!(state.next_read(500).is_none());
-    state.add_credit(10_000).expect("little");
-    let (number, open, bytes) = state.next_read(500).expect("there is credit");
+    state.add_credit(10_000).expect("within the limit");
+    let (number, open, bytes) = state.next_read(500).expect("credit is available");
     assert_eq!((open.offset, bytes), (1, 500));
     state.deliver(number, &fetched(400, 5, 5));
     assert_eq!(state.credit, 9_600);
-    assert_eq!(state.idle, [number], "it is at its end");
+    assert_eq!(state.idle, [number], "the cursor is at the high watermark");
 }
 
 #[test]
 fn credit_has_a_bound() {
     let mut state = State::default();
-    state.add_credit(u32::try_from(bounds::CREDIT_BYTES_MAX).expect("it fits")).expect("all");
-    let error = state.add_credit(1).expect_err("one too many");
+    state
+        .add_credit(u32::try_from(bounds::CREDIT_BYTES_MAX).expect("the limit fits in u32"))
+        .expect("within the limit");
+    let error = state.add_credit(1).expect_err("exceeds the limit");
     assert_eq!(error.kind, Kind::Invalid);
     assert_eq!(state.credit, bounds::CREDIT_BYTES_MAX);
 }
@@ -45,12 +47,12 @@ fn credit_has_a_bound() {
 #[test]
 fn partitions_are_read_by_turns() {
     let mut state = State::default();
-    state.add_credit(100_000).expect("little");
-    state.open(open("a", 0), 2).expect("there is room");
-    state.open(open("b", 0), 2).expect("there is room");
+    state.add_credit(100_000).expect("within the limit");
+    state.open(open("a", 0), 2).expect("below the partition limit");
+    state.open(open("b", 0), 2).expect("below the partition limit");
     let mut turns = Vec::new();
     for offset in 1..5 {
-        let (number, open, _) = state.next_read(500).expect("there is something");
+        let (number, open, _) = state.next_read(500).expect("a partition is ready");
         turns.push(open.topic);
         state.deliver(number, &fetched(10, offset, 100));
     }
@@ -60,18 +62,18 @@ fn partitions_are_read_by_turns() {
 #[test]
 fn a_partition_that_is_opened_again_is_another_one() {
     let mut state = State::default();
-    state.add_credit(100).expect("little");
-    state.open(open("a", 0), 1).expect("there is room");
-    let (former, _, _) = state.next_read(500).expect("there is credit");
-    state.open(open("a", 50), 1).expect("it only moves");
+    state.add_credit(100).expect("within the limit");
+    state.open(open("a", 0), 1).expect("below the partition limit");
+    let (former, _, _) = state.next_read(500).expect("credit is available");
+    state.open(open("a", 50), 1).expect("reopening only seeks");
     state.moved(former, &fetched(0, 9, 100));
-    let (number, now, _) = state.next_read(500).expect("it is ready");
+    let (number, now, _) = state.next_read(500).expect("the new cursor is ready");
     assert_ne!(number, former);
     assert_eq!(now.offset, 50);
     assert!(state.next_read(500).is_none());
-    let error = state.open(open("b", 0), 1).expect_err("one is the limit");
+    let error = state.open(open("b", 0), 1).expect_err("the partition limit is 1");
     assert!(error.detail.contains("broker.fetch.stream_partitions_max"), "{error}");
     state.close("a".to_owned(), 0);
-    state.open(open("b", 0), 1).expect("there is room again");
+    state.open(open("b", 0), 1).expect("closing freed a slot");
     assert!(state.take_failed(number).is_none());
 }

@@ -1,4 +1,4 @@
-//! From what a client sent to one sound record batch.
+//! Validates produced data and converts it into one record batch.
 
 use std::cell::RefCell;
 
@@ -15,7 +15,7 @@ use super::{Data, Record, RecordSet};
 use crate::Log;
 
 impl Log {
-    /// One batch that everybody can decode, within the limits of its topic.
+    /// Returns one valid batch that is within the topic's limits.
     pub(super) fn checked_batch(&self, data: Data, settings: &Settings) -> Result<Batch, Error> {
         let limits = batch::limits(&self.node.options.produce, settings);
         let batch = match data {
@@ -25,7 +25,7 @@ impl Log {
         let batch = batch.map_err(|error| batch::too_large(error, settings))?;
         Ok(match settings.timestamp_type {
             settings::TimestampType::Create => batch,
-            // The time that counts is that of the append, which readers are given.
+            // Consumers see the log append time instead of the producer's timestamps.
             settings::TimestampType::Append => batch.with_log_append_time(self.node.timestamp_ms()),
         })
     }
@@ -52,11 +52,12 @@ impl Log {
 }
 
 thread_local! {
-    /// What decompressors need is large, and the same for every batch.
+    /// Reused across batches, because decompressor state is large.
     static DECOMPRESSOR: RefCell<Decompressor> = RefCell::default();
 }
 
-/// A batch as it came, if everybody can decode it, and it has no header that only nodes may give.
+/// Validates a batch that the client encoded: all records must decode, and none may use a reserved
+/// header name.
 fn sound(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<Batch, Error> {
     let batch = Batch::parse(bytes, limits)?;
     refuse_control(&batch)?;
@@ -71,7 +72,7 @@ fn sound(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<Batch, Er
     if let Some(error) = reserved {
         return Err(error);
     }
-    // Some clients don't compute it. Kafka corrects it as well.
+    // Some clients do not set the maximum timestamp. Kafka also corrects it.
     let is_wrong = largest != batch.header().max_timestamp;
     let batch = if is_wrong && batch.header().timestamp_type == TimestampType::Create {
         batch.with_max_timestamp(largest)
@@ -81,7 +82,7 @@ fn sound(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<Batch, Er
     recompressed(batch, settings, limits)
 }
 
-/// Checks a set by itself, so that it can be stored together with others.
+/// Validates a record set on its own, before it is coalesced with others.
 pub(super) fn set(
     set: &RecordSet,
     settings: &Settings,
@@ -101,11 +102,11 @@ pub(super) fn set(
         bytes += BatchBuilder::record_bytes_max(key, value, &record.headers);
     }
     let limit = settings.message_bytes_max as usize;
-    // What compression makes of it is only known when it is done.
+    // The size of a compressed batch is known only after compression.
     if bytes > limit && set.compression == Compression::None {
         let detail = format!(
-            "record batch of up to {bytes} bytes; message_bytes_max of the topic is {limit}: send \
-             fewer records at a time, or raise the setting"
+            "record batch of up to {bytes} bytes exceeds the topic's limit of {limit} bytes \
+             (message_bytes_max): send fewer records at a time, or raise the limit"
         );
         return Err(Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail));
     }
@@ -120,7 +121,7 @@ fn check_record(record: &Record, timestamp: i64) -> Result<(), Error> {
         let name = &header.name;
         if name.len() > bounds::HEADER_NAME_BYTES_MAX {
             let expected = format!("at most {}", bounds::HEADER_NAME_BYTES_MAX);
-            return Err(Error::invalid("the bytes of a header's name", name.len(), &expected));
+            return Err(Error::invalid("the length of a header name", name.len(), &expected));
         }
         if is_reserved(name) {
             return Err(reserved_name(name));
@@ -135,18 +136,18 @@ fn is_reserved(name: &[u8]) -> bool {
 
 fn reserved_name(name: &[u8]) -> Error {
     let expected = format!("a name without the reserved prefix {}", bounds::RESERVED_PREFIX);
-    Error::invalid("a header's name", String::from_utf8_lossy(name), &expected)
+    Error::invalid("header name", String::from_utf8_lossy(name), &expected)
 }
 
 fn refuse_control(batch: &Batch) -> Result<(), Error> {
     if batch.header().control {
-        let detail = "record batch: a control batch; only nodes write these: send records";
+        let detail = "record batch: clients cannot produce control batches: send ordinary records";
         return Err(Error::new(Kind::Invalid, Code::INVALID_BATCH, detail));
     }
     Ok(())
 }
 
-/// The batch in the compression that its topic wants.
+/// Re-encodes a batch if the topic requires a different compression codec.
 fn recompressed(batch: Batch, settings: &Settings, limits: &Limits) -> Result<Batch, Error> {
     let wanted = match settings.compression {
         CompressionPolicy::Producer => return Ok(batch),
@@ -165,7 +166,7 @@ fn recompressed(batch: Batch, settings: &Settings, limits: &Limits) -> Result<Ba
     Ok(builder.finish(wanted, batch.header().producer)?)
 }
 
-/// What a record costs while it waits.
+/// Estimates the memory that a buffered record uses, in bytes.
 pub(super) fn record_bytes(record: &Record) -> usize {
     let headers: usize = record
         .headers

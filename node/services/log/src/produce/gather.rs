@@ -1,7 +1,9 @@
-//! Small plain writes of one partition become one batch while an earlier one is under way.
+//! Coalesces small unencoded writes to a partition into one batch while an earlier write is in
+//! flight.
 //!
-//! A lone write goes at once; nothing here waits for time to pass. Only writes without a producer's
-//! sequence are gathered: an idempotent producer numbers its own batches.
+//! A write to an idle partition is proposed immediately; there is no linger time. Writes of
+//! idempotent producers are never coalesced, because each of their batches has its own sequence
+//! numbers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,13 +19,13 @@ use crate::Log;
 
 type Answer = oneshot::Sender<Result<Produced, Error>>;
 
-/// What is gathered, by partition. Bounded by what the node takes from clients at all.
+/// Pending writes by partition. Their size is bounded by the node's admission limit for writes.
 #[derive(Debug, Default)]
 pub(crate) struct Gatherer(Mutex<HashMap<PartitionId, Gathering>>);
 
 #[derive(Debug)]
 struct Gathering {
-    /// Batches of this partition that are not answered.
+    /// Number of this partition's batches in flight.
     under_way: usize,
     place: Place,
     name: Name,
@@ -37,17 +39,18 @@ struct Waiting {
     set: RecordSet,
     deadline: Instant,
     answer: Answer,
-    /// Taken when it is proposed, or when whoever wrote it has given up.
+    /// Claimed either when the write is proposed or when its caller times out, whichever comes
+    /// first.
     claim: Claim,
 }
 
-/// A batch of a partition is under way while this lives.
+/// Counts one batch of a partition as in flight until it is dropped.
 pub(super) struct UnderWay {
     log: Arc<Log>,
     partition: PartitionId,
 }
 
-/// A write that may be gathered.
+/// A write that may be coalesced with others.
 pub(super) struct Small {
     pub(super) place: Place,
     pub(super) name: Name,
@@ -58,7 +61,7 @@ pub(super) struct Small {
 
 impl Gatherer {
     fn lock(&self) -> MutexGuard<'_, HashMap<PartitionId, Gathering>> {
-        self.0.lock().expect("nothing panics under this lock")
+        self.0.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -80,8 +83,8 @@ impl Log {
             && self.has_safe_timestamps(set, settings)
     }
 
-    /// `apply` refuses a whole batch for one timestamp, so a write that is near a limit of its
-    /// topic is not gathered with others.
+    /// Whether all timestamps are well within the topic's limits. `apply` rejects a whole batch for
+    /// one bad timestamp, so a write near a limit is not coalesced.
     fn has_safe_timestamps(&self, set: &RecordSet, settings: &Settings) -> bool {
         let mut now = None;
         let within = |distance: i64, limit: i64| limit == UNLIMITED || distance <= limit / 2;
@@ -92,11 +95,12 @@ impl Log {
         })
     }
 
-    /// Writes at once where nothing of the partition is under way, or waits to be gathered.
+    /// Proposes the write immediately if its partition has no batch in flight, and buffers it
+    /// otherwise.
     pub(super) fn write_small(self: &Arc<Self>, small: Small) -> Result<Write, Error> {
         let Small { place, name, settings, set, deadline } = small;
         let partition = place.partition;
-        // What can't be stored is refused alone, before it meets the others.
+        // Validate first, so that an invalid write cannot fail a shared batch.
         check::set(&set, &settings, &self.node.options.produce)?;
         let options = &self.node.options.produce;
         let mut open = self.gatherer.lock();
@@ -124,7 +128,7 @@ impl Log {
         let waiting = Waiting { set, deadline, answer: sender, claim: claim.clone() };
         gathering.waiting.push(waiting);
         gathering.bytes += bytes;
-        // Proposed under the lock: what comes later must not overtake it.
+        // Propose while holding the lock, so that later writes cannot overtake this batch.
         if let Some(batch) = flushed {
             self.send(batch);
         }
@@ -132,7 +136,7 @@ impl Log {
         Ok(Write::Gathered(Gathered { answer, claim, router, shard, name }))
     }
 
-    /// Sends what is gathered of a partition before something else is written to it.
+    /// Proposes a partition's buffered writes, so that they precede the next write.
     pub(super) fn flush(self: &Arc<Self>, partition: PartitionId) {
         let mut open = self.gatherer.lock();
         let Some(gathering) = open.get_mut(&partition) else { return };
@@ -150,7 +154,7 @@ impl Log {
         let deadline = waiting.iter().map(|waiting| waiting.deadline).max();
         let deadline = deadline.unwrap_or_else(|| self.node.default_deadline());
         if waiting.is_empty() {
-            // Not dropped here and now: the lock that it takes may be held.
+            // Drop the guard in another task: it takes the lock, which the caller may hold.
             tokio::spawn(async move { drop(guard) });
             return;
         }
@@ -167,7 +171,7 @@ impl Log {
         let set = RecordSet { records, compression, producer: None };
         let write = self.propose_set(place, name, &settings, set, deadline, None);
         tokio::spawn(async move {
-            // Not dropped here and now: the lock that it takes may be held.
+            // Drop the guard in this task: it takes the lock, which the caller of `send` may hold.
             let _guard = guard;
             let outcome = match write {
                 Ok(write) => write.outcome(deadline).await,
@@ -178,7 +182,7 @@ impl Log {
     }
 }
 
-/// A write that shares a batch with others, which a task sees through.
+/// A write that is part of a shared batch, whose result a separate task delivers.
 pub(super) struct Gathered {
     answer: oneshot::Receiver<Result<Produced, Error>>,
     claim: Claim,
@@ -191,16 +195,16 @@ impl Gathered {
     pub(super) async fn outcome(mut self, deadline: Instant) -> Result<Produced, Error> {
         match tokio::time::timeout_at(deadline, &mut self.answer).await {
             Ok(Ok(outcome)) => outcome,
-            // The task has ended, with the process.
+            // The task was dropped because the process is stopping.
             Ok(Err(_)) => Err(Error::stopping().about(&self.name)),
-            // It is in no batch yet, and won't be.
+            // The write is not in a batch yet, and the claim keeps it out of later ones.
             Err(_) if self.claim.take() => Err(self.router.no_leader(self.shard).about(&self.name)),
             Err(_) => Err(self.router.unknown(self.shard).about(&self.name)),
         }
     }
 }
 
-/// Gives everybody their part of the batch's outcome.
+/// Sends each coalesced write its result, with its own base offset.
 fn distribute(outcome: &Result<Produced, Error>, counts: &[u64], answers: Vec<Answer>) {
     let mut before = 0;
     for (count, answer) in counts.iter().zip(answers) {
@@ -209,12 +213,12 @@ fn distribute(outcome: &Result<Produced, Error>, counts: &[u64], answers: Vec<An
             ..produced
         });
         before += count;
-        // Whoever asked may have gone.
+        // The caller may have stopped waiting.
         let _ = answer.send(mine);
     }
 }
 
-/// Gathered writes that become one batch.
+/// Buffered writes that are proposed as one batch.
 struct Batch {
     place: Place,
     name: Name,

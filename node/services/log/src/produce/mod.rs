@@ -1,5 +1,5 @@
-//! Appends records: checks them, makes one record batch of each set, proposes it on the leader of
-//! its shard, answers.
+//! Appends records: validates them, builds one record batch per partition, proposes it to the shard
+//! leader and returns the result.
 
 mod check;
 mod gather;
@@ -23,100 +23,100 @@ use self::gather::{Gathered, Small, UnderWay};
 use crate::Log;
 pub use kontiki_shards::batch::Record;
 
-/// When a write is answered.
+/// The point at which a write is acknowledged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// At once; failures are not reported.
+    /// Immediately; failures are not reported.
     None,
-    /// Promises only the leader's log, and no offset. It still waits until the write is applied,
-    /// because only then is it known not to be refused.
+    /// Guarantees only that the write is in the leader's log, and returns no offset. The response
+    /// still waits until the write is applied, because it can be rejected until then.
     Leader,
-    /// When a quorum has it on disk.
+    /// Once a quorum has the write on disk.
     #[default]
     Quorum,
 }
 
-/// What is behind an answer.
+/// The durability that a produce response guarantees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// Nothing is known.
+    /// No guarantee.
     None,
-    /// It is at least in the leader's log.
+    /// The write is at least in the leader's log.
     Leader,
-    /// It is on the disks of a quorum.
+    /// The write is on disk on a quorum of replicas.
     QuorumFsync,
 }
 
 /// Records for one partition.
 #[derive(Debug, Clone)]
 pub struct PartitionRecords {
-    /// The topic's name.
+    /// Topic name.
     pub topic: String,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// The records.
+    /// The records to append.
     pub data: Data,
 }
 
-/// Records, plain or encoded.
+/// Records to append, either unencoded or as a record batch.
 #[derive(Debug, Clone)]
 pub enum Data {
-    /// Plain ones; this node encodes them.
+    /// Unencoded records, which this node encodes as one batch.
     Records(RecordSet),
     /// One record batch, magic 2. Stored unchanged.
     Batch(Bytes),
 }
 
-/// Plain records that are stored as one batch.
+/// Unencoded records that are stored as one batch.
 #[derive(Debug, Clone)]
 pub struct RecordSet {
     /// The records, at least one.
     pub records: Vec<Record>,
-    /// How they are compressed.
+    /// Compression codec for the batch.
     pub compression: Compression,
-    /// Of an idempotent producer.
+    /// Id, epoch and sequence number, if the producer is idempotent.
     pub producer: Option<Producer>,
 }
 
-/// A write.
+/// A produce request.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// When it is answered.
+    /// The point at which the request is acknowledged.
     pub acks: Acks,
-    /// How long it may take; at most [`bounds::TIMEOUT_MS_MAX`].
+    /// Request timeout; at most [`bounds::TIMEOUT_MS_MAX`].
     pub timeout: Duration,
-    /// Whether it is forwarded.
+    /// Whether the request may be forwarded to a leader on another node.
     pub routing: Routing,
-    /// 1 ..= [`bounds::PARTITIONS_MAX`].
+    /// Records by partition: 1 ..= [`bounds::PARTITIONS_MAX`] entries.
     pub partitions: Vec<PartitionRecords>,
 }
 
-/// What became of the records of one partition.
+/// The result of a successful write to one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Produced {
-    /// Offset of the first record, where it is known.
+    /// Offset of the first record, if known.
     pub base_offset: Option<u64>,
-    /// When it was appended, milliseconds since 1970; 0 where it is not known.
+    /// Append time in milliseconds since the Unix epoch; 0 if unknown.
     pub append_time_ms: i64,
-    /// The oldest offset of the partition.
+    /// Offset of the partition's oldest retained record.
     pub log_start_offset: u64,
-    /// It had been stored before.
+    /// Whether the batch was a duplicate of one that is already stored.
     pub duplicate: bool,
-    /// Its records have the time at which it was appended, whatever they had before.
+    /// Whether the append time replaced the records' own timestamps.
     pub restamped: bool,
-    /// What this answer is worth.
+    /// The durability that this result guarantees.
     pub durability: Durability,
 }
 
 impl Log {
-    /// Writes. What is written takes its place in the order of its partition before this returns;
-    /// the future is the outcome, one for each partition in the order of the request.
+    /// Appends records. The order of writes within each partition is fixed before this function
+    /// returns. The future yields one result per partition, in request order.
     ///
-    /// A request that is no request (no partitions, too many, a timeout out of bounds) is refused
-    /// as a whole.
+    /// An invalid request (no partitions, too many, or a timeout out of range) is rejected as a
+    /// whole.
     ///
     /// # Errors
-    /// The field that is out of bounds, or a limit of the node that is reached.
+    /// A request field is out of range, or the node has reached a limit.
     pub fn produce(
         self: &Arc<Self>,
         request: Request,
@@ -190,7 +190,7 @@ impl Log {
         let batch = self.checked_batch(data, &settings).map_err(about)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
-            // Whatever the topic's `durability` is: `apply` can refuse any batch.
+            // Wait for `apply` regardless of the topic's `durability`: it can reject any batch.
             Acks::Leader | Acks::Quorum => Ack::Applied,
         };
         let proposed = self.propose_batch(
@@ -232,7 +232,7 @@ impl Log {
         metrics.produced_records.inc_by(header.record_count.into());
         metrics.produced_bytes.inc_by(header.bytes.into());
         self.traffic.produced(topic, header.record_count.into(), header.bytes.into());
-        // What a producer has numbered is stored once, however often it is asked for.
+        // Batches of idempotent producers are deduplicated, so they are safe to retry.
         let retries = if header.producer.is_some() { Retries::Safe } else { Retries::Unsafe };
         self.node.router.propose(
             place.shard,
@@ -252,7 +252,7 @@ impl Data {
     }
 }
 
-/// A partition, for people.
+/// A topic name and partition number, for error messages.
 #[derive(Debug, Clone)]
 struct Name {
     topic: String,
@@ -265,7 +265,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// A partition's part of a request.
+/// The state of the write to one partition of a request.
 enum Write {
     Refused(Error),
     UnderWay { proposed: Proposed, acks: Acks, name: Name, _guard: Option<UnderWay> },
@@ -277,10 +277,10 @@ impl Write {
         match self {
             Self::Refused(error) => Err(error),
             Self::UnderWay { proposed, acks: Acks::None, .. } => {
-                // It goes on by itself; nobody hears of it.
+                // The write continues in the background, and the client never gets its result.
                 tokio::spawn(async move {
                     if let Ok(Err(error)) = tokio::time::timeout_at(deadline, proposed).await {
-                        tracing::debug!(%error, "a write without acknowledgement failed");
+                        tracing::debug!(%error, "unacknowledged write failed");
                     }
                 });
                 Ok(Produced::unknown(Durability::None))
@@ -304,7 +304,7 @@ impl Write {
                     | shard::Reply::Queue(_)
                     | shard::Reply::Group(_)
                     | shard::Reply::Restored(_)) => {
-                        Err(Error::internal(format!("an append was answered with {other:?}")))
+                        Err(Error::internal(format!("unexpected reply to an append: {other:?}")))
                     }
                 }
             }

@@ -1,4 +1,4 @@
-//! What leaders answer when they are asked for records, and how they are asked.
+//! Read requests to shard leaders: the leader's handlers, and the functions that send the requests.
 
 mod offsets;
 mod records;
@@ -15,27 +15,27 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// Batches of one partition, and what is known of it.
+/// The batches fetched from one partition, with the partition's offsets.
 #[derive(Debug, Clone)]
 pub(crate) struct Part {
     pub(crate) fetched: wire::Fetched,
     pub(crate) batches: Vec<Bytes>,
 }
 
-/// Questions that leaders answer.
+/// Request handlers that run on a shard's leader.
 impl Log {
-    /// Records.
+    /// Handles a fetch request.
     ///
     /// # Errors
-    /// This node doesn't lead, or is at a limit.
+    /// This node does not lead the shard, or has reached a limit.
     pub async fn serve_fetch(reading: &Reading<'_>, fetch: &Fetch) -> Result<Answer, Error> {
         records::fetch(reading, fetch).await
     }
 
-    /// Offsets.
+    /// Handles offset lookups.
     ///
     /// # Errors
-    /// This node doesn't lead.
+    /// This node does not lead the shard.
     pub async fn serve_offsets(
         reading: &Reading<'_>,
         queries: &[OffsetQuery],
@@ -43,10 +43,10 @@ impl Log {
         offsets::find(reading, queries).await
     }
 
-    /// Records that match a filter.
+    /// Handles a subscription's request for records that match a filter.
     ///
     /// # Errors
-    /// This node doesn't lead, is at a limit, or the filter can't be compiled.
+    /// This node does not lead the shard or has reached a limit, or the filter is invalid.
     pub async fn serve_select(
         &self,
         reading: &Reading<'_>,
@@ -55,10 +55,10 @@ impl Log {
         select::select(self, reading, select).await
     }
 
-    /// How far a durable subscription has come.
+    /// Handles a request for the committed positions of a durable subscription.
     ///
     /// # Errors
-    /// This node doesn't lead.
+    /// This node does not lead the shard.
     pub async fn serve_positions(
         reading: &Reading<'_>,
         positions: &Positions,
@@ -66,10 +66,11 @@ impl Log {
         select::positions(reading, positions).await
     }
 
-    /// Who is attached to a durable subscription.
+    /// Handles a consumer's request to attach to, or detach from, a durable subscription.
     ///
     /// # Errors
-    /// This node doesn't lead the catalog, or not for long enough to know.
+    /// This node does not lead the catalog, or has not led it long enough to know the attached
+    /// consumers.
     pub async fn serve_attach(
         &self,
         reading: &Reading<'_>,
@@ -78,7 +79,7 @@ impl Log {
         select::attach(self, reading, attach).await
     }
 
-    /// Fetches from the leader of a shard; one part for each partition.
+    /// Fetches from the leader of a shard. Returns one result per partition.
     pub(crate) async fn read_records(
         &self,
         shard: ShardId,
@@ -110,7 +111,7 @@ impl Log {
         Ok(parts.into_iter().map(outcome).collect())
     }
 
-    /// Finds offsets on the leader of a shard; one answer for each query.
+    /// Looks up offsets on the leader of a shard. Returns one result per query.
     pub(crate) async fn read_offsets(
         &self,
         shard: ShardId,

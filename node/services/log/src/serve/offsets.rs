@@ -1,4 +1,4 @@
-//! Offsets: where logs begin and end, and by time.
+//! Handles offset lookups on the leader: log start, log end, by timestamp and by leader epoch.
 
 use kontiki_records::Limits;
 use kontiki_shards::Error;
@@ -12,7 +12,7 @@ use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
 
-/// Batch rows looked at in one step of a search.
+/// Number of batch rows that a search scans before it yields.
 const STEP_ROWS: usize = 1_024;
 
 pub(super) async fn find(reading: &Reading<'_>, queries: &[OffsetQuery]) -> Result<Answer, Error> {
@@ -61,7 +61,7 @@ pub(super) async fn find(reading: &Reading<'_>, queries: &[OffsetQuery]) -> Resu
     Ok(Response::Offsets(parts).into())
 }
 
-/// The first record from an offset on, and when its batch was appended.
+/// Returns the offset of the first record at or after `offset`, and its batch's append time.
 async fn appended(
     reading: &Reading<'_>,
     id: PartitionId,
@@ -79,7 +79,7 @@ async fn appended(
     Ok(found.map(|batch| (from.0.max(batch.base_offset.0), batch.row.append_time)))
 }
 
-/// The first record with this timestamp or a later one.
+/// Returns the offset and timestamp of the first record with a timestamp of at least `time`.
 async fn by_time(
     reading: &Reading<'_>,
     id: PartitionId,
@@ -108,7 +108,7 @@ async fn by_time(
     }
 }
 
-/// The record with the newest timestamp.
+/// Returns the offset and timestamp of the record with the highest timestamp.
 async fn newest(
     reading: &Reading<'_>,
     id: PartitionId,
@@ -122,7 +122,8 @@ async fn newest(
     record_at(reading, batch, state.log_start_offset, time).await
 }
 
-/// The record in a batch, not below the log start.
+/// Returns the offset and timestamp of a batch's first record that has a timestamp of at least
+/// `time` and an offset of at least `start`.
 async fn record_at(
     reading: &Reading<'_>,
     batch: Batch,

@@ -1,4 +1,5 @@
-//! Records for a fetch: which batches, when there are enough of them, and their bytes.
+//! Handles a fetch on the leader: selects the batches, waits for `min_bytes` and reads the
+//! payloads.
 
 use kontiki_shards::reading::Answer;
 use kontiki_shards::reading::{LOOK_AGAIN, Looked, Reading, gone, is_forgotten};
@@ -13,10 +14,10 @@ use tokio::time::Instant;
 
 use crate::fetch::{Allowed, Shares};
 
-/// Payload bytes that are read before others get their turn.
+/// Payload bytes to read before yielding to other tasks.
 const TURN_BYTES: usize = 1 << 20;
 
-/// What one partition has for a fetch.
+/// The batches that a fetch selected in one partition, or the reason why there are none.
 enum Part {
     Read {
         state: PartitionState,
@@ -24,24 +25,24 @@ enum Part {
     },
     Gone,
     OutOfRange(PartitionState),
-    /// Its messages are received, not fetched.
+    /// The partition belongs to a queue, whose messages cannot be fetched.
     Queue,
-    /// It isn't here (yet).
+    /// The partition does not exist on this shard, or not yet.
     Missing,
 }
 
-/// All partitions of a fetch, as they were at one moment.
+/// The batches selected in all partitions of a fetch, from one consistent view.
 struct Looks {
     parts: Vec<Part>,
     bytes: u64,
-    /// Waiting for more would be of no use.
+    /// Whether to respond now, because a partition has an error or more records than fit.
     complete: bool,
     missing: bool,
 }
 
 pub(super) async fn fetch(reading: &Reading<'_>, fetch: &Fetch) -> Result<Answer, Error> {
     let node = reading.node;
-    // Payloads may be moved and segments removed while they are read.
+    // Pin the payloads, which could otherwise be moved, or their segments removed, during the read.
     let _pin = node.payloads.pin();
     let rows_max = node.options.fetch.rows_max;
     let waits = std::time::Duration::from_millis(fetch.wait_ms.into());
@@ -58,11 +59,11 @@ pub(super) async fn fetch(reading: &Reading<'_>, fetch: &Fetch) -> Result<Answer
             break found;
         }
         let Some(watch) = &watch else {
-            // What happened before the watch is seen by looking once more.
+            // Read once more, to catch appends that happened before the watch was registered.
             watch = Some(reading.watch(fetch.partitions.iter().map(|part| part.partition)));
             continue;
         };
-        // Who only waits for offsets to move holds next to nothing.
+        // A probe, which returns no records, uses almost no memory and needs no wait slot.
         if fetch.max_bytes > 0 && ticket.is_none() {
             ticket = Some(node.reads.wait()?);
         }
@@ -74,12 +75,12 @@ pub(super) async fn fetch(reading: &Reading<'_>, fetch: &Fetch) -> Result<Answer
     answer(reading, fetch, looks).await
 }
 
-/// How a fetch looks at its partitions.
+/// Parameters for selecting the batches of a fetch.
 #[derive(Clone, Copy)]
 struct How {
-    /// Batches of one partition.
+    /// Maximum number of batches per partition.
     rows_max: usize,
-    /// Which partition is the first to take of what is allowed: not always the same.
+    /// Selects the partition that uses the byte budget first; rotates between requests.
     turn: usize,
 }
 
@@ -141,7 +142,7 @@ fn look_at(
             Ok(Part::Read { state, batches })
         }
         Plan::AboveEnd => Ok(Part::OutOfRange(state)),
-        // Removed since the state was read: the newer state says from where on there is something.
+        // Trimmed since the state was read: report the new log start offset.
         Plan::BelowStart => match read::partition(view, space, id)? {
             Some(state) if state.is_live() => Ok(Part::OutOfRange(state)),
             Some(_) | None => Ok(Part::Gone),
@@ -150,7 +151,7 @@ fn look_at(
 }
 
 impl Looks {
-    /// Counts a part in; returns its bytes.
+    /// Adds a partition to the totals, and returns the size of its batches.
     fn add(&mut self, asked: &FetchPart, part: &Part) -> u64 {
         match part {
             Part::Missing => {
@@ -164,7 +165,7 @@ impl Looks {
             Part::Read { state, batches } => {
                 let bytes = batches.iter().map(|batch| batch.row.payload.len() as u64).sum();
                 self.bytes += bytes;
-                // There is more than may be returned.
+                // The partition has more records than the limits allow.
                 let next = batches.last().map_or(asked.offset, |last| last.next_offset().0);
                 self.complete |= next < state.log_end_offset.0;
                 bytes
@@ -217,8 +218,8 @@ async fn answer(reading: &Reading<'_>, fetch: &Fetch, looks: Looks) -> Result<An
 fn out_of_range(offset: u64, state: &PartitionState) -> Error {
     let (start, end) = (state.log_start_offset, state.log_end_offset);
     let detail = format!(
-        "offset {offset} is out of range: the log has {start} to {end}; read from one of these, \
-         or ask for the earliest or the latest offset"
+        "offset {offset} is out of range: the log has {start} to {end}; use an offset in this \
+         range, or start from the earliest or latest offset"
     );
     Error::new(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE, detail)
 }

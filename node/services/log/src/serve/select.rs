@@ -1,9 +1,10 @@
-//! Records that match a filter, so that the others don't leave the node that has them.
+//! Evaluates a subscription's filter on the leader, so that only matching records cross the
+//! network.
 //!
-//! One request looks at `broker.subscribe.examined_bytes` of batches at most (but at one batch),
-//! at `broker.subscribe.examined_records` records, and ends after [`EXAMINED_MAX`] with what it
-//! has: the next one goes on where it ended. What it selects out of batches is not compressed, and
-//! bounded like what it looks at (but one record).
+//! One request examines at most `broker.subscribe.examined_bytes` of batches (but at least one
+//! batch) and `broker.subscribe.examined_records` records, and returns a partial result after
+//! [`EXAMINED_MAX`]. The next request continues from there. Selected records are returned
+//! uncompressed, under the same byte limit (but at least one record).
 
 use std::time::Duration;
 
@@ -26,27 +27,28 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// How long one request evaluates filters.
+/// Maximum time that one request spends evaluating filters.
 const EXAMINED_MAX: Duration = Duration::from_millis(200);
-/// What looking at a record is worth, beside its filter, in steps of filters: others have the
-/// thread after 64 of them.
+/// Cost of examining a record, excluding its filter, in filter steps. The task yields after at most
+/// 64 records.
 const RECORD_STEPS: u64 = TURN_STEPS / 64;
-/// Bytes that are decompressed are as much work as looking at a record.
+/// Number of decompressed bytes that count as much work as examining one record.
 const RECORD_WORK_BYTES: usize = 16 << 10;
 
-/// What one partition has.
+/// The batches to examine in one partition, or the partition's error.
 enum Look {
-    /// From `from` on; the end is where the log ends.
+    /// Batches starting at offset `from`; `end` is the log end offset.
     Read { from: Offset, end: Offset, batches: Vec<Batch> },
-    /// It is deleted, or a queue.
+    /// The partition is deleted or belongs to a queue.
     Refused(Error),
 }
 
-/// All partitions of a request at one moment, those with nothing new left out.
+/// The batches to examine for a request, from one consistent view. Partitions without new records
+/// are omitted.
 struct Looks {
     parts: Vec<(PartitionId, Look)>,
     bytes: u64,
-    /// So many they may be, but for one batch.
+    /// Limit for `bytes`; a single batch may exceed it.
     bytes_max: u64,
 }
 
@@ -56,7 +58,7 @@ pub(super) async fn select(
     select: &Select,
 ) -> Result<Answer, Error> {
     let filter = select.filter.as_ref().map(|text| log.filters.compiled(text)).transpose()?;
-    // Payloads may be moved and segments removed while they are read.
+    // Pin the payloads, which could otherwise be moved, or their segments removed, during the read.
     let _pin = log.node.payloads.pin();
     let until = reading.begun + Duration::from_millis(select.wait_ms.into());
     let until = until.min(reading.deadline);
@@ -70,7 +72,7 @@ pub(super) async fn select(
             break found;
         }
         let Some(watch) = &watch else {
-            // What happened before the watch is seen by looking once more.
+            // Read once more, to catch appends that happened before the watch was registered.
             watch = Some(reading.watch(select.partitions.iter().map(|part| part.partition)));
             continue;
         };
@@ -103,7 +105,8 @@ fn look(log: &Log, view: &dyn View, space: Space, select: &Select, turn: usize) 
     Ok(looks)
 }
 
-/// What there is to say about a partition, if there is anything.
+/// Returns the batches to examine in a partition, or its error; `None` if there is nothing to
+/// report.
 fn look_at(
     log: &Log,
     view: &dyn View,
@@ -113,7 +116,7 @@ fn look_at(
 ) -> Looked<Option<Look>> {
     let id = PartitionId(part.partition);
     let Some(state) = read::partition(view, space, id)? else {
-        // It may be on its way.
+        // The partition may still be being created.
         let known = log.node.catalog.look(|catalog| catalog.partition(id).is_some());
         let is_gone = !known || is_forgotten(view, space, id)?;
         return Ok(is_gone.then(|| Look::Refused(gone())));
@@ -132,7 +135,7 @@ fn look_at(
         let limit = Limit { bytes_max, rows_max };
         match read::batches_from(view, space, id, &state, from, limit)? {
             Plan::Batches(found) => batches = found,
-            // It has moved meanwhile: the next look sees where to.
+            // The log bounds have changed meanwhile; the next request sees the new ones.
             Plan::BelowStart | Plan::AboveEnd => {}
         }
     }
@@ -170,8 +173,8 @@ async fn answer(
             let place = catalog.partition(id)?;
             Some((catalog.topic(place.topic)?.name.clone(), place.index))
         });
-        // This copy of the catalog is behind that of the asker, or the asker's is. It asks again
-        // when it has looked at its own: at once, it would get the same answer.
+        // This node's catalog copy or the requester's is stale. The requester retries after it has
+        // checked its own copy; an immediate retry would fail the same way.
         let Some((topic, partition)) = name else {
             parts.push(SelectedPart::Failed { partition: id.0, failed: gone().into() });
             continue;
@@ -204,13 +207,13 @@ async fn answer(
     Ok(Answer { response: Response::Selected(parts), payloads })
 }
 
-/// What may still be done for one request.
+/// The work that one request may still do.
 struct Budget {
-    /// 0: it is spent.
+    /// Remaining records to examine; 0 means that the budget is spent.
     records: usize,
-    /// Of records that are chosen out of batches.
+    /// Remaining bytes for records that are copied out of batches.
     bytes: usize,
-    /// One was chosen.
+    /// Whether any record has been selected.
     chosen: bool,
     until: Instant,
     turn: Turn,
@@ -223,8 +226,9 @@ impl Budget {
         self.records == 0
     }
 
-    /// The records of a batch that match, from the position on, with their offsets (none where it
-    /// is the whole batch). Where the budget is spent before its end, the position is in it.
+    /// Returns a batch of the matching records at or after `selected.next_offset`, with their
+    /// offsets (empty if the whole batch is returned). If the budget runs out, `next_offset` is
+    /// left inside the batch.
     async fn choose(
         &mut self,
         batch: &kontiki_records::Batch,
@@ -239,7 +243,7 @@ impl Budget {
         }
         if filter.is_none() && base >= selected.next_offset {
             let count = usize::try_from(header.record_count).unwrap_or(usize::MAX);
-            // The next batch is only begun where something is left.
+            // Keep the budget above 0, so that the caller advances the offset past this batch.
             self.records = self.records.saturating_sub(count).max(1);
             return Ok(Some((batch.bytes().clone(), Vec::new())));
         }
@@ -286,7 +290,8 @@ impl Budget {
         Ok(Some((chosen.into_bytes(), offsets)))
     }
 
-    /// Takes room for a record that is chosen. Where there is none, the budget is spent.
+    /// Reserves bytes for a selected record. If the record does not fit, marks the budget as spent
+    /// and returns false.
     fn has_room(&mut self, record: &RecordRef<'_>, headers: &[(&[u8], Option<&[u8]>)]) -> bool {
         let of = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
         let headers = headers.iter().map(|(name, value)| name.len() + of(*value));
@@ -300,7 +305,8 @@ impl Budget {
         true
     }
 
-    /// Lets others have their turn after some work, and ends it where it has taken long.
+    /// Accounts for `steps` of work and yields periodically. Marks the budget as spent once the
+    /// time limit has passed.
     async fn pause(&mut self, steps: u64) {
         if self.turn.worked(steps).await && Instant::now() >= self.until {
             self.records = 0;
@@ -329,7 +335,7 @@ fn evaluate(filter: &Filter, record: &RecordRef<'_>, meta: Meta<'_>) -> Evaluati
     filter.evaluate_counted(&message)
 }
 
-/// How far a durable subscription has come in partitions.
+/// Returns a durable subscription's committed positions in the requested partitions.
 pub(super) async fn positions(reading: &Reading<'_>, asked: &Positions) -> Result<Answer, Error> {
     let subscription = SubscriptionId(asked.subscription);
     let look = |view: &dyn View, space: Space| {
@@ -343,7 +349,7 @@ pub(super) async fn positions(reading: &Reading<'_>, asked: &Positions) -> Resul
     Ok(Response::Positions(found).into())
 }
 
-/// Decides who is attached to a durable subscription, as the catalog's leader.
+/// Handles an attach request for a durable subscription, on the catalog's leader.
 pub(super) async fn attach(
     log: &Log,
     reading: &Reading<'_>,

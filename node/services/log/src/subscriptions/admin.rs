@@ -1,4 +1,4 @@
-//! Creates and deletes durable subscriptions, and lists all of them.
+//! Creates and deletes durable subscriptions, and lists durable and ephemeral ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,77 +22,77 @@ use super::parts::Parts;
 use super::{Open, filters, new_pattern, pattern, start};
 use crate::Log;
 
-/// How long another node may take to say what is open there.
+/// Timeout for requesting the open subscriptions of another node.
 const ASK: Duration = Duration::from_secs(2);
 
-/// A durable subscription to be created.
+/// Parameters for creating a durable subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Create {
-    /// Its name.
+    /// Subscription name.
     pub name: String,
-    /// Over the names of topics.
+    /// Pattern that selects topics by name.
     pub pattern: String,
-    /// How the pattern is written.
+    /// The syntax of `pattern`.
     pub syntax: PatternSyntax,
-    /// Which records.
+    /// Filter that records must match; `None` delivers all records.
     pub filter: Option<FilterText>,
-    /// Where it begins in partitions that are there already.
+    /// Start position in the partitions that already exist.
     pub start: Start,
-    /// Succeed where it exists with the same pattern and filter.
+    /// Whether to succeed if the subscription already exists with the same pattern and filter.
     pub if_not_exists: bool,
 }
 
-/// A durable subscription, as it is.
+/// A durable subscription's definition and current state.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Description {
-    /// Its name.
+    /// Subscription name.
     pub name: String,
-    /// Over the names of topics.
+    /// Pattern that selects topics by name.
     pub pattern: String,
-    /// How the pattern is written.
+    /// The syntax of `pattern`.
     pub syntax: PatternSyntax,
-    /// Which records.
+    /// Filter that records must match; `None` delivers all records.
     pub filter: Option<FilterText>,
-    /// Where it began.
+    /// The start position that the subscription was created with.
     pub start: Start,
-    /// When it was created, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     pub created_ms: i64,
-    /// Who is attached.
+    /// The attached consumer, if there is one.
     pub attached: Option<Open>,
-    /// How far it is behind, where that was asked for.
+    /// Lag per partition; empty unless it was requested.
     pub lag: Vec<Lag>,
 }
 
-/// How far a subscription is behind in a partition.
+/// A subscription's lag in one partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Lag {
-    /// The topic's name.
+    /// Topic name.
     pub topic: Arc<str>,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// The next offset that it wants, and the high watermark.
+    /// The subscription's next offset, and the partition's high watermark.
     pub outcome: Result<(u64, u64), Error>,
 }
 
-/// A page of a list.
+/// One page of a list of subscriptions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Listed {
-    /// Durable ones, by name.
+    /// Durable subscriptions, sorted by name.
     pub durable: Vec<Description>,
-    /// More durable ones follow.
+    /// Whether more durable subscriptions follow this page.
     pub more: bool,
-    /// Ephemeral ones that are open, of all nodes that answer.
+    /// Open ephemeral subscriptions on all nodes that responded.
     pub ephemeral: Vec<Open>,
-    /// Nodes that did not answer.
+    /// Nodes that did not respond.
     pub silent: Vec<u32>,
 }
 
 impl Log {
-    /// Creates a durable subscription; when it returns, where it begins is fixed.
+    /// Creates a durable subscription. Its start offsets are committed before this returns.
     ///
     /// # Errors
-    /// It exists, a name, pattern or filter that can't be, a limit, or the catalog or a leader
-    /// can't be asked in time.
+    /// The subscription already exists; its name, pattern or filter is invalid; a limit is reached;
+    /// or the catalog or a partition leader does not respond in time.
     pub async fn create_subscription(self: &Arc<Self>, create: Create) -> Result<(), Error> {
         let deadline = self.node.default_deadline();
         let compiled = new_pattern(&create.pattern, create.syntax)?;
@@ -113,7 +113,7 @@ impl Log {
         match asked {
             Ok(Reply::SubscriptionCreated { .. }) => {}
             Ok(other) => {
-                let detail = format!("a new subscription was answered with {other:?}");
+                let detail = format!("unexpected reply to creating a subscription: {other:?}");
                 return Err(Error::internal(detail));
             }
             Err(error) if !(if_not_exists && error.code == exists) => return Err(error),
@@ -134,25 +134,26 @@ impl Log {
             let (row, there) = self.node.catalog.look(|catalog| {
                 (catalog.subscription_named(&name).cloned(), parts.look(catalog).joined)
             });
-            // Somebody may have deleted it already.
+            // The subscription may have been deleted already.
             let Some(row) = row else { return Ok(()) };
             start::of_durable(self, &row, 0, &there, deadline).await.map(drop)
         };
         let (begun, ()) = tokio::join!(begun, self.node.catalog_everywhere());
         begun.map_err(|error| {
             let detail = format!(
-                "subscription {name} is created, but not yet where it begins in all partitions; \
-                 the first consumer that attaches decides it, or delete it and try again: {}",
+                "subscription {name} was created, but its start offsets are not set in all \
+                 partitions; attach a consumer to set them, or delete the subscription and retry: \
+                 {}",
                 error.detail
             );
             Error { detail, ..error }
         })
     }
 
-    /// Deletes a durable subscription; when it returns, its name is free.
+    /// Deletes a durable subscription. Its name can be reused once this returns.
     ///
     /// # Errors
-    /// No such subscription, or the catalog can't be asked.
+    /// The subscription does not exist, or the catalog is unavailable.
     pub async fn delete_subscription(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let command = Command::DeleteSubscription { name: name.to_owned() };
         let deadline = self.node.default_deadline();
@@ -161,7 +162,7 @@ impl Log {
         let forgotten = Code(Rejection::UnknownSubscription(String::new()).code().into());
         match outcome {
             Ok(_) => {}
-            // An earlier attempt has deleted it.
+            // An earlier attempt already deleted the subscription.
             Err(error) if maybe_before && error.code == forgotten => {}
             Err(error) => return Err(error),
         }
@@ -169,11 +170,11 @@ impl Log {
         Ok(())
     }
 
-    /// Durable subscriptions with a prefix, after a name, at most `limit` (0 is the default), and
-    /// all that are open.
+    /// Lists up to `limit` durable subscriptions whose names start with `prefix` and sort after
+    /// `after`, and all open ephemeral ones. A `limit` of 0 selects the default.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// The limit is out of range, or the catalog is not available yet.
     pub async fn list_subscriptions(
         self: &Arc<Self>,
         prefix: &str,
@@ -198,14 +199,14 @@ impl Log {
             (rows, matching.next().is_some())
         });
         let (open, silent) = self.open_everywhere().await;
-        // Ephemeral ones have no name: who sees all sees them.
+        // Ephemeral subscriptions have no name, so only users who may see all names see them.
         let open = open.into_iter().filter(|open| seen.has(&open.name));
         let (ephemeral, attached): (Vec<Open>, Vec<Open>) =
             open.partition(|open| open.name.is_empty());
         let mut durable = Vec::with_capacity(rows.len());
         for row in rows {
             let lag = if with_lag { self.lag(&row, deadline).await } else { Vec::new() };
-            // Where one has taken over a moment ago, the newer one counts.
+            // Just after a takeover, two consumers may be listed: use the newer one.
             let mine = attached.iter().filter(|open| open.name == row.name);
             durable.push(Description {
                 attached: mine.max_by_key(|open| open.since_ms).cloned(),
@@ -223,7 +224,7 @@ impl Log {
 }
 
 impl Log {
-    /// What clients have open on all nodes, and the nodes that don't answer.
+    /// Returns the open subscriptions of all nodes, and the nodes that did not respond.
     pub(super) async fn open_everywhere(&self) -> (Vec<Open>, Vec<u32>) {
         let nodes: Vec<NodeId> = self.node.catalog.look(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
@@ -247,7 +248,7 @@ impl Log {
         (open, silent)
     }
 
-    /// How far a durable subscription is behind, in all partitions that match.
+    /// Returns a durable subscription's lag in every matching partition.
     async fn lag(self: &Arc<Self>, row: &Subscription, deadline: Instant) -> Vec<Lag> {
         let Ok(compiled) = pattern(&row.pattern, row.syntax) else { return Vec::new() };
         let mut parts = Parts::new(compiled, Seen::all());
@@ -291,7 +292,8 @@ impl Log {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Forgets positions of subscriptions that are deleted, in the shards that this node leads.
+    /// Deletes the positions of deleted subscriptions from one page of a shard's rows. Returns the
+    /// key to continue after, if more rows may follow.
     pub(crate) async fn forget_positions(
         self: &Arc<Self>,
         replica: &kontiki_raft::Shard,
@@ -300,15 +302,15 @@ impl Log {
         let (view, space) = replica.view();
         let limit = partition::POSITIONS_MAX;
         let found = partition::read::positions(view.as_ref(), space, after, limit)?;
-        // Their subscriptions come last.
+        // A restore creates subscriptions after their positions, so do not delete any yet.
         let is_restoring = shard::is_restoring(view.as_ref(), space)?;
         drop(view);
         let last = found.last().copied().filter(|_| found.len() == limit);
         if found.is_empty() || is_restoring {
             return Ok(None);
         }
-        // A subscription of which there is a row was made before this look; this copy knows it
-        // then, or it is deleted.
+        // A subscription is created before its positions. After this barrier, one that is missing
+        // from the catalog copy has therefore been deleted.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let gone: Vec<partition::PositionOf> = self.node.catalog.look(|catalog| {
             let is_gone =

@@ -1,12 +1,13 @@
-//! Who is attached to which durable subscription: one consumer at a time.
+//! Tracks which consumer is attached to each durable subscription, and allows only one at a time.
 //!
-//! The catalog's leader decides, in memory: a consumer's node says again and again that it is still
-//! there, and is forgotten `broker.subscribe.attach_ms` after it was heard of last. A leader that
-//! is new takes over who says that it is attached, and lets nobody else begin for as long. Two
-//! consumers at once, after a node was cut off, cost repetitions and no loss: positions only rise.
-//! Each has a generation, so that what it commits late doesn't undo the reset of a later one.
+//! The catalog's leader holds this state in memory. A consumer's node renews its attachment
+//! periodically, and the attachment expires `broker.subscribe.attach_ms` after the last renewal. A
+//! new leader accepts renewals, but rejects new consumers for that same period. After a network
+//! partition two consumers may be attached at once, which causes duplicates but no loss, because
+//! positions only increase. Each attachment has a generation, an increasing number, so that a late
+//! commit cannot undo a later consumer's reset.
 //!
-//! Memory: some 100 bytes for each subscription that somebody is attached to.
+//! Memory: about 100 bytes per attached subscription.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -16,7 +17,7 @@ use kontiki_shards::wire::{Attach, Attached, Holding};
 use kontiki_shards::{Code, Error, Kind};
 use tokio::time::Instant;
 
-/// See the module.
+/// The consumers that are attached to durable subscriptions, as known to the catalog's leader.
 #[derive(Debug)]
 pub(crate) struct Attachments {
     state: Mutex<State>,
@@ -25,10 +26,10 @@ pub(crate) struct Attachments {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The term in which this node leads, and until when nobody may begin.
+    /// The term in which this node leads, and the time until which new consumers are rejected.
     leads: Option<(u64, Instant)>,
     holders: HashMap<u64, Holder>,
-    /// Consumers that have begun, or taken over, in this term.
+    /// Number of consumers that have attached or taken over in this term.
     begun: u32,
 }
 
@@ -44,13 +45,13 @@ impl Attachments {
         Self { state: Mutex::default(), kept }
     }
 
-    /// This node leads the catalog in a term.
+    /// Records that this node leads the catalog in `term`. A new term resets the state.
     pub(crate) fn lead(&self, term: u64, now: Instant) {
         drop(self.lock(term, now));
     }
 
     fn lock(&self, term: u64, now: Instant) -> std::sync::MutexGuard<'_, State> {
-        let mut state = self.state.lock().expect("nothing panics under this lock");
+        let mut state = self.state.lock().expect("the lock is not poisoned");
         if state.leads.is_none_or(|(known, _)| known != term) {
             let leads = Some((term, now + self.kept));
             *state = State { leads, ..State::default() };
@@ -58,10 +59,10 @@ impl Attachments {
         state
     }
 
-    /// Decides a request.
+    /// Handles a request to attach, renew, take over or detach.
     ///
     /// # Errors
-    /// Unavailable: this node leads for too short a time to know.
+    /// Unavailable: this node has not been the leader long enough to know the attached consumers.
     pub(crate) fn decide(
         &self,
         term: u64,
@@ -102,14 +103,15 @@ impl Attachments {
     }
 }
 
-/// Higher than all of earlier terms, and than those before it in this one.
+/// Returns a generation that is higher than all earlier ones, of this term and of previous terms.
 fn generation(term: u64, begun: u32) -> u64 {
     let term = u32::try_from(term).unwrap_or(u32::MAX);
     u64::from(term) << 32 | u64::from(begun)
 }
 
 fn too_early(wait: Duration) -> Error {
-    let detail = "the catalog has a new leader, which doesn't know yet who is attached: try again";
+    let detail =
+        "the new catalog leader is still recovering the list of attached consumers: retry shortly";
     let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
     let retry_after_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1);
     Error { retry_after_ms, ..error }
@@ -125,7 +127,7 @@ mod tests {
         Attach { subscription: 7, session: [session; 16], node: session.into(), holding }
     }
 
-    /// A leader that has led for long enough, and now.
+    /// Returns the state of a leader whose initial waiting period is over, and the current time.
     fn settled() -> (Attachments, Instant) {
         let attachments = Attachments::new(KEPT);
         let begin = Instant::now();
@@ -133,7 +135,7 @@ mod tests {
         (attachments, begin + KEPT)
     }
 
-    /// The node of another consumer that has the subscription.
+    /// Handles a request, and returns the node of the other consumer if one is attached.
     fn other(
         held: &Attachments,
         term: u64,
@@ -156,12 +158,16 @@ mod tests {
         assert_eq!(
             other(&held, 1, request(2, Holding::Begin), now),
             Ok(Some(1)),
-            "it wasn't its own"
+            "only the attached consumer can detach"
         );
         assert_eq!(other(&held, 1, request(1, Holding::End), now), Ok(None));
         assert_eq!(other(&held, 1, request(2, Holding::Begin), now), Ok(None));
         let now = now + KEPT;
-        assert_eq!(other(&held, 1, request(1, Holding::Begin), now), Ok(None), "2 is silent");
+        assert_eq!(
+            other(&held, 1, request(1, Holding::Begin), now),
+            Ok(None),
+            "consumer 2 has expired"
+        );
     }
 
     #[test]
@@ -176,7 +182,8 @@ mod tests {
     fn a_new_leader_waits_for_those_that_are_attached() {
         let (held, now) = settled();
         assert_eq!(other(&held, 1, request(1, Holding::Begin), now), Ok(None));
-        let early = other(&held, 2, request(2, Holding::Begin), now).expect_err("it can't know");
+        let early =
+            other(&held, 2, request(2, Holding::Begin), now).expect_err("the leader is too new");
         assert_eq!((early.kind, early.retry_after_ms), (Kind::Unavailable, 5_000));
         assert_eq!(other(&held, 2, request(1, Holding::Renew), now), Ok(None));
         assert_eq!(other(&held, 2, request(2, Holding::Begin), now + KEPT / 2), Ok(Some(1)));
@@ -188,8 +195,8 @@ mod tests {
         let mut last = 0;
         let mut later = |term, session, holding| {
             let attached =
-                held.decide(term, request(session, holding), now).expect("it is decided");
-            let generation = attached.generation.expect("it begins");
+                held.decide(term, request(session, holding), now).expect("the request succeeds");
+            let generation = attached.generation.expect("a new attachment has a generation");
             assert!(generation > std::mem::replace(&mut last, generation), "{generation}");
         };
         later(1, 1, Holding::Begin);

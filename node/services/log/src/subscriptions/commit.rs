@@ -1,4 +1,5 @@
-//! Positions of durable subscriptions, in the shards of their partitions.
+//! Commits and reads the positions of durable subscriptions, which are stored in the partitions'
+//! shards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,27 +13,27 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// Partitions that one request asks about.
+/// Maximum number of partitions per request.
 const ASKED_MAX: usize = 1_024;
 
-/// Partitions by the shard that they are on, with something of each.
+/// Partitions grouped by shard, each with a value.
 pub(super) type ByShard<T> = BTreeMap<ShardId, Vec<(PartitionId, T)>>;
 
-/// Who commits, and how.
+/// The subscription and consumer that commit positions.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Committer {
     pub(super) subscription: SubscriptionId,
-    /// Of the consumer: see [`CommitPosition::generation`].
+    /// The consumer's attachment generation; see [`CommitPosition::generation`].
     pub(super) generation: u64,
-    /// Also where that is a step back.
+    /// Whether the commit may move positions backward.
     pub(super) reset: bool,
 }
 
-/// Commits positions. What a consumer says that was attached before one that has reset them is not
-/// noted, and no error.
+/// Commits positions. A commit is ignored, without an error, if a consumer that attached later has
+/// reset the positions.
 ///
 /// # Errors
-/// Of the first shard that could not be asked; what others have stays committed.
+/// The error of the first shard that failed. Commits on other shards stay in effect.
 pub(super) async fn commit(
     log: &Arc<Log>,
     committer: Committer,
@@ -61,10 +62,10 @@ pub(super) async fn commit(
     Ok(())
 }
 
-/// The positions that are noted, of all partitions of a map.
+/// Returns a subscription's committed positions in the given partitions.
 ///
 /// # Errors
-/// Of the first shard that could not be asked.
+/// The error of the first shard that failed.
 pub(super) async fn noted(
     log: &Arc<Log>,
     subscription: SubscriptionId,
@@ -79,10 +80,10 @@ pub(super) async fn noted(
         let request = Request::Positions(Positions { subscription: subscription.0, partitions });
         let (response, _) = log.node.read_shard(shard, request, deadline).await?;
         let Response::Positions(found) = response else {
-            return Err(Error::internal("positions were answered with something else"));
+            return Err(Error::internal("unexpected response to a positions request"));
         };
         if found.len() != some.len() {
-            return Err(Error::internal("positions are missing in an answer"));
+            return Err(Error::internal("positions response has the wrong number of entries"));
         }
         let found = some.iter().zip(found);
         Ok(found.filter_map(|((id, ()), at)| Some((*id, at?))).collect::<Vec<_>>())

@@ -1,4 +1,4 @@
-//! Filters as they are compiled: once, and then kept for as long as they are used.
+//! Compiles subscription filters and caches the result.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -10,13 +10,14 @@ use kontiki_state::filter::FilterText;
 /// Compiles a filter.
 ///
 /// # Errors
-/// What is wrong with it, and where.
+/// The filter is invalid; the message gives the reason and the position.
 pub(crate) fn compile(filter: &FilterText) -> Result<Filter, Error> {
     let wrong = |error| Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {error}"));
     kontiki_shards::filters::compile(filter).map_err(wrong)
 }
 
-/// Compiled filters: when half of the limit is new, those that were not used meanwhile go.
+/// Cache of compiled filters in two generations. When the newer one reaches half the limit, the
+/// filters that remain in the older one are evicted.
 #[derive(Debug)]
 pub(crate) struct Filters {
     generations: Mutex<[HashMap<FilterText, Filter>; 2]>,
@@ -28,10 +29,10 @@ impl Filters {
         Self { generations: Mutex::default(), limit }
     }
 
-    /// The filter, compiled now or before.
+    /// Returns the compiled filter from the cache, compiling it on a miss.
     ///
     /// # Errors
-    /// It can't be compiled.
+    /// The filter is invalid.
     pub(crate) fn compiled(&self, text: &FilterText) -> Result<Filter, Error> {
         let known = |generations: &mut [HashMap<FilterText, Filter>; 2]| {
             let [recent, former] = generations;
@@ -56,7 +57,7 @@ impl Filters {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, [HashMap<FilterText, Filter>; 2]> {
-        self.generations.lock().expect("nothing panics under this lock")
+        self.generations.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -74,8 +75,8 @@ mod tests {
     fn what_is_used_stays_and_there_are_never_more_than_the_limit() {
         let filters = Filters::new(8);
         for number in 0..100 {
-            filters.compiled(&text(0)).expect("it compiles");
-            filters.compiled(&text(number)).expect("it compiles");
+            filters.compiled(&text(0)).expect("the filter compiles");
+            filters.compiled(&text(number)).expect("the filter compiles");
             let [recent, former] = &*filters.lock();
             assert!(recent.contains_key(&text(0)) || former.contains_key(&text(0)));
             assert!(recent.len() + former.len() <= 8);
@@ -85,7 +86,7 @@ mod tests {
     #[test]
     fn what_does_not_compile_says_where() {
         let wrong = FilterText { language: Language::Cel, text: "headers.a ==".to_owned() };
-        let error = Filters::new(8).compiled(&wrong).expect_err("it is no expression");
+        let error = Filters::new(8).compiled(&wrong).expect_err("the expression is incomplete");
         assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
         assert!(error.detail.starts_with("filter: "), "{error}");
     }

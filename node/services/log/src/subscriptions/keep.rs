@@ -1,5 +1,5 @@
-//! A consumer's side of being attached to a durable subscription: it says again and again that it
-//! is there, and hears where another one has taken over.
+//! A consumer's attachment to a durable subscription: renews it periodically, and detects a
+//! takeover by another consumer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// Attached, until this is dropped or [`end`](Self::end)ed.
+/// Keeps a consumer attached until it is dropped or [`end`](Self::end) is called.
 pub(super) struct Attachment {
     log: Arc<Log>,
     attach: Attach,
@@ -23,10 +23,10 @@ pub(super) struct Attachment {
 }
 
 impl Attachment {
-    /// Attaches.
+    /// Attaches a consumer to a subscription, and starts the renewal task.
     ///
     /// # Errors
-    /// Another consumer is attached; or the catalog has no leader in time.
+    /// Another consumer is attached, or the catalog has no leader before the deadline.
     pub(super) async fn begin(
         log: &Arc<Log>,
         (subscription, name): (SubscriptionId, &str),
@@ -54,18 +54,18 @@ impl Attachment {
         Ok(Self { log: Arc::clone(log), attach, generation, lost, keeper })
     }
 
-    /// Higher than those of all consumers that were attached before; 0 where a leader of an earlier
-    /// release doesn't say.
+    /// Returns the attachment's generation, which is higher than that of all earlier consumers. It
+    /// is 0 if the catalog leader runs an older release that sends none.
     pub(super) fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// The node of another consumer, if it is known that one has the subscription.
+    /// Returns the node of the consumer that has taken over, if a takeover has been detected.
     pub(super) fn lost_to(&self) -> Option<u32> {
         *self.lost.borrow()
     }
 
-    /// Waits until another consumer has the subscription; returns its node.
+    /// Waits until another consumer takes over, and returns its node.
     pub(super) async fn lost(&mut self) -> u32 {
         let lost = self.lost.wait_for(Option::is_some).await.ok().and_then(|lost| *lost);
         match lost {
@@ -74,13 +74,14 @@ impl Attachment {
         }
     }
 
-    /// Lets others have the subscription at once.
+    /// Detaches, so that another consumer can attach immediately.
     pub(super) async fn end(self) {
         self.keeper.abort();
         let deadline = Instant::now() + self.pause();
         let attach = Attach { holding: Holding::End, ..self.attach };
         if let Err(error) = ask(&self.log, attach, deadline).await {
-            tracing::debug!(%error, "a subscription is free when its consumer isn't heard of");
+            tracing::debug!(%error, "failed to detach from subscription; the attachment will \
+                                     expire");
         }
     }
 
@@ -99,14 +100,16 @@ async fn keep(log: Arc<Log>, attach: Attach, lose: watch::Sender<Option<u32>>) {
     let every = Duration::from_millis(log.node.options.subscribe.attach_ms) / 4;
     loop {
         tokio::time::sleep(every).await;
-        // A leader that is gone is asked for until it is time to ask again anyway.
+        // Time out early, so that a dead leader does not hold up the next renewal.
         match ask(&log, attach, Instant::now() + every * 2).await {
             Ok(Attached { other: None, .. }) => {}
             Ok(Attached { other: Some(node), .. }) => {
                 lose.send_replace(Some(node));
                 return;
             }
-            Err(error) => tracing::debug!(%error, "the catalog is asked again"),
+            Err(error) => {
+                tracing::debug!(%error, "failed to renew subscription attachment; retrying")
+            }
         }
     }
 }
@@ -115,20 +118,20 @@ async fn ask(log: &Arc<Log>, attach: Attach, deadline: Instant) -> Result<Attach
     let request = Request::Attach(attach);
     let (response, _) = log.node.read_shard(ShardId::CATALOG, request, deadline).await?;
     let Response::Attached(attached) = response else {
-        return Err(Error::internal("an attachment was answered with something else"));
+        return Err(Error::internal("unexpected response to an attach request"));
     };
     Ok(attached)
 }
 
 fn held(name: &str, node: u32) -> Error {
     let detail = format!(
-        "subscription {name} has a consumer on node {node}: end that one, take the subscription \
-         over, or create another one"
+        "subscription {name} already has a consumer on node {node}: stop that consumer, take over \
+         the subscription, or create a new one"
     );
     Error::new(Kind::Conflict, Code::SUBSCRIPTION_ATTACHED, detail)
 }
 
-/// The end of a consumer whose subscription another one has.
+/// Returns the error for a consumer whose subscription was taken over.
 pub(super) fn taken_over(name: &str, node: u32) -> Error {
     let detail = format!("subscription {name} was taken over by a consumer on node {node}");
     Error::new(Kind::Conflict, Code::SUBSCRIPTION_ATTACHED, detail)

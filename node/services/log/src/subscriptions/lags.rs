@@ -1,8 +1,8 @@
-//! How far durable subscriptions are behind, for `/metrics` and the console: in the partitions that
-//! this node leads, so that the nodes' figures add up to those of the cluster.
+//! Lag of durable subscriptions, for `/metrics` and the console. Each node covers the partitions
+//! that it leads, so the values of all nodes add up to the cluster total.
 //!
-//! Positions are read from time to time, all of them, a page after the other. With many of them it
-//! is done less often: it takes a fiftieth of a core at most.
+//! All positions are scanned periodically, page by page. With many positions, scans run less often,
+//! so that they use at most 2% of a core.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,21 +24,21 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// Between two readings, at least.
+/// Minimum interval between two scans.
 const EVERY: Duration = Duration::from_secs(10);
-/// ... and so many times as long as one takes.
+/// Minimum pause after a scan, as a multiple of the scan's duration.
 const REST: u32 = 50;
-/// Positions read in one step.
+/// Number of positions to read before yielding to other tasks.
 const PAGE: usize = 500;
 
-/// What a subscription lacks in some partitions.
+/// A subscription's lag over a set of partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Behind {
-    /// Records that it hasn't acknowledged.
+    /// Number of unacknowledged records.
     pub records: u64,
-    /// When the oldest of them was stored, in milliseconds since 1970.
+    /// Append time of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
-    /// When it last committed a position.
+    /// Time of the subscription's last commit.
     noted_ms: i64,
 }
 
@@ -52,11 +52,12 @@ impl Behind {
 
 type ByShard = BTreeMap<ShardId, BTreeMap<SubscriptionId, Behind>>;
 
-/// What was found last.
+/// The results of the last lag scan.
 #[derive(Debug, Default)]
 pub(crate) struct Lags {
     found: Mutex<ByShard>,
-    /// Names of the subscriptions with a consumer on any node, while not all can be shown.
+    /// Names of the subscriptions with a consumer on any node. Collected only while there are too
+    /// many subscriptions to export all.
     attached: Mutex<BTreeSet<String>>,
 }
 
@@ -66,7 +67,7 @@ impl Lags {
     }
 }
 
-/// Ends never.
+/// Recomputes the lag of subscriptions periodically. Never returns.
 pub(crate) async fn run(log: &Arc<Log>) {
     let every = EVERY.min(Duration::from_millis(log.node.options.timers.expiry_check_ms));
     loop {
@@ -96,7 +97,8 @@ async fn of_shard(shard: &Shard) -> BTreeMap<SubscriptionId, Behind> {
         let (found, last) = match page(shard, after) {
             Ok(found) => found,
             Err(error) => {
-                tracing::debug!(shard = %shard.id(), %error, "positions can't be read");
+                tracing::debug!(shard = %shard.id(), %error, "failed to read subscription \
+                     positions");
                 return all;
             }
         };
@@ -114,7 +116,7 @@ async fn of_shard(shard: &Shard) -> BTreeMap<SubscriptionId, Behind> {
 
 type Page = (Vec<(SubscriptionId, Behind)>, Option<PositionOf>);
 
-/// The next positions, and the last of them if there may be more.
+/// Returns the lag for the next page of positions, and the last key if more may follow.
 fn page(shard: &Shard, after: Option<PositionOf>) -> Result<Page, Error> {
     let (view, space) = shard.view();
     let view = view.as_ref();
@@ -157,11 +159,11 @@ fn behind(
     Ok(Behind { records, oldest_ms, noted_ms })
 }
 
-/// What was found last, of the shards that are still led here.
+/// Returns the lag from the last scan, summed over the shards that this node still leads.
 pub(crate) fn led_here(log: &Log) -> BTreeMap<SubscriptionId, Behind> {
     let mut all: BTreeMap<SubscriptionId, Behind> = BTreeMap::new();
     for (shard, found) in log.lags.lock().iter() {
-        // One that has moved away since is shown by its new leader.
+        // A shard that has a new leader is reported by that node.
         if log.node.raft.shard(*shard).is_some_and(|shard| leads(&shard)) {
             found.iter().for_each(|(id, behind)| all.entry(*id).or_default().add(*behind));
         }
@@ -169,7 +171,7 @@ pub(crate) fn led_here(log: &Log) -> BTreeMap<SubscriptionId, Behind> {
     all
 }
 
-/// For `/metrics`.
+/// Collector that exports subscription lag on `/metrics`.
 pub(crate) struct ShowLags(pub(crate) Weak<Log>);
 
 impl fmt::Debug for ShowLags {
@@ -179,8 +181,9 @@ impl fmt::Debug for ShowLags {
 }
 
 impl ShowLags {
-    /// Names, records and seconds, and how many subscriptions are left out. Those with a consumer
-    /// come first, the furthest behind first; then those that committed last.
+    /// Returns the name, lag in records and lag in seconds of each exported subscription, and the
+    /// number omitted. Subscriptions with a consumer take priority, by descending lag; then come
+    /// the most recently committed ones.
     fn figures(log: &Log) -> (Vec<(String, u64, u64)>, usize) {
         let found = led_here(log);
         let mut all: Vec<(String, Behind)> = log.node.catalog.look(|catalog| {
@@ -208,22 +211,23 @@ impl Collector for ShowLags {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let (figures, omitted) =
             self.0.upgrade().map(|log| Self::figures(&log)).unwrap_or_default();
-        let help = "Records that a durable subscription hasn't acknowledged yet, on the shards \
-                    that this node leads: add up the nodes";
+        let help = "Unacknowledged records of a durable subscription on the shards that this node \
+                    leads; sum over all nodes";
         let name = "broker_subscription_behind_records";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (subscription, records, _) in &figures {
             let labels = [("subscription", subscription.as_str())];
             ConstGauge::new(*records).encode(family.encode_family(&labels)?)?;
         }
-        let help = "Age of the oldest of these records: take the highest of the nodes";
+        let help = "Age in seconds of a durable subscription's oldest unacknowledged record; take \
+                    the maximum over all nodes";
         let name = "broker_subscription_behind_seconds";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (subscription, _, seconds) in &figures {
             let labels = [("subscription", subscription.as_str())];
             ConstGauge::new(*seconds).encode(family.encode_family(&labels)?)?;
         }
-        let help = "Durable subscriptions with positions on this node whose lag is not shown";
+        let help = "Durable subscriptions with positions on this node whose lag is not exported";
         let name = "broker_subscriptions_omitted";
         let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         ConstGauge::new(omitted as u64).encode(family)

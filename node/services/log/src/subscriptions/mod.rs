@@ -1,15 +1,16 @@
-//! Subscriptions: records of all topics whose names match a pattern, as far as a filter wants them.
+//! Subscriptions: deliver the records that match a filter, from all topics whose names match a
+//! pattern.
 //!
-//! The node that a client is connected to asks the leaders of all partitions, which evaluate the
-//! filter, and merges what they answer. An ephemeral subscription is gone with its client; a
-//! durable one is in the catalog, and its positions are in the shards of the partitions.
+//! The client's node requests records from the leaders of all partitions, which evaluate the
+//! filter, and merges the responses. An ephemeral subscription ends when its client disconnects. A
+//! durable one is stored in the catalog, and its positions are stored in the partitions' shards.
 //!
-//! * `open`: opens one; `stream`: one that is open
-//! * `parts`: its partitions, and where it is in each; `ready`: what it has read ahead
-//! * `start`: where it begins; `commit`: how far it has come
-//! * `attach`: one consumer at a time for a durable one; `keep`: that consumer's side of it
-//! * `admin`: create, delete, list; `sessions`: what is open on this node
-//! * `filters`: filters as they are compiled; `lags`: metrics
+//! * `open`: opens a subscription; `stream`: an open subscription
+//! * `cursors`: its partitions and its position in each; `prefetch`: its read-ahead buffer
+//! * `start`: start offsets; `commit`: committed positions
+//! * `attach`: allows one consumer per durable subscription; `attachment`: the consumer's side
+//! * `admin`: create, delete, list; `sessions`: the subscriptions that are open on this node
+//! * `filters`: cache of compiled filters; `lags`: lag metrics
 
 mod admin;
 mod attach;
@@ -39,66 +40,67 @@ pub(crate) use self::sessions::Sessions;
 pub use self::sessions::{Counts, Open};
 pub use self::stream::Subscribed;
 
-/// Messages that a client may allow at a time.
+/// Maximum outstanding credit of a client, in messages.
 pub const CREDIT_MAX: u32 = 10_000;
-/// Positions that one request may name.
+/// Maximum number of positions in one request.
 pub const POSITIONS_MAX: usize = 10_000;
 
-/// What a client wants.
+/// A client's request to open a subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Subscribe {
-    /// Over the names of topics. Of a durable subscription: empty, or what it has.
+    /// Pattern that selects topics by name. For a durable subscription: empty, or its stored
+    /// pattern.
     pub pattern: String,
-    /// How the pattern is written.
+    /// The syntax of `pattern`.
     pub syntax: PatternSyntax,
-    /// Which records. Of a durable subscription: none, or what it has.
+    /// Filter that records must match. For a durable subscription: `None`, or its stored filter.
     pub filter: Option<FilterText>,
-    /// Where to begin; `None`: at the end. Of a durable subscription: only with `reset`.
+    /// Start position; `None` starts at the end. For a durable subscription it requires `reset`.
     pub start: Option<Start>,
-    /// The name of a durable subscription; empty: an ephemeral one.
+    /// Name of a durable subscription; empty for an ephemeral one.
     pub name: String,
-    /// Take a durable subscription over from the consumer that has it.
+    /// Whether to take over a durable subscription from its current consumer.
     pub takeover: bool,
-    /// Set the positions of a durable subscription anew, by `start`.
+    /// Whether to reset the positions of a durable subscription to `start`.
     pub reset: bool,
-    /// Where an ephemeral subscription goes on. Partitions that aren't named are new, and begin at
-    /// their log start.
+    /// Positions at which an ephemeral subscription resumes. Partitions that are not listed count
+    /// as new and start at their log start offset.
     pub positions: Vec<PositionAt>,
 }
 
-/// Where a subscription is in a partition.
+/// A subscription's position in one partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PositionAt {
-    /// The topic's name.
+    /// Topic name.
     pub topic: Arc<str>,
-    /// The partition's number.
+    /// Partition number.
     pub partition: u32,
-    /// The next offset.
+    /// Offset of the next record to deliver.
     pub offset: u64,
 }
 
-/// What a subscription says.
+/// An item that a subscription sends to its client.
 #[derive(Debug, Clone)]
 pub enum Output {
-    /// Records of one partition that match, with their offsets, in their order.
+    /// Matching records of one partition, with their offsets, in order.
     Records {
-        /// Everything below it has been delivered, or doesn't match.
+        /// Position after these records: all earlier records were delivered or do not match.
         position: PositionAt,
-        /// The records.
+        /// The records, each with its offset.
         records: Vec<(u64, kontiki_records::Record)>,
     },
-    /// Where it is: at the beginning of all partitions, later of those that have moved on over
-    /// records that don't match, or have joined.
+    /// Position updates: initially for all partitions, later for new partitions and those that
+    /// advanced over non-matching records.
     Positions(Vec<PositionAt>),
 }
 
-/// Compiles a pattern.
+/// Compiles a topic pattern.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The pattern is empty or invalid.
 pub(crate) fn pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
     if text.is_empty() {
-        let expected = "a pattern over the names of topics, such as orders.*";
+        let expected = "a topic pattern, such as orders.*";
         return Err(Error::invalid("pattern", "empty", expected));
     }
     let syntax = kontiki_shards::filters::syntax(syntax);
@@ -106,23 +108,23 @@ pub(crate) fn pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Erro
     Pattern::compile(text, syntax).map_err(wrong)
 }
 
-/// Compiles the pattern of a new subscription, which some name of a topic must be able to match:
-/// one that is written for the other syntax would wait for ever, and say nothing.
+/// Compiles the pattern of a new subscription, and checks that some valid topic name can match it.
+/// A pattern in the wrong syntax would otherwise silently match nothing.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The pattern is invalid, or no topic name can match it.
 pub(crate) fn new_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
     let compiled = pattern(text, syntax)?;
     let (wildcard, hint) = match syntax {
         PatternSyntax::Amqp => (
             "#",
-            "`>` stands for words at the end only in the syntax of NATS; here `#` stands for any \
-             number of words",
+            "`>` is a wildcard only in NATS syntax; in AMQP syntax, use `#` to match any number of \
+             words",
         ),
         PatternSyntax::Nats => (
             ">",
-            "`#` stands for words only in the syntax of AMQP (`--syntax amqp`); here `>` at the \
-             end stands for one or more words",
+            "`#` is a wildcard only in AMQP syntax (`--syntax amqp`); in NATS syntax, use a \
+             trailing `>` to match one or more words",
         ),
     };
     let in_names = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
@@ -130,8 +132,8 @@ pub(crate) fn new_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, 
     let Some(word) = text.split('.').find(|word| !can_be(word)) else { return Ok(compiled) };
     let hint = if matches!(word, "#" | ">") { format!(": {hint}") } else { String::new() };
     let why = format!(
-        "pattern {text:?} matches no topic, for names have only a-z A-Z 0-9 _ - between their \
-         dots, and never {word:?}{hint}"
+        "pattern {text:?} matches no topic, because the dot-separated words of a topic name \
+         contain only a-z A-Z 0-9 _ - and cannot be {word:?}{hint}"
     );
     Err(Error::new(Kind::Invalid, Code::INVALID_FIELD, why))
 }

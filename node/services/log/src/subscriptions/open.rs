@@ -1,4 +1,5 @@
-//! Opens subscriptions: checks what is wanted, attaches, and finds out where each partition begins.
+//! Opens subscriptions: validates the request, attaches the consumer and resolves the start
+//! offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +18,12 @@ use super::{Open, POSITIONS_MAX, Subscribe, Subscribed, new_pattern, pattern, st
 use crate::Log;
 
 impl Log {
-    /// Opens a subscription to those topics that match and are readable for the client. The first
-    /// thing that it says is where it begins.
+    /// Opens a subscription to the matching topics that the client may read. Its first output is
+    /// the start position of every partition.
     ///
     /// # Errors
-    /// A pattern or filter that can't be compiled, no such durable subscription, one that has
-    /// another consumer, too many partitions or subscriptions, or no leader in time.
+    /// The pattern or filter is invalid; the durable subscription does not exist or has another
+    /// consumer; there are too many partitions or subscriptions; or no leader responds in time.
     pub async fn subscribe(
         self: &Arc<Self>,
         subscribe: Subscribe,
@@ -32,7 +33,8 @@ impl Log {
         self.node
             .catalog
             .look(|catalog| catalog.cluster().map(drop).ok_or_else(Error::not_ready))?;
-        // Topics that are new later are new: their records were written after this.
+        // After the barrier, any topic that appears is really new, so all its records are
+        // delivered.
         let catalog = self.node.catalog.watch_streams();
         self.node.catalog_barrier(deadline).await?;
         let row = checked(self, &subscribe)?;
@@ -40,7 +42,7 @@ impl Log {
             Some(row) => (row.pattern.clone(), row.syntax, row.filter.clone()),
             None => (subscribe.pattern.clone(), subscribe.syntax, subscribe.filter.clone()),
         };
-        // One that is stored is taken as it is.
+        // A stored pattern is exempt from the checks for new patterns.
         let compile = if row.is_some() { pattern } else { new_pattern };
         let compiled = compile(&text, syntax)?;
         if let Some(filter) = &filter {
@@ -91,7 +93,7 @@ impl Log {
     }
 }
 
-/// The durable subscription that is meant, if one is.
+/// Validates a request, and returns the durable subscription that it names, if any.
 fn checked(log: &Log, subscribe: &Subscribe) -> Result<Option<Subscription>, Error> {
     if subscribe.positions.len() > POSITIONS_MAX {
         let expected = format!("at most {POSITIONS_MAX}");
@@ -100,7 +102,7 @@ fn checked(log: &Log, subscribe: &Subscribe) -> Result<Option<Subscription>, Err
     }
     if subscribe.name.is_empty() {
         if subscribe.takeover || subscribe.reset {
-            let expected = "the name of a durable subscription: others have nothing to take over";
+            let expected = "the name of a durable subscription, which takeover and reset require";
             return Err(Error::invalid("subscription", "empty", expected));
         }
         return Ok(None);
@@ -110,25 +112,29 @@ fn checked(log: &Log, subscribe: &Subscribe) -> Result<Option<Subscription>, Err
     let row = row.ok_or_else(|| unknown(name))?;
     let other = !subscribe.pattern.is_empty() && subscribe.pattern != row.pattern;
     if other || (!subscribe.pattern.is_empty() && subscribe.syntax != row.syntax) {
-        let expected = format!("empty, or that of subscription {name}, which is {}", row.pattern);
+        let expected =
+            format!("no pattern, or the pattern of subscription {name} ({})", row.pattern);
         return Err(Error::invalid("pattern", &subscribe.pattern, &expected));
     }
     if subscribe.filter.is_some() && subscribe.filter != row.filter {
-        let expected = format!("absent, or that of subscription {name}");
-        return Err(Error::invalid("filter", "another one", &expected));
+        let expected = format!("no filter, or the filter of subscription {name}");
+        return Err(Error::invalid("filter", "different", &expected));
     }
     if subscribe.start.is_some() && !subscribe.reset {
-        let expected = format!("absent without reset: subscription {name} goes on where it was");
+        let expected = format!(
+            "no value unless reset is set, because subscription {name} resumes from its committed \
+             positions"
+        );
         return Err(Error::invalid("from", "set", &expected));
     }
     if !subscribe.positions.is_empty() {
-        let expected = format!("none: subscription {name} has its own");
+        let expected = format!("none, because subscription {name} stores its own positions");
         return Err(Error::invalid("positions", subscribe.positions.len(), &expected));
     }
     Ok(Some(row))
 }
 
-/// Where an ephemeral subscription begins.
+/// Returns the start offsets of an ephemeral subscription.
 async fn begin(
     log: &Arc<Log>,
     subscribe: &Subscribe,

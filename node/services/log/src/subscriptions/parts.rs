@@ -1,7 +1,6 @@
-//! The partitions of one open subscription: which there are, and where it is in each.
+//! The partitions of one open subscription, and its position in each.
 //!
-//! Memory: some 200 bytes for each partition, of which there are at most
-//! `broker.subscribe.partitions_max`.
+//! Memory: about 200 bytes per partition, for at most `broker.subscribe.partitions_max` partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,22 +13,23 @@ use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use super::PositionAt;
 use super::commit::ByShard;
 
-/// One partition.
+/// A subscription's offsets in one partition.
 #[derive(Debug, Clone)]
 pub(super) struct Part {
     pub(super) topic: Arc<str>,
     pub(super) number: u32,
     pub(super) shard: ShardId,
-    /// What is asked for next.
+    /// Offset of the next request to the leader.
     pub(super) next: u64,
-    /// Everything below it has been delivered, or doesn't match.
+    /// All records below this offset were delivered or do not match.
     pub(super) delivered: u64,
-    /// The offset after the last record that was delivered: up to there, the client has a say.
+    /// Offset after the last delivered record. Beyond it, no acknowledgment is needed to commit.
     last_record: u64,
-    /// Everything below it the client has acknowledged.
+    /// The client has acknowledged all records below this offset.
     acknowledged: u64,
     committed: u64,
-    /// Its leader has refused it: it is not asked for until the next look at the catalog.
+    /// Whether the leader returned an error. The partition is then skipped until the next catalog
+    /// refresh.
     pub(super) refused: bool,
 }
 
@@ -39,36 +39,36 @@ impl Part {
         PositionAt { topic, partition, offset: self.delivered }
     }
 
-    /// How far a durable subscription has come.
+    /// Returns the offset that a durable subscription may commit.
     fn settled(&self) -> u64 {
         if self.acknowledged >= self.last_record { self.delivered } else { self.acknowledged }
     }
 }
 
-/// What a look at the catalog has found.
+/// The partitions that a catalog refresh added and removed.
 #[derive(Debug, Default)]
 pub(super) struct Change {
     pub(super) joined: ByShard<()>,
     pub(super) left: Vec<PartitionId>,
 }
 
-/// See the module.
+/// The matching partitions of one open subscription, each with its cursor.
 #[derive(Debug)]
 pub(super) struct Parts {
     pattern: Pattern,
-    /// Which topics the client may read.
+    /// The topics that the client may read.
     readable: Seen,
-    /// Topics that match, and how many of their partitions are known.
+    /// Matching topics, each with the number of its partitions that have a cursor.
     topics: BTreeMap<TopicId, usize>,
-    /// Topics below this id have been looked at.
+    /// Topics with a lower id have already been matched against the pattern.
     seen: TopicId,
-    /// The catalog that was looked at last.
+    /// Catalog version at the last refresh.
     version: CatalogVersion,
     pub(super) all: BTreeMap<PartitionId, Part>,
     numbers: BTreeMap<(Arc<str>, u32), PartitionId>,
-    /// Those whose position has moved since the client was told.
+    /// Partitions whose position has changed since it was last sent to the client.
     moved: BTreeSet<PartitionId>,
-    /// Those whose position has moved since it was committed.
+    /// Partitions whose position has changed since it was last committed.
     uncommitted: BTreeSet<PartitionId>,
 }
 
@@ -87,15 +87,15 @@ impl Parts {
         }
     }
 
-    /// Whether a copy of the catalog, which is made anew after damage, hasn't come as far yet as it
-    /// was. Topics that it lacks are not deleted.
+    /// Whether `catalog` is older than at the last refresh, which happens while a corrupt copy is
+    /// rebuilt. Topics that are missing from such a copy must not be treated as deleted.
     pub(super) fn is_ahead_of(&self, catalog: &Catalog) -> bool {
         catalog.version() < self.version
     }
 
-    /// Takes over what the catalog says, unless [it has said more before](Self::is_ahead_of). New
-    /// partitions begin at their log start, unless [`begin`](Self::begin) says something else.
-    /// Topics that were looked at before are not matched again.
+    /// Adds and removes partitions to match the catalog, unless [the catalog is
+    /// stale](Self::is_ahead_of). New partitions start at their log start offset unless
+    /// [`begin`](Self::begin) sets another. Each topic is matched against the pattern only once.
     pub(super) fn look(&mut self, catalog: &Catalog) -> Change {
         let mut change = Change::default();
         if self.is_ahead_of(catalog) {
@@ -160,7 +160,7 @@ impl Parts {
     fn remove(&mut self, id: PartitionId) {
         if let Some(part) = self.all.remove(&id) {
             let name = (part.topic, part.number);
-            // Another topic may bear the name by now.
+            // The name may now belong to a newer topic.
             if self.numbers.get(&name) == Some(&id) {
                 self.numbers.remove(&name);
             }
@@ -169,7 +169,7 @@ impl Parts {
         self.uncommitted.remove(&id);
     }
 
-    /// A partition begins at this offset.
+    /// Sets a partition's start offset.
     pub(super) fn begin(&mut self, id: PartitionId, offset: u64) {
         if let Some(part) = self.all.get_mut(&id) {
             part.next = offset;
@@ -180,8 +180,8 @@ impl Parts {
         }
     }
 
-    /// The log ends before the position, which is that of another topic of the same name: it goes
-    /// on at the end.
+    /// Rewinds a cursor to the log end offset. A position beyond it stems from a deleted topic with
+    /// the same name.
     pub(super) fn go_back(&mut self, id: PartitionId, end: u64) {
         let Some(part) = self.all.get_mut(&id) else { return };
         part.next = end;
@@ -191,13 +191,13 @@ impl Parts {
         self.moved.insert(id);
     }
 
-    /// The partition of this name and number.
+    /// Returns the id of the partition that a position refers to.
     pub(super) fn named(&self, position: &PositionAt) -> Option<PartitionId> {
         self.numbers.get(&(Arc::clone(&position.topic), position.partition)).copied()
     }
 
-    /// Everything below an offset has been delivered, or doesn't match; the last record that was
-    /// delivered is the one before `last_record`, if any was.
+    /// Records that all records below `offset` were delivered or do not match. `last_record` is the
+    /// offset after the last delivered record, if there was one.
     pub(super) fn deliver(&mut self, id: PartitionId, offset: u64, last_record: Option<u64>) {
         let Some(part) = self.all.get_mut(&id) else { return };
         part.delivered = part.delivered.max(offset);
@@ -213,8 +213,9 @@ impl Parts {
         }
     }
 
-    /// The client has everything below a position, as far as that was delivered: what is beyond is
-    /// of another topic that bore the name, or was delivered by another node and comes again.
+    /// Acknowledges all records below a position, capped at the delivered offset. Higher offsets
+    /// stem from a deleted topic with the same name, or were delivered by another node and will be
+    /// redelivered.
     pub(super) fn acknowledge(&mut self, position: &PositionAt) {
         let Some(id) = self.named(position) else { return };
         let Some(part) = self.all.get_mut(&id) else { return };
@@ -225,7 +226,7 @@ impl Parts {
         }
     }
 
-    /// Positions that the client hasn't been told, at most so many.
+    /// Takes up to `max` positions that have not been sent to the client yet.
     pub(super) fn take_moved(&mut self, max: usize) -> Vec<PositionAt> {
         let some: Vec<PartitionId> = self.moved.iter().take(max).copied().collect();
         let mut positions = Vec::with_capacity(some.len());
@@ -236,7 +237,7 @@ impl Parts {
         positions
     }
 
-    /// Positions to be committed.
+    /// Takes the positions that need to be committed.
     pub(super) fn take_uncommitted(&mut self) -> ByShard<u64> {
         let mut positions = ByShard::new();
         for id in std::mem::take(&mut self.uncommitted) {
@@ -250,7 +251,7 @@ impl Parts {
         positions
     }
 
-    /// They could not be committed.
+    /// Marks positions as uncommitted again after a failed commit.
     pub(super) fn put_back(&mut self, positions: &ByShard<u64>) {
         for (id, _) in positions.values().flatten() {
             if let Some(part) = self.all.get_mut(id) {

@@ -1,8 +1,8 @@
-//! What is read ahead of one partition: batches as they came, of which the first one is decoded
-//! when its records are wanted.
+//! Read-ahead buffer of one partition. Batches stay encoded, and only the first one is decoded,
+//! when its records are requested.
 //!
-//! Memory: what the batches take as they came, and the decoded records of one of them, which was
-//! held against `broker.produce.decompressed_bytes_max` when it was stored.
+//! Memory: the encoded batches, plus the decoded records of one batch, which was checked against
+//! `broker.produce.decompressed_bytes_max` when it was produced.
 
 use std::collections::VecDeque;
 
@@ -12,38 +12,38 @@ use kontiki_shards::Error;
 use kontiki_shards::batch::ANY;
 use kontiki_storage::id::PartitionId;
 
-/// Records that wait to be given out.
+/// Prefetched records of one partition that have not been delivered yet.
 #[derive(Debug)]
 pub(super) struct Ready {
     pub(super) partition: PartitionId,
-    /// Everything below it is known once they are given out.
+    /// The subscription's position once all these records are delivered.
     pub(super) next: u64,
     batches: VecDeque<Encoded>,
-    /// What `batches` take.
+    /// Total size of `batches`, in bytes.
     encoded_bytes: u64,
     first: Option<Decoded>,
 }
 
-/// A batch as it came.
+/// A batch that has not been decoded yet.
 #[derive(Debug)]
 struct Encoded {
     batch: Batch,
-    /// Where its records were stored; none: where it says.
+    /// Log offsets of the records; empty if the batch's own offsets apply.
     offsets: Vec<u64>,
 }
 
-/// The rest of a batch that is decoded.
+/// The undelivered records of a decoded batch.
 #[derive(Debug)]
 struct Decoded {
-    /// What the whole of it takes: each of its records keeps it in memory.
+    /// Size of the whole decoded batch, which stays in memory while any of its records does.
     bytes: u64,
     records: RecordIter,
     offsets: std::vec::IntoIter<u64>,
-    /// The first of them.
+    /// The next record to deliver.
     next: Next,
 }
 
-/// A record, where it was stored, and what it takes.
+/// A record with its log offset and its size in bytes.
 #[derive(Debug)]
 struct Next {
     offset: u64,
@@ -56,36 +56,38 @@ impl Ready {
         Self { partition, next, batches: VecDeque::new(), encoded_bytes: 0, first: None }
     }
 
-    /// Adds a batch; returns how many records it has.
+    /// Adds a batch, and returns its record count.
     ///
     /// # Errors
-    /// It isn't sound.
+    /// The batch is corrupt, or the number of offsets does not match.
     pub(super) fn push(&mut self, payload: Bytes, offsets: Vec<u64>) -> Result<u64, Error> {
         let batch = Batch::parse(payload, &ANY).map_err(damaged)?;
         let count = u64::from(batch.header().record_count);
         if !offsets.is_empty() && offsets.len() as u64 != count {
-            return Err(Error::internal("selected records aren't as many as their offsets"));
+            return Err(Error::internal(
+                "selected batch has a different number of records and offsets",
+            ));
         }
         self.encoded_bytes += batch.bytes().len() as u64;
         self.batches.push_back(Encoded { batch, offsets });
         Ok(count)
     }
 
-    /// Nothing is left to be given out.
+    /// Whether all records have been taken.
     pub(super) fn is_empty(&self) -> bool {
         self.first.is_none() && self.batches.is_empty()
     }
 
-    /// What it takes.
+    /// Returns the buffer's memory use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.encoded_bytes + self.first.as_ref().map_or(0, |first| first.bytes)
     }
 
-    /// At most `count` of the next records, of `bytes_max` bytes (but at least one). All are of one
-    /// batch. None: it is empty, or `count` is 0.
+    /// Takes up to `count` records from a single batch, with at most `bytes_max` bytes (but at
+    /// least one record). The result is empty only if the buffer is empty or `count` is 0.
     ///
     /// # Errors
-    /// A batch can't be decoded.
+    /// A batch cannot be decoded.
     pub(super) fn take(
         &mut self,
         count: usize,
@@ -109,7 +111,7 @@ impl Ready {
         Ok(taken)
     }
 
-    /// The batch that is decoded, or the next one.
+    /// Takes the partly delivered batch, or decodes the next one.
     fn first(&mut self) -> Result<Option<Decoded>, Error> {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));
@@ -140,7 +142,7 @@ fn step(
 }
 
 fn damaged(error: kontiki_records::Error) -> Error {
-    Error::internal(format!("selected records can't be decoded: {error}"))
+    Error::internal(format!("failed to decode selected records: {error}"))
 }
 
 #[cfg(test)]

@@ -2,19 +2,19 @@ use kontiki_records::{BatchBuilder, Compression};
 
 use super::*;
 
-/// A batch of records of this many zeros.
+/// Returns a batch with one zero-filled record for each size.
 fn batch(sizes: &[usize], compression: Compression) -> Bytes {
     let mut builder = BatchBuilder::new(ANY);
     for size in sizes {
-        builder.push(0, None, Some(&vec![0; *size]), &[]).expect("there is room");
+        builder.push(0, None, Some(&vec![0; *size]), &[]).expect("the batch has no size limit");
     }
-    builder.finish(compression, None).expect("it can be compressed").into_bytes()
+    builder.finish(compression, None).expect("compression succeeds").into_bytes()
 }
 
-/// Offsets and sizes.
+/// Returns the offset and value size of each record.
 fn shown(taken: Result<Vec<(u64, Record)>, Error>) -> Vec<(u64, usize)> {
     let shown = |(offset, record): (u64, Record)| (offset, record.value.map_or(0, |v| v.len()));
-    taken.expect("it is sound").into_iter().map(shown).collect()
+    taken.expect("the batch is valid").into_iter().map(shown).collect()
 }
 
 const MIB: usize = 1 << 20;
@@ -30,13 +30,13 @@ fn only_the_first_batch_is_decoded_and_it_counts() {
     assert!(encoded < 4_000, "{encoded}");
     assert_eq!(ready.bytes(), encoded * 3);
     assert_eq!(shown(ready.take(0, MIB)), []);
-    assert_eq!(ready.bytes(), encoded * 3, "nothing is wanted yet");
+    assert_eq!(ready.bytes(), encoded * 3, "no batch is decoded yet");
     assert_eq!(shown(ready.take(1, MIB)), [(0, MIB)]);
     let decoded = ready.bytes() - encoded * 2;
     assert!((2 * MIB as u64..3 * MIB as u64).contains(&decoded), "{decoded}");
     assert_eq!(shown(ready.take(1, MIB)), [(1, MIB)]);
-    assert_eq!(ready.bytes(), encoded * 2, "the next one waits");
-    assert_eq!(shown(ready.take(9, 9 * MIB)), [(2, MIB), (3, MIB)], "not of two batches");
+    assert_eq!(ready.bytes(), encoded * 2, "the next batch is still encoded");
+    assert_eq!(shown(ready.take(9, 9 * MIB)), [(2, MIB), (3, MIB)], "one batch per call");
     assert_eq!(shown(ready.take(9, 9 * MIB)), [(4, MIB), (5, MIB)]);
     assert!(ready.is_empty());
     assert_eq!((ready.bytes(), shown(ready.take(9, MIB))), (0, vec![]));
@@ -61,6 +61,6 @@ fn what_is_not_sound_is_refused() {
     let mut ready = Ready::new(PartitionId(1), 7);
     let payload = batch(&[1, 2], Compression::Lz4);
     ready.push(payload.clone(), vec![1]).expect_err("an offset is missing");
-    ready.push(payload.slice(..payload.len() - 1), Vec::new()).expect_err("it is cut");
+    ready.push(payload.slice(..payload.len() - 1), Vec::new()).expect_err("the batch is truncated");
     assert!(ready.is_empty());
 }

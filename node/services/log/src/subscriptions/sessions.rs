@@ -1,4 +1,4 @@
-//! The subscriptions that are open on this node.
+//! Registry of the subscriptions that are open on this node.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,40 +10,40 @@ use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 use crate::metrics::SubscriptionMetrics;
 
-/// So much of a filter is shown, in bytes.
+/// Length in bytes at which a filter is truncated in listings.
 const FILTER_SHOWN_MAX: usize = 1_024;
 
-/// How many records an open subscription has met.
+/// Numbers of records that an open subscription has examined, by result.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Those that match; read ahead ones included.
+    /// Records that matched, including prefetched ones.
     pub matched: u64,
-    /// Those that don't.
+    /// Records that did not match.
     pub unmatched: u64,
-    /// Those on which the filter has failed: they don't match either.
+    /// Records on which the filter failed to evaluate; they are not delivered.
     pub failed: u64,
 }
 
-/// A subscription that is open.
+/// An open subscription, as shown in listings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Open {
-    /// The node that its client is connected to.
+    /// The node that the client is connected to.
     pub node: u32,
-    /// The name of a durable one; empty: it is ephemeral.
+    /// Name of a durable subscription; empty for an ephemeral one.
     pub name: String,
-    /// Over the names of topics.
+    /// Pattern that selects topics by name.
     pub pattern: String,
-    /// How the pattern is written.
+    /// The syntax of `pattern`.
     pub syntax: PatternSyntax,
-    /// Which records.
+    /// Filter that records must match; `None` delivers all records.
     pub filter: Option<FilterText>,
-    /// Since when it is open, in milliseconds since 1970.
+    /// Time at which the subscription was opened, in milliseconds since the Unix epoch.
     pub since_ms: i64,
-    /// What it has met since.
+    /// Records examined since the subscription was opened.
     pub counts: Counts,
 }
 
-/// See the module.
+/// Registry of the subscriptions that are open on this node.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     state: Mutex<State>,
@@ -63,7 +63,7 @@ struct Counters {
     failed: AtomicU64,
 }
 
-/// One that is open, until this is dropped.
+/// Keeps an open subscription in the registry until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Session {
     sessions: Arc<Sessions>,
@@ -76,10 +76,10 @@ impl Sessions {
         Self { state: Mutex::default(), metrics }
     }
 
-    /// Notes that one is open.
+    /// Registers an open subscription.
     ///
     /// # Errors
-    /// Throttled: there are as many as there may be.
+    /// Throttled: this node already has `limit` open subscriptions.
     pub(crate) fn open(
         self: &Arc<Self>,
         mut open: Open,
@@ -105,7 +105,7 @@ impl Sessions {
         Ok(Session { sessions: Arc::clone(self), number, counters })
     }
 
-    /// All of them.
+    /// Returns all open subscriptions with their current counts.
     pub(crate) fn all(&self) -> Vec<Open> {
         let state = self.lock();
         let shown = |(open, counters): &(Open, Arc<Counters>)| Open {
@@ -119,7 +119,7 @@ impl Sessions {
         state.open.values().map(shown).collect()
     }
 
-    /// The names of those that have one.
+    /// Returns the names of the open durable subscriptions.
     pub(crate) fn names(&self) -> Vec<String> {
         let state = self.lock();
         let names = state.open.values().map(|(open, _)| &open.name);
@@ -171,7 +171,7 @@ impl From<Open> for subscriptions_response::Subscription {
 }
 
 impl Open {
-    /// What another node has said.
+    /// Converts an entry of another node's response.
     pub(super) fn of(node: u32, one: subscriptions_response::Subscription) -> Self {
         let language = [Language::Cel, Language::PolicyOnHeaders, Language::PolicyOnBody]
             .into_iter()
@@ -188,7 +188,7 @@ impl Open {
     }
 }
 
-/// Between nodes; 0 is no filter.
+/// Returns a filter language's code in messages between nodes, where 0 means no filter.
 fn number(language: Language) -> u32 {
     match language {
         Language::Cel => 1,

@@ -1,4 +1,4 @@
-//! Where a subscription begins in each partition.
+//! Resolves a subscription's start offset in each partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use super::commit::{self, ByShard, Committer};
 use crate::Log;
 
-/// Offsets by partition, as a start says. Where there is nothing to say (the partition is being
-/// created, or deleted), it is 0: the log start.
+/// Resolves `start` to an offset per partition. Partitions without an entry, such as those being
+/// created or deleted, start at 0, which means the log start offset.
 ///
 /// # Errors
-/// A shard has no leader in time.
+/// A shard has no leader before the deadline.
 pub(super) async fn resolved(
     log: &Arc<Log>,
     start: Start,
@@ -51,8 +51,9 @@ pub(super) async fn resolved(
     Ok(all)
 }
 
-/// The offset at `at` of each partition that `read` asks about, or its end if no record is that
-/// new. The ends are read first: a later end would skip the records that arrived in between.
+/// Returns the offset at `at` for each partition that `read` queries, or its end offset if no
+/// record is recent enough. The end offsets are read first: reading them later would skip the
+/// records that arrived in between.
 async fn offsets_at<F>(at: At, read: impl Fn(At) -> F) -> Result<Vec<Option<u64>>, Error>
 where
     F: Future<Output = Result<Vec<Result<Found, Error>>, Error>>,
@@ -69,10 +70,11 @@ where
     found.into_iter().zip(ends).map(start).collect()
 }
 
-/// Where a durable subscription goes on in partitions; what isn't noted yet is noted.
+/// Returns a durable subscription's positions in the partitions, and commits start offsets where
+/// none are committed yet.
 ///
 /// # Errors
-/// A shard has no leader in time.
+/// A shard has no leader before the deadline.
 pub(super) async fn of_durable(
     log: &Arc<Log>,
     subscription: &Subscription,
@@ -81,7 +83,7 @@ pub(super) async fn of_durable(
     deadline: Instant,
 ) -> Result<BTreeMap<PartitionId, u64>, Error> {
     let mut positions = commit::noted(log, subscription.id, partitions, deadline).await?;
-    // Partitions that were made after the subscription are read from their beginning.
+    // Partitions created after the subscription are read from their beginning.
     let is_open =
         |id: &PartitionId| !positions.contains_key(id) && id.0 < subscription.next_partition.0;
     let open = only(partitions, is_open);
@@ -94,10 +96,10 @@ pub(super) async fn of_durable(
     Ok(positions)
 }
 
-/// Resolves where a durable subscription begins in partitions, and notes it.
+/// Resolves a durable subscription's start offsets in the partitions, and commits them.
 ///
 /// # Errors
-/// A shard has no leader in time.
+/// A shard has no leader before the deadline.
 pub(super) async fn set(
     log: &Arc<Log>,
     committer: Committer,

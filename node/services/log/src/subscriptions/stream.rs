@@ -1,9 +1,9 @@
-//! One open subscription: all partitions of all topics that match, merged.
+//! An open subscription, which merges the records of all partitions of all matching topics.
 //!
-//! Partitions are asked about in groups, one request at a time for each group, which waits on the
-//! leader of their shard until there is something to look at. What comes is read ahead up to
-//! `broker.subscribe.buffer_bytes`, as it came, and given out as far as the client's credit goes.
-//! Everything but staying attached happens while [`Subscribed::next`] is polled.
+//! Partitions are polled in groups, with one request in flight per group. Each request waits on the
+//! shard's leader until there are records to examine. Responses are buffered, still encoded, up to
+//! `broker.subscribe.buffer_bytes`, and delivered as the client's credit allows. All work except
+//! renewing the attachment happens while [`Subscribed::next`] is polled.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,22 +28,22 @@ use super::sessions::{Counts, Session};
 use super::{CREDIT_MAX, Output, PositionAt, unknown};
 use crate::Log;
 
-/// Partitions that one request asks about.
+/// Maximum number of partitions per request.
 const GROUP_MAX: usize = 1_024;
-/// Records that are given out at a time.
+/// Maximum number of records per output.
 const AT_ONCE: usize = 256;
-/// Their bytes, if it is more than one record.
+/// Maximum bytes per output; a single record may exceed it.
 const AT_ONCE_BYTES: usize = 1 << 20;
-/// Positions that are told at a time.
+/// Maximum number of positions per update, except for the initial one.
 const TOLD_AT_ONCE: usize = 1_000;
-/// How often positions that have moved over records that don't match are told.
+/// Interval of position updates for partitions that advanced over non-matching records.
 const TELL: Duration = Duration::from_secs(1);
-/// The catalog is looked at as often as this while it changes.
+/// Delay between a catalog change and the refresh of the partitions, which coalesces changes.
 const LOOK: Duration = Duration::from_millis(250);
-/// The least that one request is allowed to look at, in bytes.
+/// Minimum byte limit of one request.
 const SHARE_MIN: u32 = 64 << 10;
 
-/// An open subscription. [`close`](Self::close) it, or what was acknowledged last may be lost.
+/// An open subscription. Call [`close`](Self::close), or the latest acknowledgments may be lost.
 pub struct Subscribed {
     log: Arc<Log>,
     filter: Option<FilterText>,
@@ -76,41 +76,42 @@ impl Durable {
     }
 }
 
-/// Partitions of one shard that are asked about together.
+/// Partitions of one shard that are polled in one request.
 struct Group {
     shard: ShardId,
     members: Vec<PartitionId>,
-    /// The request that is under way, by its number.
+    /// Serial number and abort handle of the request in flight.
     ask: Option<(u64, AbortHandle)>,
 }
 
-/// The end of a request, or of a pause after one that failed.
+/// The result of a request, or the end of a retry backoff.
 struct Answered {
     serial: u64,
     outcome: Result<(Vec<SelectedPart>, Vec<bytes::Bytes>), Error>,
-    /// Its leader hasn't waited for anything.
+    /// Whether the leader responded without waiting.
     at_once: bool,
 }
 
-/// What a subscription is made of.
+/// The components from which an open subscription is built.
 pub(super) struct Begun {
     pub(super) filter: Option<FilterText>,
     pub(super) session: Session,
     pub(super) durable: Option<(Subscription, Attachment)>,
-    /// With where each of them begins.
+    /// The partitions, with their start offsets set.
     pub(super) parts: Parts,
     pub(super) joined: ByShard<()>,
-    /// From before the catalog was looked at.
+    /// Created before the catalog was read, so that no change is missed.
     pub(super) catalog: watch::Receiver<CatalogVersion>,
 }
 
-/// Not more partitions than one subscription may have.
+/// Checks that a subscription does not exceed its partition limit.
 pub(super) fn few(count: usize, limit: usize) -> Result<(), Error> {
     if count <= limit {
         return Ok(());
     }
     let expected = format!(
-        "one for at most {limit} partitions (broker.subscribe.partitions_max), not {count}"
+        "a pattern that matches at most {limit} partitions (broker.subscribe.partitions_max), not \
+         {count}"
     );
     Err(Error::invalid("pattern", "too broad", &expected))
 }
@@ -146,33 +147,33 @@ impl Subscribed {
         subscribed
     }
 
-    /// Allows so many messages more to be given out.
+    /// Grants credit for this many more messages.
     ///
     /// # Errors
-    /// More than [`CREDIT_MAX`] in all.
+    /// The total credit would exceed [`CREDIT_MAX`].
     pub fn credit(&mut self, messages: u32) -> Result<(), Error> {
         let left = self.credit;
         let sum = left.checked_add(messages).filter(|sum| *sum <= CREDIT_MAX);
         self.credit = sum.ok_or_else(|| {
-            let expected = format!("at most {CREDIT_MAX} together with the {left} that are left");
+            let expected = format!("at most {CREDIT_MAX} including the unused credit of {left}");
             Error::invalid("credit", messages, &expected)
         })?;
         Ok(())
     }
 
-    /// The client has everything below a position, or below what was delivered to it, whichever is
-    /// less. Of topics that don't match (any more) nothing is noted.
+    /// Acknowledges all delivered records below a position. Positions of topics that do not match,
+    /// or no longer match, are ignored.
     pub fn acknowledge(&mut self, position: &PositionAt) {
         self.parts.acknowledge(position);
     }
 
-    /// What it has to say next. `None` when the node stops.
+    /// Returns the next records or position update, or `None` when the node stops.
     ///
-    /// Nothing is lost where the future is dropped before it has finished.
+    /// Cancel safe: no records are lost if the future is dropped before it completes.
     ///
     /// # Errors
-    /// It has ended: another consumer has taken a durable subscription over, it is deleted, or it
-    /// has too many partitions.
+    /// The subscription has ended: another consumer took it over, it was deleted, or it matches too
+    /// many partitions.
     pub async fn next(&mut self) -> Result<Option<Output>, Error> {
         let log = Arc::clone(&self.log);
         let stopped = log.node.stopped();
@@ -205,8 +206,9 @@ impl Subscribed {
         }
     }
 
-    /// Takes what was asked for and asks for no more, while the client doesn't read: leaders aren't
-    /// to wait for it with their answers. Has an outcome only where the subscription has ended.
+    /// Buffers the responses of in-flight requests without sending new ones. Call it while the
+    /// client is not reading, so that leaders are not blocked on their responses. Returns only if
+    /// the subscription ends with an error.
     pub async fn absorb(&mut self) -> Error {
         loop {
             match self.asks.next().await {
@@ -221,29 +223,30 @@ impl Subscribed {
         }
     }
 
-    /// Ends it: commits what was acknowledged, and lets others attach.
+    /// Closes the subscription: commits the acknowledged positions and detaches the consumer.
     ///
     /// # Errors
-    /// What was acknowledged last could not be committed: it may come again.
+    /// The latest acknowledgments could not be committed, so those records may be redelivered.
     pub async fn close(mut self) -> Result<(), Error> {
         let Some(mut durable) = self.durable.take() else { return Ok(()) };
         let done = self.commit_last(&mut durable).await;
         if let Err(error) = &done {
             self.log.metrics.subscriptions.commit_failures.inc();
             let name = &durable.row.name;
-            tracing::debug!(name, %error, "records that were acknowledged may come again");
+            tracing::debug!(name, %error, "final commit failed; acknowledged records may be \
+                 redelivered");
         }
         durable.attachment.end().await;
         done
     }
 
-    /// Commits what isn't committed yet, unless another consumer has the subscription: that one
-    /// begins where it was told to.
+    /// Commits the remaining positions, unless another consumer has taken over. That consumer keeps
+    /// the positions that it started with.
     async fn commit_last(&mut self, durable: &mut Durable) -> Result<(), Error> {
         let Durable { row, attachment, committing, .. } = durable;
         let committing = committing.take();
         if let (Some(node), Some(_)) = (attachment.lost_to(), &committing) {
-            // It ends here, and nobody knows what of it is committed.
+            // The commit in flight is abandoned, and its outcome is unknown.
             return Err(taken_over(&row.name, node));
         }
         if let Some(committing) = committing
@@ -262,7 +265,7 @@ impl Subscribed {
         commit::commit(&self.log, durable.committer(), positions, deadline).await
     }
 
-    /// What can be said without waiting.
+    /// Returns the next output that is available without waiting.
     fn output(&mut self) -> Result<Option<Output>, Error> {
         while let Some(ready) = self.ready.front_mut() {
             let (id, next) = (ready.partition, ready.next);
@@ -275,7 +278,7 @@ impl Subscribed {
                 self.parts.deliver(id, next, None);
                 continue;
             }
-            // Where each partition begins is said before anything of it.
+            // The initial positions are sent before any records.
             if self.credit == 0 || !self.told {
                 break;
             }
@@ -289,7 +292,7 @@ impl Subscribed {
             if ready.is_empty() {
                 self.drop_ready();
             }
-            self.credit -= u32::try_from(records.len()).expect("at most AT_ONCE");
+            self.credit -= u32::try_from(records.len()).expect("at most OUTPUT_RECORDS_MAX");
             self.log.metrics.subscriptions.delivered.inc_by(records.len() as u64);
             let bytes = records.iter().filter_map(|(_, record)| record.value.as_ref());
             let bytes = bytes.map(|value| value.len() as u64).sum();
@@ -300,7 +303,7 @@ impl Subscribed {
         if Instant::now() < self.tell_at {
             return Ok(None);
         }
-        // Who wants to go on elsewhere has to know all of them.
+        // Send the initial positions in one update: a client needs all of them to resume elsewhere.
         let at_once = if self.told { TOLD_AT_ONCE } else { usize::MAX };
         let positions = self.parts.take_moved(at_once);
         if positions.len() < at_once {
@@ -327,7 +330,7 @@ impl Subscribed {
         }
     }
 
-    /// Takes over what has changed in the catalog, if it is time to.
+    /// Updates the partitions from the catalog, if a refresh is due.
     fn look(&mut self) -> Result<(), Error> {
         if self.look_at.is_none_or(|at| Instant::now() < at) {
             return Ok(());
@@ -355,7 +358,8 @@ impl Subscribed {
         Ok(())
     }
 
-    /// Puts partitions into groups. One that is under way is asked anew, with the new ones in it.
+    /// Adds partitions to request groups. A group's in-flight request is aborted, so that the next
+    /// one includes the new partitions.
     fn group(&mut self, joined: ByShard<()>) {
         for (shard, ids) in joined {
             for (id, ()) in ids {
@@ -374,7 +378,7 @@ impl Subscribed {
         }
     }
 
-    /// Asks about every group that isn't asked about, unless enough is read ahead.
+    /// Sends a request for each group that has none in flight, unless the prefetch buffer is full.
     fn ask_all(&mut self) {
         let buffer_bytes =
             self.log.node.memory.portion(self.log.node.options.subscribe.buffer_bytes);
@@ -418,7 +422,7 @@ impl Subscribed {
                 return Err(error);
             }
             Err(error) => {
-                tracing::debug!(%error, "a subscription asks again");
+                tracing::debug!(%error, "retrying subscription request");
                 self.pause(at, serial, error.retry_after());
                 return Ok(());
             }
@@ -430,24 +434,24 @@ impl Subscribed {
                 SelectedPart::Done(selected) => moves |= self.take(selected, &mut payloads)?,
                 SelectedPart::Failed { partition, failed } => {
                     let error = Error::from(failed);
-                    tracing::debug!(partition, %error, "a subscription leaves a partition out");
+                    tracing::debug!(partition, %error, "subscription skips failed partition");
                     if let Some(part) = self.parts.all.get_mut(&PartitionId(partition)) {
                         part.refused = true;
                         moves = true;
                     }
-                    // It is in the catalog no more, or the leader's copy of it is behind.
+                    // The partition was deleted, or the leader's catalog copy is stale.
                     self.look_at.get_or_insert(Instant::now() + TELL);
                 }
             }
         }
         if !moves {
-            // The same question at the same moment has the same answer.
+            // Back off: an immediate retry would get the same response.
             self.pause(at, serial, None);
         }
         Ok(())
     }
 
-    /// Asks about a group again after a while.
+    /// Delays a group's next request by a retry backoff.
     fn pause(&mut self, at: usize, serial: u64, pause: Option<Duration>) {
         let pause = pause.unwrap_or(Duration::from_millis(self.log.node.options.route.retry_ms));
         let paused = async move {
@@ -459,7 +463,8 @@ impl Subscribed {
         self.asks.push(Box::pin(paused));
     }
 
-    /// Takes what was selected of one partition; says whether it goes on elsewhere now.
+    /// Buffers the records selected from one partition. Returns whether the partition's next offset
+    /// changed.
     fn take(
         &mut self,
         selected: Selected,
@@ -469,8 +474,9 @@ impl Subscribed {
         let (next, mut matched) = (selected.next_offset, 0);
         let mut ready = Ready::new(id, next);
         for offsets in selected.batches {
-            let payload =
-                payloads.next().ok_or_else(|| Error::internal("an answer lacks a batch"))?;
+            let payload = payloads
+                .next()
+                .ok_or_else(|| Error::internal("select response is missing a batch"))?;
             matched += ready.push(payload, offsets)?;
         }
         if mutant::is(Mutant::SubscriptionSkips) && next % 5 == 2 {
@@ -507,7 +513,7 @@ impl Subscribed {
             let deadline = log.node.default_deadline();
             let done = commit::commit(&log, committer, positions.clone(), deadline).await;
             done.map_err(|error| {
-                tracing::debug!(%error, "positions are committed later");
+                tracing::debug!(%error, "failed to commit subscription positions; retrying");
                 positions
             })
         }));
@@ -532,7 +538,7 @@ impl Subscribed {
     }
 }
 
-/// What happens to a durable subscription by itself.
+/// A background event of a durable subscription: a takeover, or a completed commit.
 enum Kept {
     Lost(u32),
     Committed(Result<(), ByShard<u64>>),
@@ -560,7 +566,7 @@ async fn ask(log: Arc<Log>, shard: ShardId, select: Select, serial: u64) -> Answ
     let deadline = begun + wait + Duration::from_millis(log.node.options.route.timeout_ms);
     let outcome = match log.node.read_shard(shard, Request::Select(select), deadline).await {
         Ok((Response::Selected(selected), payloads)) => Ok((selected, payloads)),
-        Ok(_) => Err(Error::internal("a selection was answered with something else")),
+        Ok(_) => Err(Error::internal("unexpected response to a select request")),
         Err(error) => Err(error),
     };
     Answered { serial, outcome, at_once: begun.elapsed() < wait / 2 }

@@ -1,5 +1,5 @@
-//! What leaders do for durable subscriptions: forget the positions of those that are deleted, and
-//! know since when they lead the catalog, which decides who may attach.
+//! Leader maintenance for durable subscriptions: deletes the positions of deleted subscriptions,
+//! and records when this node became the catalog's leader, which controls attachments.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// How often a node looks whether it leads the catalog.
+/// Interval at which a node checks whether it leads the catalog.
 const LOOK: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(log: &Arc<Log>) {
@@ -31,7 +31,8 @@ pub(crate) async fn run(log: &Arc<Log>) {
                     Ok(Some(last)) => after = Some(last),
                     Ok(None) => break,
                     Err(error) => {
-                        tracing::debug!(shard = %shard.id(), %error, "positions are kept for now");
+                        tracing::debug!(shard = %shard.id(), %error, "failed to delete positions \
+                             of deleted subscriptions");
                         break;
                     }
                 }
