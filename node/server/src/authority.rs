@@ -1,4 +1,5 @@
-//! A small authority for a cluster on this machine, so that encryption can be tried in one command.
+//! A minimal certificate authority (CA) for a local cluster, so that TLS can be tried with one
+//! command.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -13,24 +14,24 @@ use rcgen::{
     KeyUsagePurpose,
 };
 
-/// Names of the nodes: all are on this machine.
+/// Subject alternative names of the node certificate. All nodes run on this machine.
 const NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// What makes a cluster on this machine speak TLS.
+/// The TLS setup of a local cluster.
 pub struct Security {
-    /// For clients.
+    /// Path of the CA certificate, for clients to trust.
     pub authority: PathBuf,
-    /// Arguments of each node.
+    /// Command-line arguments that enable TLS on a node.
     pub settings: Vec<String>,
-    /// For whoever talks to the nodes' pages.
+    /// TLS configuration for requests to the nodes' HTTP ports.
     pub tls: Arc<Tls>,
 }
 
 impl Security {
-    /// Makes the certificates in a folder.
+    /// Generates the certificates in a directory.
     ///
     /// # Errors
-    /// A file can't be read or written.
+    /// A file cannot be read or written.
     pub fn begin(folder: &Path) -> anyhow::Result<Self> {
         let options = issue(folder)?;
         let files = [
@@ -44,20 +45,20 @@ impl Security {
         };
         let settings = files.into_iter().filter_map(setting).collect();
         let tls = Tls::load(&options).map_err(|why| anyhow!("{why}"))?;
-        let tls = tls.context("there is a certificate")?;
+        let tls = tls.context("no certificate is configured")?;
         Ok(Self { authority: certificate(folder), settings, tls })
     }
 }
 
-/// Its certificate, for clients.
+/// Returns the path of the CA certificate.
 fn certificate(folder: &Path) -> PathBuf {
     folder.join("authority.crt")
 }
 
-/// Makes the authority where there is none yet, and a new certificate for all nodes.
+/// Creates the CA if it does not exist, and issues a new certificate shared by all nodes.
 ///
 /// # Errors
-/// A file can't be read or written.
+/// A file cannot be read or written.
 pub(crate) fn issue(folder: &Path) -> anyhow::Result<TlsOptions> {
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let (authority, authority_key) = (certificate(folder), folder.join("authority.key"));
@@ -99,7 +100,7 @@ fn params(names: &[&str], owner: &str) -> anyhow::Result<CertificateParams> {
     Ok(params)
 }
 
-/// Only for this user to read.
+/// Writes a file that only the current user can read.
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     let file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(path);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
@@ -112,12 +113,12 @@ mod tests {
 
     #[test]
     fn what_it_issues_is_trusted_and_the_authority_stays() {
-        let folder = tempfile::tempdir().expect("a folder can be made");
-        let options = issue(folder.path()).expect("it can be written");
-        assert!(Tls::load(&options).expect("it is in order").is_some());
+        let folder = tempfile::tempdir().expect("temp dir is created");
+        let options = issue(folder.path()).expect("the directory is writable");
+        assert!(Tls::load(&options).expect("the certificate is valid").is_some());
         let authority = fs::read(certificate(folder.path())).unwrap();
         let node = fs::read(folder.path().join("node.crt")).unwrap();
-        issue(folder.path()).expect("it can be written");
+        issue(folder.path()).expect("the directory is writable");
         assert_eq!(fs::read(certificate(folder.path())).unwrap(), authority);
         assert_ne!(fs::read(folder.path().join("node.crt")).unwrap(), node);
     }

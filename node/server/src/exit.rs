@@ -1,33 +1,33 @@
-//! How the process ends, and what its exit status says.
+//! Exit statuses of the process.
 
 use std::fmt;
 
-/// Exit statuses. They are a contract: whoever supervises nodes acts on them.
+/// Exit statuses. They are a stable interface that process supervisors rely on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// Something failed; the message says what.
+    /// A general failure; see the error message.
     Failed,
-    /// The command line or the configuration is wrong: starting again doesn't help.
+    /// The command line or the configuration is invalid. Restarting does not help.
     Usage,
-    /// Another process has the data directory.
+    /// The data directory is in use by another process.
     InUse,
-    /// An address can't be listened on.
+    /// A listen address cannot be bound.
     Address,
-    /// The data directory can't be opened: it is another node's, damaged, or the disk is full or
-    /// fails.
+    /// The data directory cannot be opened: it belongs to another node or is corrupt, or the disk
+    /// is full or failing.
     Data,
-    /// Storage failed while the node ran. What was acknowledged is safe on the other nodes.
+    /// Storage failed at runtime. Acknowledged writes are safe on the other nodes.
     StorageFailed,
-    /// The consensus library gave up on a shard while the node ran.
+    /// A shard's Raft instance stopped with a fatal error.
     RaftFailed,
-    /// A part of the server ended by a fault of the release.
+    /// A server task ended because of a bug.
     Fault,
-    /// It was asked to stop and wasn't done in time; nothing is lost by that.
+    /// Graceful shutdown timed out. No data is lost.
     StopTimeout,
 }
 
 impl Exit {
-    /// All of them.
+    /// All exit statuses.
     pub const ALL: [Self; 9] = [
         Self::Failed,
         Self::Usage,
@@ -40,7 +40,7 @@ impl Exit {
         Self::StopTimeout,
     ];
 
-    /// The status.
+    /// Returns the numeric exit status.
     #[must_use]
     pub fn code(self) -> u8 {
         match self {
@@ -56,39 +56,42 @@ impl Exit {
         }
     }
 
-    /// What it means, and what to do.
+    /// Returns a description and remedy, for `--help`.
     #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
-            Self::Failed => "failed; the message says what",
-            Self::Usage => "the command line or the configuration is wrong; correct it",
-            Self::InUse => "another process has the data directory",
-            Self::Address => "an address can't be listened on",
+            Self::Failed => "general failure; see the error message",
+            Self::Usage => "invalid command line or configuration",
+            Self::InUse => "the data directory is in use by another process",
+            Self::Address => "failed to bind a listen address",
             Self::Data => {
-                "the data directory can't be opened; the message says why. After damage,\n      \
-                 move it away and start the node again: it copies its data from the other nodes"
+                "failed to open the data directory; see the error message. If it is \
+                 corrupt,\n      move it away and restart the node, which copies its data from the \
+                 other nodes"
             }
             Self::StorageFailed => {
-                "storage failed while the node ran; start it again, replace the disk if it repeats"
+                "storage failed at runtime; restart the node, and replace the disk if this recurs"
             }
-            Self::RaftFailed => "a shard's Raft stopped by itself; start the node again",
-            Self::Fault => "a fault of the release; start the node again and report the log",
-            Self::StopTimeout => "asked to stop, and not done in time; nothing is lost",
+            Self::RaftFailed => "a shard's Raft instance stopped unexpectedly; restart the node",
+            Self::Fault => {
+                "internal error (a bug); restart the node and report the bug with the log"
+            }
+            Self::StopTimeout => "graceful shutdown timed out; no data is lost",
         }
     }
 }
 
-/// Why a command ends without success.
+/// The error and exit status of a failed command.
 #[derive(Debug)]
 pub struct Failure {
     /// The exit status.
     pub status: u8,
-    /// The message.
+    /// The error to print.
     pub error: anyhow::Error,
 }
 
 impl Failure {
-    /// An end with this status, for this reason.
+    /// Creates a failure with the given exit status and error.
     pub fn new(exit: Exit, error: impl Into<anyhow::Error>) -> Self {
         Self { status: exit.code(), error: error.into() }
     }

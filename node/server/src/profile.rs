@@ -1,11 +1,11 @@
 //! The Cargo profile that this binary was compiled with.
 
-/// Whether it is the development build, which is only partly optimized.
+/// Whether this is the development build, which is only partly optimized.
 pub const IS_DEVELOPMENT: bool = cfg!(debug_assertions);
 
 /// The name of the build in `kontiki version`, logs and metrics.
 pub const NAME: &str = if IS_DEVELOPMENT { "development" } else { "release" };
 
-/// Shown by commands whose speed users might judge.
+/// Notice printed by commands whose performance users might measure.
 pub const DEVELOPMENT_NOTICE: &str =
     "This is the development build. For benchmarks and production, use `make build`.";

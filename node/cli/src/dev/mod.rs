@@ -323,6 +323,6 @@ mod tests {
         assert!(text.ends_with(&nodes[2].command_line()), "{text}");
         // wait(2) encodes the exit code in the second byte.
         let text = obituary(&nodes[0], &ExitStatus::from_raw(10 << 8), 0);
-        assert!(text.contains("10 (another process has the data directory)"), "{text}");
+        assert!(text.contains("10 (the data directory is in use by another process)"), "{text}");
     }
 }

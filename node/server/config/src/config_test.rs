@@ -1,4 +1,4 @@
-//! Precedence, messages, and a printed configuration that says everything.
+//! Tests of setting precedence, error messages, and the printed configuration.
 
 use std::path::Path;
 
@@ -14,12 +14,12 @@ fn variables(pairs: &[(&str, &str)]) -> Result<Vec<Layer>, ConfigError> {
 }
 
 fn message<T: std::fmt::Debug>(result: Result<T, ConfigError>) -> String {
-    result.expect_err("it is refused").to_string()
+    result.expect_err("the configuration is invalid").to_string()
 }
 
 #[test]
 fn the_defaults_are_valid() {
-    let config = load(&[]).expect("nothing is set");
+    let config = load(&[]).expect("the defaults are valid");
     assert_eq!(config, Config::default());
     assert_eq!(config.node.client_listen, "127.0.0.1:9640");
 }
@@ -41,7 +41,7 @@ fn the_file_is_below_the_environment_and_that_below_flags() {
     let raft = load(&layers).unwrap().raft;
     assert_eq!((raft.heartbeat_ms, raft.tail_bytes_max, raft.append_window), (62, 2_097_152, 9));
     let default = kontiki_raft::Options::default();
-    assert_eq!(raft.entry_bytes_max, default.entry_bytes_max, "what nobody sets stays");
+    assert_eq!(raft.entry_bytes_max, default.entry_bytes_max, "unset settings keep their defaults");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn times_and_sizes_may_have_units() {
     assert_eq!((config.raft.heartbeat_ms, config.server.stop_timeout_ms), (100, 60_000));
     assert_eq!(config.segments.segment_bytes, 32 << 20);
     assert_eq!(config.server.peer.keepalive_ms, 5_000);
-    assert_eq!(config.node.labels["old_ms"], "30s", "a label is no setting");
+    assert_eq!(config.node.labels["old_ms"], "30s", "label values are not parsed as durations");
 
     let text = message(file("[raft]\nheartbeat_ms = \"100ms\"\nappend_window = \"7s\"\n"));
     assert!(text.contains("line 3") && text.contains("\"7s\""), "{text}");
@@ -103,7 +103,7 @@ fn a_file_from_windows_is_the_same() {
     }
     std::fs::write(&path, b"[node]\nrack = \"S\xfcd\"\n").unwrap();
     let text = message(Layer::file(&path));
-    assert!(text.ends_with("is wrong: line 2 is not UTF-8: save it as UTF-8"), "{text}");
+    assert!(text.ends_with("is invalid: line 2 is not UTF-8: save it as UTF-8"), "{text}");
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn members_are_a_table_or_text_and_replaced_as_a_whole() {
     for (text, word) in [
         ("1=a:1,1=b:2", "twice"),
         ("1=a:1,2=a:1", "two nodes"),
-        ("0=a:1", "begin with 1"),
+        ("0=a:1", "start at 1"),
         ("1=a", "host:port"),
         ("a:1", "1=host:port"),
     ] {
@@ -172,7 +172,7 @@ fn addresses_that_others_can_use() {
     );
     node.peer_listen = "0.0.0.0:9641".to_owned();
     node.client_listen = "0.0.0.0:9640".to_owned();
-    let (key, why) = node.validate_server().expect_err("nobody can dial 0.0.0.0");
+    let (key, why) = node.validate_server().expect_err("0.0.0.0 cannot be advertised");
     assert_eq!(key, "peer_advertise");
     assert!(why.contains("0.0.0.0:9641"), "{why}");
     node.initial_members = "1=one:9641,2=two:9641".parse().unwrap();
@@ -182,9 +182,9 @@ fn addresses_that_others_can_use() {
         ("one:9641".to_owned(), "one:9640".to_owned())
     );
     node.id = 0;
-    assert_eq!(node.validate_server().expect_err("a node has a number").0, "id");
+    assert_eq!(node.validate_server().expect_err("a node id is required").0, "id");
     node.http_listen = "9642".to_owned();
-    assert_eq!(node.validate().expect_err("no host").0, "http_listen");
+    assert_eq!(node.validate().expect_err("the host is missing").0, "http_listen");
 }
 
 #[test]
@@ -201,13 +201,13 @@ fn listeners_have_names_and_addresses_of_their_own() {
     assert_eq!(load(&[file(&printed).expect(&printed)]).unwrap(), config, "{printed}");
 
     for (text, told) in [
-        ("[listen.a]\n", "listen.a.address isn't set: say where to listen"),
-        ("[listen.peer]\naddress = \"a:1\"\n", "listen.peer is the name of the listener at"),
-        ("[listen.\"a b\"]\naddress = \"a:1\"\n", "listen.a b is no name of a listener"),
+        ("[listen.a]\n", "listen.a.address is not set: set it to the address to listen on"),
+        ("[listen.peer]\naddress = \"a:1\"\n", "listen.peer uses a name reserved for"),
+        ("[listen.\"a b\"]\naddress = \"a:1\"\n", "listen.a b has an invalid listener name"),
         ("[listen.a]\naddress = \"a\"\n", "listen.a.address = \"a\": must be host:port"),
         (
             "[node]\nid = 1\npeer_listen = \"0.0.0.0:1\"\n[listen.a]\naddress = \"0.0.0.0:2\"\n",
-            "listen.a.advertise isn't set, and 0.0.0.0:2 is no address",
+            "listen.a.advertise is not set, and clients cannot connect to 0.0.0.0:2",
         ),
     ] {
         let text = message(load(&[file(text).unwrap()]));
@@ -234,12 +234,12 @@ fn what_is_printed_is_complete_explained_and_can_be_read_again() {
         let settings = known.settings();
         let setting = settings.iter().find(|setting| setting.name == name);
         let setting =
-            setting.unwrap_or_else(|| panic!("{section}.{name} isn't found in its source"));
+            setting.unwrap_or_else(|| panic!("{section}.{name} was not found in its source file"));
         assert!(!setting.meaning.is_empty(), "{section}.{name} has no doc comment");
         found += 1;
     });
     assert!(found > 80, "{found} settings");
-    assert!(text.contains("\n# rack =\n"), "what isn't set is shown too: {text}");
+    assert!(text.contains("\n# rack =\n"), "unset settings are printed too: {text}");
 }
 
 fn each_setting(section: &str, table: &toml::Table, visit: &mut dyn FnMut(&str, &str)) {
@@ -256,6 +256,7 @@ fn each_setting(section: &str, table: &toml::Table, visit: &mut dyn FnMut(&str, 
 #[test]
 fn a_full_disk_is_noticed_by_raft_first() {
     let layers = vec![file("[raft]\nfree_bytes_append_min = 1000000\n").unwrap()];
-    let text = load(&layers).expect_err("storage would stop first").to_string();
-    assert!(text.starts_with("raft.free_bytes_append_min = 1000000: at least "), "{text}");
+    let text =
+        load(&layers).expect_err("storage would fail before Raft rejects writes").to_string();
+    assert!(text.starts_with("raft.free_bytes_append_min = 1000000: must be at least "), "{text}");
 }

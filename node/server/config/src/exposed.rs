@@ -1,4 +1,4 @@
-//! Whether a node would let anybody in, from anywhere.
+//! Detects listeners that other machines could use without authentication or encryption.
 
 use std::net::IpAddr;
 
@@ -6,14 +6,14 @@ use super::node::split;
 use super::{Config, GATEWAYS, Invalid};
 
 impl Config {
-    /// Checks that whoever reaches this node from another machine has to prove who they are, and
-    /// that nobody reads along.
+    /// Checks that non-loopback client listeners require authentication and TLS, and that a
+    /// non-loopback peer listener requires authentication.
     ///
     /// # Errors
-    /// The first address that is open to everybody, with what to do.
+    /// Returns the first unprotected address, with a remedy.
     pub fn check_exposure(&self) -> Result<(), Invalid> {
-        let remedy = "see docs/security.md, or start the server with --insecure where everybody \
-                      who reaches it may do everything";
+        let remedy = "see docs/security.md, or pass --insecure to give full access to anyone who \
+                      can reach this address";
         let wrong = |key: String, address: &str, why: &str| Invalid {
             text: format!("{key} = {address}: {why}; {remedy}"),
             key,
@@ -21,7 +21,8 @@ impl Config {
         let named = self.listen.iter();
         let named = named.map(|(name, one)| (format!("listen.{name}.address"), &*one.address));
         let own = ("node.client_listen".to_owned(), &*self.node.client_listen);
-        // A gateway without an address of its own is on the host of `client_listen`.
+        // Gateways without an explicit address use the host of `client_listen`, which is checked
+        // too.
         let gateways = GATEWAYS.iter().filter_map(|gateway| {
             Some((format!("node.{}", gateway.key), gateway.chosen(&self.node)?))
         });
@@ -30,29 +31,30 @@ impl Config {
                 continue;
             }
             if !self.access.enabled {
-                let why = "other machines could do everything here: set access.enabled = true";
+                let why =
+                    "other machines can connect without authentication: set access.enabled = true";
                 return Err(wrong(key, address, why));
             }
             if !self.tls.is_required() {
-                let why = "passwords would travel in plain text: set tls.certificate_file, and \
+                let why = "passwords would be sent unencrypted: set tls.certificate_file and \
                            tls.plain_text = \"refused\"";
                 return Err(wrong(key, address, why));
             }
         }
         let certified = self.tls.is_required() && self.tls.authority_file.is_some();
-        // While plain text is taken, so are nodes without the secret.
+        // While plain-text connections are accepted, so are peers without the secret.
         let is_changing = self.tls.is_on() && !self.tls.is_required();
         let proved = certified || (self.access.peer_secret_file.is_some() && !is_changing);
         if !proved && !is_loopback(&self.node.peer_listen) {
-            let why = "whoever reaches it would pass for a node: set access.peer_secret_file, or \
-                       tls.certificate_file and tls.authority_file";
+            let why = "other machines can connect as cluster nodes without authentication: set \
+                       access.peer_secret_file, or tls.certificate_file and tls.authority_file";
             return Err(wrong("node.peer_listen".to_owned(), &self.node.peer_listen, why));
         }
         Ok(())
     }
 }
 
-/// Whether an address is reached from this machine alone.
+/// Whether `address` is reachable only from this machine.
 fn is_loopback(address: &str) -> bool {
     let Ok((host, _)) = split(address) else { return false };
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -71,13 +73,13 @@ mod tests {
     fn a_node_that_others_reach_wants_to_know_who_they_are() {
         let mut config = Config::default();
         let complaint = |config: &Config| config.check_exposure().map_err(|error| error.key);
-        assert_eq!(complaint(&config), Ok(()), "it is alone");
+        assert_eq!(complaint(&config), Ok(()), "the defaults are loopback addresses");
         config.node.kafka_listen = Some("0.0.0.0:9092".to_owned());
         assert_eq!(complaint(&config), Err("node.kafka_listen".to_owned()));
         config.node.client_listen = "0.0.0.0:9640".to_owned();
         assert_eq!(complaint(&config), Err("node.client_listen".to_owned()));
         config.access.enabled = true;
-        let error = config.check_exposure().expect_err("it isn't encrypted").text;
+        let error = config.check_exposure().expect_err("TLS is off").text;
         assert!(error.contains("tls.certificate_file") && error.contains("--insecure"), "{error}");
         config.tls.certificate_file = Some(PathBuf::from("c"));
         assert_eq!(complaint(&config), Ok(()));
@@ -97,7 +99,8 @@ mod tests {
         assert_eq!(config.check_exposure().map_err(|error| error.key), Ok(()));
         config.tls.plain_text = PlainText::Accepted;
         config.access.peer_secret_file = Some(PathBuf::from("s"));
-        let refused = |config: &Config| config.check_exposure().expect_err("it is open").key;
+        let refused =
+            |config: &Config| config.check_exposure().expect_err("a listener is unprotected").key;
         assert_eq!(refused(&config), "node.peer_listen");
         config.node.client_listen = "0.0.0.0:9640".to_owned();
         assert_eq!(refused(&config), "node.client_listen");

@@ -1,27 +1,27 @@
-//! The protocols that a node serves beside gRPC, each at a port of its own.
+//! The protocols that a node serves in addition to gRPC, each on its own port.
 
 use super::Config;
 use super::listen::ListenProtocol;
 use super::node::{NodeOptions, split};
 
-/// The value of a gateway's setting that switches its listener off.
+/// The value of a gateway's listen setting that disables the listener.
 pub const OFF: &str = "off";
 
-/// A node's own listener for one protocol.
+/// The built-in listener for one protocol.
 #[derive(Debug)]
 pub struct Gateway {
-    /// Its name in metrics and flags, as in `--kafka-listen`.
+    /// Name in metrics and flags, as in `--kafka-listen`.
     pub name: &'static str,
-    /// Its setting in `[node]`.
+    /// Key of the listen setting in `[node]`.
     pub key: &'static str,
-    /// What its clients speak.
+    /// Protocol that the listener serves.
     pub protocol: ListenProtocol,
     port: u16,
     tls_port: u16,
     setting: fn(&NodeOptions) -> Option<&str>,
 }
 
-/// All gateways. `kontiki dev` numbers ports in this order, so a new one comes last.
+/// All gateways. `kontiki dev` assigns ports in this order, so add new gateways at the end.
 pub static GATEWAYS: [Gateway; 4] = [
     Gateway {
         name: "kafka",
@@ -58,32 +58,32 @@ pub static GATEWAYS: [Gateway; 4] = [
 ];
 
 impl Gateway {
-    /// The port at which its clients look for it.
+    /// Returns the protocol's standard port.
     #[must_use]
     pub fn default_port(&self, is_encrypted: bool) -> u16 {
         if is_encrypted { self.tls_port } else { self.port }
     }
 
-    /// Whether its setting switches it off.
+    /// Whether the gateway's listen setting is `off`.
     #[must_use]
     pub fn is_off(&self, node: &NodeOptions) -> bool {
         (self.setting)(node) == Some(OFF)
     }
 
-    /// The address that its setting names; none where that is not set, or off.
+    /// Returns the explicitly configured address, or `None` if the setting is unset or `off`.
     #[must_use]
     pub fn chosen<'a>(&self, node: &'a NodeOptions) -> Option<&'a str> {
         (self.setting)(node).filter(|address| *address != OFF)
     }
 
-    /// Where it listens; none where it is off.
+    /// Returns the listen address, explicit or default, or `None` if the gateway is disabled.
     #[must_use]
     pub fn address(&self, config: &Config) -> Option<String> {
         if (self.setting)(&config.node).is_some() {
             return self.chosen(&config.node).map(str::to_owned);
         }
         let (host, _) = split(&config.node.client_listen).ok()?;
-        // While a cluster is changed over to TLS, clients without it keep their port.
+        // During a migration to TLS, plain-text clients keep their port.
         Some(format!("{host}:{}", self.default_port(config.tls.is_required())))
     }
 }

@@ -1,4 +1,4 @@
-//! Layers of settings, and how they become one configuration.
+//! Configuration layers (file, environment, flags), and merging them into one configuration.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -10,14 +10,14 @@ use toml::{Table, Value};
 
 use super::{Config, ConfigError, Invalid};
 
-/// Prefix of the variables; the parts of a name are separated by two underscores, as in
+/// Prefix of the environment variables. Two underscores separate the parts of a key, as in
 /// `KONTIKI_RAFT__HEARTBEAT_MS`.
 const PREFIX: &str = "KONTIKI_";
 
-/// Tables whose keys are not settings: a later layer replaces them as a whole.
+/// Tables with user-defined keys. A later layer replaces such a table instead of merging into it.
 const WHOLE: &[&str] = &["node.initial_members", "node.labels"];
 
-/// Settings from one place.
+/// The settings from one source: a file, an environment variable or a flag.
 #[derive(Debug, Clone)]
 pub struct Layer {
     origin: String,
@@ -25,10 +25,10 @@ pub struct Layer {
 }
 
 impl Layer {
-    /// The settings of a file.
+    /// Reads the settings from a TOML file.
     ///
     /// # Errors
-    /// It can't be read, is not TOML, or has something in it that is no setting.
+    /// The file is unreadable, is not valid TOML, or contains an unknown or mistyped setting.
     pub fn file(path: &Path) -> Result<Self, ConfigError> {
         let bytes = std::fs::read(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
@@ -37,27 +37,27 @@ impl Layer {
         Self::text(path, &text)
     }
 
-    /// The same, where it has been read already.
+    /// Parses the contents of a TOML file. `path` is used only in error messages.
     ///
     /// # Errors
-    /// It is not TOML, or has something in it that is no setting.
+    /// The text is not valid TOML, or contains an unknown or mistyped setting.
     pub fn text(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let wrong = |error: toml::de::Error| ConfigError::File {
             path: path.to_owned(),
             why: error.to_string(),
         };
         let text = without_units(text).map_err(wrong)?;
-        // As a whole, for messages with the line and the key; what it says is taken from the table.
+        // Deserialized only to get errors with line and key. The values come from the table.
         toml::from_str::<Config>(&text).map_err(wrong)?;
         let table = text.parse::<Table>().map_err(wrong)?;
         Ok(Self { origin: path.display().to_string(), table })
     }
 
-    /// The settings of the environment, a layer for each variable. Variables without `__` in their
-    /// names are not looked at: they are flags' or somebody else's.
+    /// Returns one layer for each `KONTIKI_*` environment variable. Ignores variables without `__`
+    /// in their name: they belong to flags or other programs.
     ///
     /// # Errors
-    /// A variable that is no setting, or whose value can't be one.
+    /// A variable names an unknown setting or has an invalid value.
     pub fn environment(
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Vec<Self>, ConfigError> {
@@ -69,16 +69,16 @@ impl Layer {
             let key = rest.to_lowercase().replace("__", ".");
             layers.push(Self::setting(&name, &key, &value)?);
         }
-        // The environment has no order of its own.
+        // Sorted by name, because the order of environment variables is unspecified.
         layers.sort_by(|one, other| one.origin.cmp(&other.origin));
         Ok(layers)
     }
 
-    /// One setting: its key, as in `raft.heartbeat_ms`, and its value as TOML or as bare text. A
-    /// time or size may have a unit, as in `30s`.
+    /// Parses one setting from a key, such as `raft.heartbeat_ms`, and a TOML value or unquoted
+    /// string. Durations and sizes may have a unit, as in `30s`.
     ///
     /// # Errors
-    /// It is no setting, or can't have this value.
+    /// The setting is unknown or the value is invalid.
     pub fn setting(origin: &str, key: &str, value: &str) -> Result<Self, ConfigError> {
         let parsed = format!("value = {value}").parse::<Table>().ok();
         let parsed = parsed.and_then(|mut table| table.remove("value"));
@@ -94,7 +94,7 @@ impl Layer {
                 Err(_) => {}
             }
         }
-        let unit = unit.map(|unit| format!("; it is {}", unit.examples())).unwrap_or_default();
+        let unit = unit.map(|unit| format!("; expected {}", unit.examples())).unwrap_or_default();
         Err(ConfigError::Text {
             origin: origin.to_owned(),
             why: format!("{key} = {value:?}: {why}{unit}"),
@@ -108,12 +108,12 @@ impl Layer {
     }
 }
 
-/// The text with milliseconds and bytes in place of `"30s"` and `"64MiB"`, each in its line. What
-/// can't be read is left as it is, and refused for being a text.
+/// Replaces values such as `"30s"` and `"64MiB"` with milliseconds and bytes, preserving line
+/// numbers. Values that do not parse stay strings, which deserialization then rejects.
 fn without_units(text: &str) -> Result<String, toml::de::Error> {
     let mut quantities = Vec::new();
     find_quantities(DeTable::parse(text)?.get_ref(), "", &mut quantities);
-    // From the last one to the first, so that the places of the others stay.
+    // Replace from last to first, so that the remaining spans stay valid.
     quantities.sort_by_key(|(place, _)| std::cmp::Reverse(place.start));
     let mut text = text.to_owned();
     for (place, number) in quantities {
@@ -143,24 +143,25 @@ fn nested(key: &str, value: Value) -> Table {
     parts.fold(inner, |table, part| Table::from_iter([(part.to_owned(), Value::Table(table))]))
 }
 
-/// One configuration of all layers; later ones win.
+/// Merges the layers over the defaults and validates the result. Later layers take precedence.
 ///
 /// # Errors
-/// A setting that can't work, with the layer that it comes from.
+/// Returns the first invalid setting, with the source of its value.
 pub fn load(layers: &[Layer]) -> Result<Config, ConfigError> {
-    let mut merged = Table::try_from(Config::default()).expect("settings are TOML");
+    let mut merged =
+        Table::try_from(Config::default()).expect("the configuration serializes to TOML");
     for layer in layers {
         merge(&mut merged, &layer.table, "");
     }
     let config = Config::deserialize(merged).map_err(|error| ConfigError::File {
-        path: PathBuf::from("of all layers together"),
+        path: PathBuf::from("(merged from all sources)"),
         why: error.to_string(),
     })?;
     config.validate().map_err(|invalid| blame(layers, invalid))?;
     Ok(config)
 }
 
-/// Where a setting comes from that can't work.
+/// Converts a validation error into a [`ConfigError`] that names the source of the value.
 pub fn blame(layers: &[Layer], invalid: Invalid) -> ConfigError {
     let origin = layers.iter().rev().find(|layer| layer.sets(&invalid.key));
     ConfigError::Invalid { text: invalid.text, origin: origin.map(|layer| layer.origin.clone()) }

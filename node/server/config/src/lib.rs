@@ -1,6 +1,6 @@
-//! What may be configured, and from where: defaults, then a TOML file, then `KONTIKI_*` variables,
-//! then flags. What a setting means is said once, at the field of its `Options` struct;
-//! `kontiki config print` shows it from there.
+//! The configuration of a node. Sources, in increasing precedence: defaults, a TOML file,
+//! `KONTIKI_*` environment variables, flags. Each setting is documented once, on the field of its
+//! `Options` struct; `kontiki config print` shows that doc comment.
 
 mod exposed;
 mod gateway;
@@ -26,77 +26,77 @@ pub use self::print::to_toml;
 pub use self::server::{ClientOptions, DialOptions, PageOptions, PeerOptions, ServerOptions};
 pub use self::telemetry::{LogFormat, TelemetryOptions};
 
-/// Every setting of a node, by what it belongs to.
+/// All settings of a node, by section.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// Who this node is, and where it and the others are.
+    /// Identity and addresses of this node, and addresses of its peers.
     pub node: NodeOptions,
-    /// Further addresses for clients, by name.
+    /// Additional client listeners, by name.
     pub listen: BTreeMap<String, ListenOptions>,
-    /// The process: threads, connections, how it stops.
+    /// Worker threads, connection limits and shutdown.
     pub server: ServerOptions,
-    /// Encryption.
+    /// TLS certificates and policy.
     pub tls: kontiki_gateway::tls::TlsOptions,
-    /// Who is let in, and how much everybody may take.
+    /// Authentication, authorization and quotas.
     pub access: kontiki_broker::access::Options,
-    /// The founding of a cluster and its upkeep.
+    /// Cluster bootstrap and maintenance.
     pub cluster: kontiki_broker::cluster::Options,
-    /// Requests: limits and times.
+    /// Request limits and timeouts.
     pub broker: kontiki_broker::Options,
-    /// Raft: limits and times.
+    /// Raft limits and timeouts.
     pub raft: kontiki_raft::Options,
-    /// Rows on disk.
+    /// The key-value store (RocksDB).
     pub storage: kontiki_storage_rocks::Options,
-    /// Payloads on disk.
+    /// Segment files, which store payloads.
     pub segments: kontiki_storage::files::Options,
-    /// The clients' protocol.
+    /// The native gRPC API.
     pub grpc: kontiki_grpc::Options,
-    /// Kafka's protocol.
+    /// The Kafka gateway.
     pub kafka: kontiki_kafka::Options,
-    /// The protocols of SQS and SNS.
+    /// The SQS and SNS gateway.
     pub sqs: kontiki_sqs::Options,
-    /// AMQP 0-9-1.
+    /// The AMQP 0-9-1 gateway.
     pub amqp: kontiki_amqp::Options,
-    /// RabbitMQ's management API.
+    /// The RabbitMQ management API.
     pub management: kontiki_management::Options,
-    /// What the process tells about itself.
+    /// Logging and tracing.
     pub telemetry: TelemetryOptions,
 }
 
-/// Why there is no configuration.
+/// An error from loading the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file can't be read.
-    #[error("the configuration file {} can't be read: {source}", path.display())]
+    /// The configuration file cannot be read.
+    #[error("failed to read configuration file {}: {source}", path.display())]
     Unreadable {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// The file is not TOML, or has something in it that is no setting.
-    #[error("the configuration file {} is wrong: {why}", path.display())]
+    /// The file is not valid TOML, or contains an unknown or mistyped setting.
+    #[error("configuration file {} is invalid: {why}", path.display())]
     File {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// Where, and what.
+        /// Location and description of the problem.
         why: String,
     },
-    /// A variable or a flag is no setting, or its value can't be one.
+    /// An environment variable or flag names an unknown setting or has an invalid value.
     #[error("{origin}: {why}")]
     Text {
-        /// Which variable or flag.
+        /// Name of the variable or flag.
         origin: String,
-        /// What is wrong.
+        /// Description of the problem.
         why: String,
     },
-    /// A setting has a value that can't work.
+    /// A setting failed validation.
     #[error("{text}{}", whence(origin.as_deref()))]
     Invalid {
-        /// The setting and what it must be.
+        /// The error message, which names the setting and its constraint.
         text: String,
-        /// The file, variable or flag that set it; `None` where nothing did.
+        /// The file, variable or flag that set the value, or `None` for a default.
         origin: Option<String>,
     },
 }
@@ -105,20 +105,20 @@ fn whence(origin: Option<&str>) -> String {
     origin.map(|origin| format!(" (from {origin})")).unwrap_or_default()
 }
 
-/// A setting that can't work.
+/// A setting that failed validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invalid {
-    /// The setting, as in `raft.heartbeat_ms`.
+    /// Full key, such as `raft.heartbeat_ms`.
     pub key: String,
-    /// The complaint, which names it.
+    /// The error message, which includes the key.
     pub text: String,
 }
 
 impl Config {
-    /// Checks every setting.
+    /// Validates all settings.
     ///
     /// # Errors
-    /// The first one that can't work.
+    /// Returns the first invalid setting.
     pub fn validate(&self) -> Result<(), Invalid> {
         let joined = |section: &str, key: &str, why: &str| Invalid {
             key: format!("{section}.{key}"),
@@ -135,7 +135,8 @@ impl Config {
         })?;
         self.telemetry.validate().map_err(|(key, why)| joined("telemetry", &key, &why))?;
         self.cluster.validate().map_err(|error| Invalid {
-            // Membership's names have the section in them, the broker's text puts its own before.
+            // The field name already includes its section; the message has an extra `broker.`
+            // prefix.
             key: error.field.to_owned(),
             text: error.to_string().trim_start_matches("broker.").to_owned(),
         })?;
@@ -179,7 +180,8 @@ impl Config {
         signed.map_err(|error| wrong("sqs", error.field, &error))
     }
 
-    /// A full disk is to be noticed by Raft, which can refuse; storage can only stop.
+    /// Checks that Raft detects a full disk first: Raft can reject writes, while storage can only
+    /// stop the node.
     fn check_free_bytes(&self) -> Result<(), Invalid> {
         let limit = self.raft.free_bytes_append_min;
         let segments = self.segments.free_bytes_min + self.segments.segment_bytes;
@@ -190,9 +192,9 @@ impl Config {
         Err(Invalid {
             key: "raft.free_bytes_append_min".to_owned(),
             text: format!(
-                "raft.free_bytes_append_min = {limit}: at least {needed}, which is what \
-                 segments.free_bytes_min with segments.segment_bytes, or storage.free_bytes_min, \
-                 has to be kept free for; or lower those"
+                "raft.free_bytes_append_min = {limit}: must be at least {needed}, the larger of \
+                 storage.free_bytes_min and segments.free_bytes_min + segments.segment_bytes; \
+                 raise it or lower those settings"
             ),
         })
     }

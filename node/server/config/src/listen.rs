@@ -1,5 +1,4 @@
-//! `[listen.NAME]`: further addresses for clients, each with what its clients are told to connect
-//! to.
+//! `[listen.NAME]`: additional client listeners, each with its own advertised address.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,52 +8,52 @@ use serde::{Deserialize, Serialize};
 
 use super::node::{NodeOptions, is_everywhere, split};
 
-/// The most listeners that a node may have on top of its own.
+/// Maximum number of additional listeners.
 const LISTENERS_MAX: usize = 16;
-/// Names that a node's own listeners have.
+/// Names of the built-in listeners.
 const TAKEN: [&str; 3] = ["client", "peer", "http"];
 
-/// A further address for clients: for those outside of a private network, say, who reach the nodes
-/// under other names. Its limits are those of `[server.client]`, for each listener by itself.
+/// An additional client listener, for example for clients outside a private network that reach the
+/// nodes under other host names. The limits in `[server.client]` apply to each listener separately.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenOptions {
-    /// What its clients speak: `grpc`, `kafka`, `sqs`, `amqp` or `management`. Default `grpc`.
+    /// Protocol of the listener: `grpc`, `kafka`, `sqs`, `amqp` or `management`. Default `grpc`.
     pub protocol: ListenProtocol,
-    /// Where they connect, `host:port`.
+    /// Listen address, `host:port`.
     pub address: String,
-    /// The address of this node, `host:port`, that clients of all listeners of this name are given.
-    /// For a node that has no such listener, they are given its `node.client_advertise`, or
-    /// `node.kafka_advertise`. Only gRPC and Kafka clients are given addresses. Default:
-    /// `address`; where that is every address (0.0.0.0), the host of the peer address and the port
-    /// of `address`.
+    /// Address of this node, `host:port`, advertised to clients that connect to a listener with
+    /// this name on any node. A node without such a listener advertises its `node.client_advertise`
+    /// or `node.kafka_advertise` instead. Applies only to gRPC and Kafka. Default: `address`; if
+    /// that is a wildcard (0.0.0.0), the host of the peer address with the port of `address`.
     pub advertise: Option<String>,
-    /// A certificate that is shown here instead of `tls.certificate_file`: for clients who know the
-    /// node by a public name, say.
+    /// Certificate that this listener presents instead of `tls.certificate_file`, for example one
+    /// for the node's public host name.
     pub certificate_file: Option<PathBuf>,
-    /// Its private key.
+    /// Private key for `certificate_file`.
     pub key_file: Option<PathBuf>,
 }
 
-/// What clients of a listener speak.
+/// The protocol of a client listener.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ListenProtocol {
-    /// `kontiki.v1`.
+    /// The native gRPC API, `kontiki.v1`.
     #[default]
     Grpc,
-    /// Kafka's protocol.
+    /// The Kafka protocol.
     Kafka,
-    /// The protocols of SQS and SNS.
+    /// The SQS and SNS APIs.
     Sqs,
     /// AMQP 0-9-1.
     Amqp,
-    /// RabbitMQ's management API.
+    /// The RabbitMQ management API.
     Management,
 }
 
 impl ListenProtocol {
-    /// What its TLS handshake offers: clients of HTTP/1.1 refuse one that only has HTTP/2.
+    /// Returns the TLS purpose, which selects the ALPN protocols: HTTP/1.1 clients fail a handshake
+    /// that offers only HTTP/2.
     #[must_use]
     pub fn purpose(self) -> Purpose {
         match self {
@@ -65,7 +64,7 @@ impl ListenProtocol {
 }
 
 impl ListenOptions {
-    /// The certificate that is shown here, where the node has one.
+    /// Returns the node's TLS options, with this listener's certificate and key if it has its own.
     #[must_use]
     pub fn tls(&self, node: &TlsOptions) -> TlsOptions {
         let mut tls = node.clone();
@@ -76,17 +75,17 @@ impl ListenOptions {
         tls
     }
 
-    /// What its clients are told to connect to.
+    /// Returns the address advertised to this listener's clients.
     #[must_use]
     pub fn advertised(&self, node: &NodeOptions) -> String {
         self.advertise.clone().unwrap_or_else(|| node.reachable(&self.address))
     }
 }
 
-/// Checks all listeners.
+/// Validates all additional listeners.
 ///
 /// # Errors
-/// The first setting that can't work: its key below `listen`, and why.
+/// Returns the key (relative to `listen`) and the error message of the first invalid setting.
 pub fn validate(
     listeners: &BTreeMap<String, ListenOptions>,
     node: &NodeOptions,
@@ -94,36 +93,39 @@ pub fn validate(
     for (at, (name, listener)) in listeners.iter().enumerate() {
         let letters = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
         if name.is_empty() || name.len() > 32 || !name.chars().all(letters) {
-            let why = "is no name of a listener: 1 to 32 of a-z, A-Z, 0-9, _ and -".to_owned();
+            let why =
+                "has an invalid listener name: use 1 to 32 characters from a-z, A-Z, 0-9, _ and -"
+                    .to_owned();
             return Err((name.clone(), why));
         }
         if TAKEN.contains(&name.as_str()) {
-            let why = format!("is the name of the listener at node.{name}_listen: choose another");
+            let why = format!("uses a name reserved for node.{name}_listen: choose another name");
             return Err((name.clone(), why));
         }
         if at == LISTENERS_MAX {
-            let why = format!("is one listener too many: there may be {LISTENERS_MAX}");
+            let why = format!("exceeds the limit of {LISTENERS_MAX} additional listeners");
             return Err((name.clone(), why));
         }
         if listener.address.is_empty() {
-            let why = "isn't set: say where to listen, such as 0.0.0.0:9650".to_owned();
+            let why =
+                "is not set: set it to the address to listen on, such as 0.0.0.0:9650".to_owned();
             return Err((format!("{name}.address"), why));
         }
         let pair =
             [("key_file", &listener.key_file), ("certificate_file", &listener.certificate_file)];
         if let [(missing, None), (_, Some(_))] | [(_, Some(_)), (missing, None)] = pair {
-            let why = "isn't set, yet the other one of the pair is: set both".to_owned();
+            let why = "is not set: certificate_file and key_file must be set together".to_owned();
             return Err((format!("{name}.{missing}"), why));
         }
         let advertised = listener.advertised(node);
         for (key, address) in [("address", &listener.address), ("advertise", &advertised)] {
             split(address).map_err(|why| (format!("{name}.{key}"), why))?;
         }
-        // Without a number it is no node's configuration yet: its peer address may follow.
+        // Without a node id this is a shared template, and the peer address may be set later.
         if is_everywhere(&advertised) && node.id != 0 {
             let why = format!(
-                "isn't set, and {advertised} is no address that clients can connect to: set it to \
-                 this machine's name and port"
+                "is not set, and clients cannot connect to {advertised}: set it to this machine's \
+                 host name and port"
             );
             return Err((format!("{name}.advertise"), why));
         }

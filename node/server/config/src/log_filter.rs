@@ -1,32 +1,33 @@
-//! The filter of the log, as `telemetry.log_filter` and `KONTIKI_LOG` have it.
+//! Parses the log filter in `telemetry.log_filter` and `KONTIKI_LOG`.
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-/// Why a text is no filter of the log.
+/// An invalid log filter.
 #[derive(Debug, thiserror::Error)]
 pub enum FilterError {
-    /// It has the wrong form.
+    /// The filter has a syntax error.
     #[error(transparent)]
     Form(#[from] tracing_subscriber::filter::ParseError),
-    /// It would be taken for the name of a module, and hide everything else.
+    /// An unknown level. `EnvFilter` would treat it as a module name and hide all other logs.
     #[error(
-        "{0:?} is no level: use error, warn, info, debug, trace or off; a module has a level \
-         behind it, as in {0}=debug"
+        "{0:?} is not a log level: use error, warn, info, debug, trace or off; to select a module, \
+         add a level, as in {0}=debug"
     )]
     Level(String),
 }
 
-/// Libraries that log, as far as their names could be meant as levels: all others of theirs have a
-/// `_` or `::` in them.
+/// Crate names that are accepted as bare words. All other log targets contain `_` or `::`, so they
+/// cannot be confused with a misspelled level.
 const MODULES: [&str; 7] = ["h2", "hyper", "kontiki", "openraft", "tokio", "tonic", "tower"];
 
-/// Reads a filter: a level, or levels by module.
+/// Parses a log filter: a level, or levels by module.
 ///
 /// # Errors
-/// It has the wrong form, or no level for everything and a word that is neither one nor a module.
+/// The syntax is invalid, or the filter has no default level and contains a word that is neither a
+/// level nor a module.
 pub fn filter(text: &str) -> Result<EnvFilter, FilterError> {
-    // Names that other programs have for levels.
+    // Accept the level names that other programs use.
     let known = |word: &str| match word.trim().to_ascii_lowercase().as_str() {
         "warning" => "warn".to_owned(),
         "none" => "off".to_owned(),
@@ -70,7 +71,7 @@ mod tests {
         assert_eq!(filter("warning").unwrap().to_string(), "warn");
         for text in ["inof", "verbose,openraft=error", "critical"] {
             let said = filter(text).expect_err(text).to_string();
-            assert!(said.contains("is no level: use error, warn, info"), "{said}");
+            assert!(said.contains("is not a log level: use error, warn, info"), "{said}");
         }
     }
 }

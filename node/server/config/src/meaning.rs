@@ -1,21 +1,21 @@
-//! What each setting means: read from the doc comments of the `Options` structs, which are compiled
-//! in. So there is one text, and it can't differ from the code.
+//! Descriptions of the settings, parsed from the doc comments of the `Options` structs. The source
+//! files are embedded at compile time, so descriptions always match the code.
 
 /// A section of the configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct Section {
-    /// Its name, as in `raft.compaction`.
+    /// Full name, such as `raft.compaction`.
     pub name: &'static str,
     source: &'static str,
     structure: &'static str,
 }
 
-/// A setting of a section.
+/// A setting and its description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
-    /// Its name in the section.
+    /// Key within the section.
     pub name: &'static str,
-    /// What it means, as it was broken into lines.
+    /// Lines of the setting's doc comment.
     pub meaning: Vec<&'static str>,
 }
 
@@ -25,7 +25,7 @@ macro_rules! section {
     };
 }
 
-/// Every section, in the order in which they are shown.
+/// All sections, in the order in which they are printed.
 pub const SECTIONS: &[Section] = &[
     section!("node", "node.rs", "NodeOptions"),
     section!("listen.NAME", "listen.rs", "ListenOptions"),
@@ -60,7 +60,7 @@ pub const SECTIONS: &[Section] = &[
 ];
 
 impl Section {
-    /// Its settings, as they are declared. Sections inside of it are among them.
+    /// Returns the section's fields in declaration order, including nested sections.
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
         let start = format!("pub struct {} {{", self.structure);

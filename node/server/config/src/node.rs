@@ -1,4 +1,4 @@
-//! `[node]`: who this node is and where it is reached.
+//! `[node]`: the identity and addresses of this node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,51 +7,51 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Who this node is, and where it and the others are.
+/// Identity and addresses of this node, and addresses of its peers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodeOptions {
-    /// Its number in the cluster, from 1, another one for every node. 0: not set, and the server
-    /// doesn't start.
+    /// Node id, unique in the cluster, at least 1. 0 means not set; the server then fails to start.
     pub id: u32,
-    /// The folder for everything that it stores. One process at a time.
+    /// Data directory. Only one process can use it at a time.
     pub data_dir: PathBuf,
-    /// Where clients connect, `host:port`. Default 127.0.0.1:9640.
+    /// Listen address for gRPC clients, `host:port`. Default 127.0.0.1:9640.
     pub client_listen: String,
-    /// Where Kafka clients connect, `host:port`, or `off`. Default: port 9092 of the host of
-    /// `client_listen`; where another program has that port, the node starts without it.
+    /// Listen address for Kafka clients, `host:port`, or `off`. Default: port 9092 on the host of
+    /// `client_listen`. If a default port is in use, the node starts without that listener.
     pub kafka_listen: Option<String>,
-    /// The same for clients of SQS and SNS. Default: port 9324.
+    /// Listen address for SQS and SNS clients, like `kafka_listen`. Default: port 9324.
     pub sqs_listen: Option<String>,
-    /// The same for clients of AMQP. Default: port 5672, or 5671 where only TLS is accepted.
+    /// Listen address for AMQP clients, like `kafka_listen`. Default: port 5672, or 5671 if TLS is
+    /// required.
     pub amqp_listen: Option<String>,
-    /// The same for RabbitMQ's management API. Default: port 15672.
+    /// Listen address for the RabbitMQ management API, like `kafka_listen`. Default: port 15672.
     pub management_listen: Option<String>,
-    /// Where the other nodes connect, `host:port`. Default 127.0.0.1:9641.
+    /// Listen address for other nodes, `host:port`. Default 127.0.0.1:9641.
     pub peer_listen: String,
-    /// Where the console and the pages for machines are (`/metrics`, `/livez`, `/readyz`),
-    /// `host:port`. Default 127.0.0.1:9642.
+    /// Listen address for the web console, `/metrics`, `/livez` and `/readyz`, `host:port`. Default
+    /// 127.0.0.1:9642.
     pub http_listen: String,
-    /// What clients are told to connect to, `host:port`. Default: `client_listen`; where that is
-    /// every address (0.0.0.0), the host of the peer address and the port of `client_listen`.
+    /// Address advertised to gRPC clients, `host:port`. Default: `client_listen`; if that is a
+    /// wildcard (0.0.0.0), the host of the peer address with the port of `client_listen`.
     pub client_advertise: Option<String>,
-    /// The same for Kafka clients. It may be one address for all nodes, such as that of a load
-    /// balancer: every node does what another one is asked for. Default: `kafka_listen`; where that
-    /// is every address, the host of `client_advertise` or of the peer address.
+    /// Address advertised to Kafka clients, `host:port`. All nodes may share one address, such as a
+    /// load balancer's, because any node can serve any request. Default: `kafka_listen`; if that is
+    /// a wildcard (0.0.0.0), its port on the host of `client_advertise` or of the peer address.
     pub kafka_advertise: Option<String>,
-    /// Where the other nodes find this one, `host:port`. Default: what `initial_members` says of
-    /// this node, else `peer_listen`.
+    /// Address advertised to other nodes, `host:port`. Default: this node's entry in
+    /// `initial_members`, otherwise `peer_listen`.
     pub peer_advertise: Option<String>,
-    /// The nodes that found the cluster together, this one included, the same list on each of
-    /// them: `"1=host:port,2=host:port"`, or a table of numbers and peer addresses.
+    /// The nodes that bootstrap the cluster, including this one. Must be identical on all of them.
+    /// Either `"1=host:port,2=host:port"` or a table that maps node ids to peer addresses.
     pub initial_members: Members,
-    /// Peer addresses of members of a cluster that this node is to join, instead of
-    /// `initial_members`: a list, or `"host:port,host:port"`.
+    /// Peer addresses of nodes of an existing cluster to join; an alternative to `initial_members`.
+    /// Either a list or `"host:port,host:port"`.
     #[serde(deserialize_with = "list")]
     pub join: Vec<String>,
-    /// Where it stands; the replicas of a shard are spread over racks.
+    /// Rack or zone of this node. The replicas of a shard are spread across racks.
     pub rack: Option<String>,
-    /// Names and values that are shown where the node is.
+    /// Free-form key-value labels, shown in the node's description.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -78,14 +78,14 @@ impl Default for NodeOptions {
     }
 }
 
-/// A setting that can't work, and why.
+/// The key of an invalid setting, and the error message.
 type Wrong = (&'static str, String);
 
 impl NodeOptions {
-    /// Checks what can be checked without the machine.
+    /// Validates the addresses and the join settings, without accessing the file system or network.
     ///
     /// # Errors
-    /// The first setting that can't work.
+    /// Returns the first invalid setting.
     pub fn validate(&self) -> Result<(), Wrong> {
         for (key, address) in [
             ("client_listen", Some(&self.client_listen)),
@@ -103,8 +103,8 @@ impl NodeOptions {
             split(address).map_err(|why| ("join", why))?;
         }
         if !self.join.is_empty() && self.initial_members.0.contains_key(&self.id) {
-            let why = "is set, yet this node is one of node.initial_members: it founds a cluster \
-                       or joins one, not both";
+            let why = "is set, but this node is also in node.initial_members: a node either \
+                       bootstraps a cluster or joins one";
             return Err(("join", why.to_owned()));
         }
         Ok(())
@@ -113,10 +113,10 @@ impl NodeOptions {
     /// Checks the settings that differ for each node: its id and its advertised addresses.
     ///
     /// # Errors
-    /// The setting that is missing.
+    /// Returns the missing setting.
     pub fn validate_server(&self) -> Result<(), Wrong> {
         if self.id == 0 {
-            let why = "isn't set: give every node its own number from 1, with --node-id, \
+            let why = "is not set: give each node a unique id (1 or higher) with --node-id, \
                        KONTIKI_NODE_ID or `id` in [node]";
             return Err(("id", why.to_owned()));
         }
@@ -126,8 +126,8 @@ impl NodeOptions {
         {
             if is_everywhere(address) {
                 let why = format!(
-                    "isn't set, and {address} is no address that others can connect to: set it \
-                     to this machine's name and port"
+                    "is not set, and other machines cannot connect to {address}: set it to this \
+                     machine's host name and port"
                 );
                 return Err((key, why));
             }
@@ -135,20 +135,20 @@ impl NodeOptions {
         Ok(())
     }
 
-    /// Where the other nodes find this one.
+    /// Returns the address advertised to other nodes.
     #[must_use]
     pub fn peer_address(&self) -> String {
         let own = self.initial_members.0.get(&self.id);
         self.peer_advertise.as_ref().or(own).unwrap_or(&self.peer_listen).clone()
     }
 
-    /// Where clients find this one.
+    /// Returns the address advertised to gRPC clients.
     #[must_use]
     pub fn client_address(&self) -> String {
         self.client_advertise.clone().unwrap_or_else(|| self.reachable(&self.client_listen))
     }
 
-    /// Where Kafka clients find this one, which listens for them at `listen`.
+    /// Returns the address advertised to Kafka clients, given the Kafka listen address `listen`.
     #[must_use]
     pub fn kafka_address(&self, listen: &str) -> String {
         let public = self.client_advertise.as_deref().and_then(|address| split(address).ok());
@@ -159,8 +159,7 @@ impl NodeOptions {
         self.kafka_advertise.clone().unwrap_or(default)
     }
 
-    /// An address that this node listens at, as others can use it: every address (0.0.0.0) is that
-    /// of the host of the peer address.
+    /// Returns `listen` with a wildcard host (0.0.0.0) replaced by the host of the peer address.
     pub fn reachable(&self, listen: &str) -> String {
         let peer = self.peer_address();
         match (split(&peer), split(listen)) {
@@ -170,7 +169,7 @@ impl NodeOptions {
     }
 }
 
-/// Host and port of an address.
+/// Splits an address into host and port.
 pub fn split(address: &str) -> Result<(&str, u16), String> {
     let wrong = || format!("= {address:?}: must be host:port, such as 127.0.0.1:9640");
     let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
@@ -181,12 +180,12 @@ pub fn split(address: &str) -> Result<(&str, u16), String> {
     Ok((host, port.parse().map_err(|_| wrong())?))
 }
 
-/// Whether an address stands for all of a machine.
+/// Whether the host of `address` is a wildcard, such as 0.0.0.0.
 pub fn is_everywhere(address: &str) -> bool {
     matches!(split(address), Ok(("0.0.0.0" | "[::]" | "*", _)))
 }
 
-/// Nodes and their peer addresses.
+/// Peer addresses by node id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members(pub BTreeMap<u32, String>);
 
@@ -196,7 +195,7 @@ impl FromStr for Members {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut members = BTreeMap::new();
         for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-            let wrong = || format!("{entry:?} is no node: write 1=host:port,2=host:port");
+            let wrong = || format!("invalid member {entry:?}: expected 1=host:port,2=host:port");
             let (id, address) = entry.split_once('=').ok_or_else(wrong)?;
             add(&mut members, id.trim().parse().map_err(|_| wrong())?, address.trim())?;
         }
@@ -207,14 +206,14 @@ impl FromStr for Members {
 fn add(members: &mut BTreeMap<u32, String>, id: u32, address: &str) -> Result<(), String> {
     split(address).map_err(|why| format!("node {id} {why}"))?;
     if id == 0 {
-        return Err(format!("node 0={address}: numbers begin with 1"));
+        return Err(format!("invalid member 0={address}: node ids start at 1"));
     }
     if members.values().any(|other| other == address) {
-        return Err(format!("two nodes have the address {address}"));
+        return Err(format!("two nodes have the same address {address}"));
     }
     match members.insert(id, address.to_owned()) {
         None => Ok(()),
-        Some(_) => Err(format!("node {id} is there twice")),
+        Some(_) => Err(format!("node {id} is listed twice")),
     }
 }
 
@@ -247,7 +246,7 @@ impl<'de> Deserialize<'de> for Members {
             Written::Table(table) => {
                 let mut members = BTreeMap::new();
                 let added = table.iter().try_for_each(|(id, address)| {
-                    let id = id.parse().map_err(|_| format!("{id:?} is no node's number"))?;
+                    let id = id.parse().map_err(|_| format!("invalid node id {id:?}"))?;
                     add(&mut members, id, address)
                 });
                 added.map(|()| Self(members))

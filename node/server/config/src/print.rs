@@ -1,4 +1,4 @@
-//! The configuration in force, as a TOML file that explains itself.
+//! Prints the effective configuration as commented TOML.
 
 use std::fmt::Write as _;
 
@@ -7,13 +7,14 @@ use toml::{Table, Value};
 use super::Config;
 use super::meaning::{SECTIONS, Section};
 
-/// All settings with their values, each under what it means. The text is a configuration file.
+/// Returns a valid configuration file with every setting, its value and its description.
 #[must_use]
 pub fn to_toml(config: &Config) -> String {
-    let table = Value::Table(Table::try_from(config).expect("settings are TOML"));
+    let table =
+        Value::Table(Table::try_from(config).expect("the configuration serializes to TOML"));
     let mut text = String::from(
-        "# Every setting of this node, with the value that is in force. Times are in milliseconds\n\
-         # and sizes in bytes; in quotes they may have a unit, such as \"30s\" or \"64MiB\".\n",
+        "# Effective configuration of this node. Durations are in milliseconds and sizes in \
+         bytes;\n# quoted values may have a unit, such as \"30s\" or \"64MiB\".\n",
     );
     for section in SECTIONS {
         let Some(parent) = section.name.strip_suffix(".NAME") else {
@@ -26,11 +27,11 @@ pub fn to_toml(config: &Config) -> String {
             print_section(&mut text, section, &format!("{parent}.{name}"), Some(values));
         }
         if named.is_none() {
-            // What could be there, as a comment.
+            // No such section is configured: print a commented-out example.
             let mut example = String::new();
             print_section(&mut example, section, section.name, None);
             let (title, settings) = example.trim_start().split_once('\n').unwrap_or_default();
-            write!(text, "\n# {title}\n{settings}").expect("a string takes everything");
+            write!(text, "\n# {title}\n{settings}").expect("writing to a String cannot fail");
         }
     }
     text
@@ -43,15 +44,15 @@ fn print_section(text: &mut String, section: &Section, name: &str, values: Optio
     if settings.iter().all(|setting| is_section(setting.name)) {
         return;
     }
-    write!(text, "\n[{name}]\n").expect("a string takes everything");
+    write!(text, "\n[{name}]\n").expect("writing to a String cannot fail");
     for setting in settings.iter().filter(|setting| !is_section(setting.name)) {
         for line in &setting.meaning {
-            writeln!(text, "# {line}").expect("a string takes everything");
+            writeln!(text, "# {line}").expect("writing to a String cannot fail");
         }
         match values.and_then(|values| values.get(setting.name)) {
             Some(value) => writeln!(text, "{} = {value}", setting.name),
             None => writeln!(text, "# {} =", setting.name),
         }
-        .expect("a string takes everything");
+        .expect("writing to a String cannot fail");
     }
 }

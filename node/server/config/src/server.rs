@@ -1,25 +1,25 @@
-//! `[server]`: threads, connections, and how long a stop may take.
+//! `[server]`: worker threads, connection limits and the shutdown timeout.
 
 use kontiki_gateway::accept::AcceptOptions;
 use serde::{Deserialize, Serialize};
 
-/// The process: threads, connections, how it stops.
+/// Worker threads, connection limits and shutdown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ServerOptions {
-    /// Threads that serve requests. 0 ..= 1,024; default 0, which is one for each core, with all
-    /// but one on standby while the load is light.
+    /// Number of worker threads that serve requests. 0 ..= 1,024; default 0, which starts one per
+    /// core and keeps all but one on standby while the load is light.
     pub worker_threads: usize,
-    /// How long a stop may take (leaderships handed over, replicas stopped) before the process
-    /// ends anyway. 1,000 ..= 600,000; default 30,000.
+    /// Timeout for a graceful shutdown (transferring leaderships, stopping replicas), after which
+    /// the process exits anyway. 1,000 ..= 600,000; default 30,000.
     pub stop_timeout_ms: u64,
-    /// Connections of clients.
+    /// Incoming connections from clients.
     pub client: ClientOptions,
-    /// Connections of the other nodes.
+    /// Incoming connections from other nodes.
     pub peer: PeerOptions,
-    /// Connections to the pages for operators.
+    /// Incoming connections to the HTTP port (console, metrics, health checks).
     pub http: PageOptions,
-    /// Connections to the other nodes.
+    /// Outgoing connections to other nodes.
     pub dial: DialOptions,
 }
 
@@ -36,17 +36,18 @@ impl Default for ServerOptions {
     }
 }
 
-/// Limits of the clients' listener; those of a connection are in `[grpc]`.
+/// Limits of each client listener. The limits per connection are in `[grpc]`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClientOptions {
-    /// Connections at a time; further ones are closed as they come. At least 1; default 16,384.
-    /// Each needs an open file.
+    /// Maximum concurrent connections; additional ones are closed immediately. At least 1; default
+    /// 16,384. Each uses a file descriptor.
     pub connections_max: usize,
-    /// How long a new connection may say nothing before it is closed. At least 100; default 10,000.
+    /// Time within which a new connection must send its first byte, or it is closed. At least 100;
+    /// default 10,000.
     pub first_byte_ms: u64,
-    /// Calls that a client has cancelled before they were taken up; over it the connection is
-    /// closed. At least 1; default 64.
+    /// Maximum HTTP/2 streams that a client has reset before the server accepted them. Above this
+    /// limit the connection is closed. At least 1; default 64.
     pub resets_max: usize,
 }
 
@@ -56,32 +57,34 @@ impl Default for ClientOptions {
     }
 }
 
-/// Limits of the listener for the other nodes.
+/// Limits of the peer listener, which serves other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PeerOptions {
-    /// Connections at a time; further ones are closed as they come. At least 1; default 1,024.
+    /// Maximum concurrent connections; additional ones are closed immediately. At least 1; default
+    /// 1,024.
     pub connections_max: usize,
-    /// How long a new connection may say nothing before it is closed. At least 100; default 10,000.
+    /// Time within which a new connection must send its first byte, or it is closed. At least 100;
+    /// default 10,000.
     pub first_byte_ms: u64,
-    /// Calls that a node has cancelled before they were taken up; over it the connection is
-    /// closed. At least 1; default 1,024.
+    /// Maximum HTTP/2 streams that a peer has reset before this node accepted them. Above this
+    /// limit the connection is closed. At least 1; default 1,024.
     pub resets_max: usize,
-    /// Calls at a time on one connection; the other node waits with further ones. At least 1;
-    /// default 1,024.
+    /// Maximum concurrent HTTP/2 streams per connection; the peer queues additional requests. At
+    /// least 1; default 1,024.
     pub streams_max: u32,
-    /// Bytes that a node may send on one call ahead of what is read. 65,535 ..= 2^31 - 1; default
-    /// 4 MiB.
+    /// HTTP/2 flow-control window per stream: unread bytes that a peer may send. 65,535 ..= 2^31 -
+    /// 1; default 4 MiB.
     pub stream_window_bytes: u32,
-    /// Bytes that a node may send on one connection ahead of what is read. 65,535 ..= 2^31 - 1;
-    /// default 16 MiB.
+    /// HTTP/2 flow-control window per connection: unread bytes that a peer may send. 65,535 ..=
+    /// 2^31 - 1; default 16 MiB.
     pub connection_window_bytes: u32,
-    /// Bytes of the headers of one call. At least 1,024; default 16 KiB.
+    /// Maximum size of a request's headers, in bytes. At least 1,024; default 16 KiB.
     pub header_bytes_max: u32,
-    /// A connection on which nothing happens is asked for a sign of life this often. At least 100;
-    /// default 2,000.
+    /// Interval between keepalive pings on an idle connection. At least 100; default 2,000.
     pub keepalive_ms: u64,
-    /// ... and closed when the sign takes longer than this. At least 100; default 3,000.
+    /// Time to wait for the response to a keepalive ping before closing the connection. At least
+    /// 100; default 3,000.
     pub keepalive_timeout_ms: u64,
 }
 
@@ -101,19 +104,20 @@ impl Default for PeerOptions {
     }
 }
 
-/// Limits of the pages for operators.
+/// Limits of the HTTP port (console, metrics, health checks).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PageOptions {
-    /// Connections at a time; further ones are closed as they come. At least 1; default 128.
+    /// Maximum concurrent connections; additional ones are closed immediately. At least 1; default
+    /// 128.
     pub connections_max: usize,
-    /// How long a client may take to send the headers of a request, also of the next one on the
-    /// same connection. At least 10; default 10,000.
+    /// Timeout for receiving the headers of a request. Also limits the idle time between requests
+    /// on a connection. At least 10; default 10,000.
     pub header_timeout_ms: u64,
-    /// Bytes of the headers of a request. At least 8,192; default 16 KiB.
+    /// Maximum size of a request's headers, in bytes. At least 8,192; default 16 KiB.
     pub header_bytes_max: usize,
-    /// Shards whose figures are on `/metrics` one by one; of more, the first ones are, and all of
-    /// them are in the sums. Default 256.
+    /// Maximum number of shards with per-shard series on `/metrics`, lowest ids first. Totals
+    /// include all shards. Default 256.
     pub shards_max: usize,
 }
 
@@ -128,24 +132,25 @@ impl Default for PageOptions {
     }
 }
 
-/// How the other nodes are connected to.
+/// Settings of outgoing connections to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DialOptions {
-    /// The timeout of a connection attempt to one IP address, with its handshakes and without the
-    /// DNS lookup. At least 10; default 2,000.
+    /// Timeout of a connection attempt to one IP address, including handshakes but not the DNS
+    /// lookup. At least 10; default 2,000.
     pub connect_timeout_ms: u64,
-    /// A connection is asked for a sign of life this often. At least 100; default 2,000.
+    /// Interval between keepalive pings. At least 100; default 2,000.
     pub keepalive_ms: u64,
-    /// ... and closed when the sign takes longer than this. At least 100; default 3,000.
+    /// Time to wait for the response to a keepalive ping before closing the connection. At least
+    /// 100; default 3,000.
     pub keepalive_timeout_ms: u64,
-    /// Bytes that a node may answer on one call ahead of what is read. 65,535 ..= 2^31 - 1; default
-    /// 4 MiB.
+    /// HTTP/2 flow-control window per stream: unread response bytes that a peer may send. 65,535
+    /// ..= 2^31 - 1; default 4 MiB.
     pub stream_window_bytes: u32,
-    /// Bytes that a node may answer on one connection ahead of what is read. 65,535 ..= 2^31 - 1;
-    /// default 16 MiB.
+    /// HTTP/2 flow-control window per connection: unread response bytes that a peer may send.
+    /// 65,535 ..= 2^31 - 1; default 16 MiB.
     pub connection_window_bytes: u32,
-    /// Addresses whose connections are kept for the next call. At least 1; default 1,024.
+    /// Maximum number of peer addresses with a cached connection. At least 1; default 1,024.
     pub addresses_max: usize,
 }
 
@@ -166,14 +171,14 @@ const ANY: u64 = u64::MAX;
 const WINDOW_MIN: u64 = 65_535;
 const WINDOW_MAX: u64 = (1 << 31) - 1;
 
-/// A setting, its value, and the range that it must be in.
+/// A setting's key, value, minimum and maximum.
 type Row = (&'static str, u64, u64, u64);
 
 impl ServerOptions {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
-    /// The first one that is out of it.
+    /// Returns the key and error message of the first setting that is out of range.
     pub fn validate(&self) -> Result<(), (String, String)> {
         let own: [Row; 2] = [
             ("worker_threads", self.worker_threads as u64, 0, 1_024),
@@ -213,7 +218,8 @@ impl ServerOptions {
     }
 }
 
-/// Raises a stream's and a connection's window so that they carry 64 and 256 MB/s.
+/// Raises the stream and connection windows to sustain 64 and 256 MB/s at the maximum round-trip
+/// time.
 fn fit_windows(raft: &kontiki_raft::Options, stream: &mut u32, connection: &mut u32) {
     for (window, bytes_per_ms) in [(stream, 64_000), (connection, 256_000)] {
         let bytes = raft.round_trip_ms_max.saturating_mul(bytes_per_ms).min(WINDOW_MAX);
@@ -222,7 +228,7 @@ fn fit_windows(raft: &kontiki_raft::Options, stream: &mut u32, connection: &mut 
 }
 
 impl DialOptions {
-    /// These settings with timeouts and windows raised to fit `raft.round_trip_ms_max`.
+    /// Returns these options with timeouts and windows raised to suit `raft.round_trip_ms_max`.
     #[must_use]
     pub fn fit_round_trip(&self, raft: &kontiki_raft::Options) -> Self {
         let mut fitted = self.clone();
@@ -234,7 +240,7 @@ impl DialOptions {
 }
 
 impl PeerOptions {
-    /// These settings with timeouts and windows raised to fit `raft.round_trip_ms_max`.
+    /// Returns these options with timeouts and windows raised to suit `raft.round_trip_ms_max`.
     #[must_use]
     pub fn fit_round_trip(&self, raft: &kontiki_raft::Options) -> Self {
         let mut fitted = self.clone();
@@ -263,7 +269,7 @@ impl PeerOptions {
     }
 }
 
-/// The first row that is out of its range: key and complaint.
+/// Fails with the key and error message of the first setting that is out of range.
 pub fn in_range(prefix: &str, rows: &[Row]) -> Result<(), (String, String)> {
     let wrong = rows.iter().find(|(_, value, low, high)| value < low || value > high);
     let Some((key, value, low, high)) = wrong else { return Ok(()) };

@@ -1,26 +1,28 @@
-//! `[telemetry]`: what is logged and traced.
+//! `[telemetry]`: logging and tracing.
 
 use serde::{Deserialize, Serialize};
 
-/// What the process tells about itself.
+/// Logging and tracing settings.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TelemetryOptions {
-    /// Lines of the log: `json` (one object a line), `pretty` (for people), or `auto`: pretty
-    /// where standard error is a terminal, else json. Default auto.
+    /// Log format: `json` (one object per line), `pretty` (human-readable), or `auto` (pretty if
+    /// standard error is a terminal, otherwise json). Default auto.
     pub log_format: LogFormat,
-    /// What is logged: a level, or levels by module, such as `info,kontiki_raft=debug`. Default
-    /// `info,openraft=error,openraft::raft=off`: what openraft refuses is answered to who asked.
+    /// Log filter: a level, or levels by module, such as `info,kontiki_raft=debug`. Default
+    /// `info,openraft=error,openraft::raft=off`, which omits openraft errors that are already
+    /// returned to the caller.
     pub log_filter: String,
-    /// Where traces are sent, over OTLP (gRPC), such as `http://127.0.0.1:4317`. Not set: nothing
-    /// is traced.
+    /// OTLP (gRPC) endpoint for traces, such as `http://127.0.0.1:4317`. If unset, tracing is
+    /// disabled.
     pub otlp_endpoint: Option<String>,
-    /// Which part of the requests is traced, 0.0 ..= 1.0, where the caller hasn't decided.
-    /// Default 0.01.
+    /// Fraction of requests to trace when the caller has made no sampling decision. 0.0 ..= 1.0;
+    /// default 0.01.
     pub otlp_sampling_ratio: f64,
-    /// How long the collector may take to answer. 100 ..= 60,000; default 5,000.
+    /// Timeout for exporting spans to the collector. 100 ..= 60,000; default 5,000.
     pub otlp_timeout_ms: u64,
-    /// Spans that wait to be sent; over it they are dropped. 64 ..= 1,048,576; default 4,096.
+    /// Maximum spans queued for export; additional spans are dropped. 64 ..= 1,048,576; default
+    /// 4,096.
     pub otlp_queue_max: usize,
 }
 
@@ -37,23 +39,23 @@ impl Default for TelemetryOptions {
     }
 }
 
-/// How the lines of the log look.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// Pretty where standard error is a terminal.
+    /// Pretty if standard error is a terminal, otherwise JSON.
     Auto,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// For people.
+    /// Human-readable text.
     Pretty,
 }
 
 impl TelemetryOptions {
-    /// Checks every setting.
+    /// Validates all settings.
     ///
     /// # Errors
-    /// Key and complaint of the first that can't work.
+    /// Returns the key and error message of the first invalid setting.
     pub fn validate(&self) -> Result<(), (String, String)> {
         let wrong = |key: &str, why: String| Err((key.to_owned(), why));
         if let Err(error) = crate::log_filter::filter(&self.log_filter) {
@@ -61,7 +63,7 @@ impl TelemetryOptions {
         }
         let endpoint = self.otlp_endpoint.as_deref();
         if let Some(endpoint) = endpoint.filter(|endpoint| !endpoint.starts_with("http://")) {
-            let why = format!("= {endpoint:?}: must be http://host:port (TLS isn't offered yet)");
+            let why = format!("= {endpoint:?}: must be http://host:port (TLS is not supported)");
             return wrong("otlp_endpoint", why);
         }
         let ratio = self.otlp_sampling_ratio;

@@ -1,22 +1,22 @@
-//! Returns freed memory to the system. glibc keeps it otherwise, so that a node would stay as large
-//! as it was at its busiest moment.
+//! Returns freed memory to the operating system. Otherwise glibc retains it, and a node's resident
+//! memory stays at its peak.
 
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// A node that uses more CPU time in an interval would soon need the memory again.
+/// CPU time per interval above which the node counts as busy and would soon reuse freed memory.
 const BUSY: Duration = Duration::from_secs(1);
 
-/// Trims the heap whenever the node has become quiet. Never returns.
+/// Trims the heap whenever the node becomes idle. Never returns.
 pub async fn run() {
     let mut schedule = Schedule::default();
     loop {
         tokio::time::sleep(INTERVAL).await;
         let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
         if schedule.is_due(used) {
-            // It fails only while the runtime shuts down.
+            // Fails only during runtime shutdown.
             let _ = tokio::task::spawn_blocking(trim).await;
         }
     }
@@ -32,7 +32,7 @@ struct Schedule {
 impl Schedule {
     fn is_due(&mut self, used: Duration) -> bool {
         let is_quiet = used.saturating_sub(std::mem::replace(&mut self.checked, used)) < BUSY;
-        // Background compactions free memory too, and take little time.
+        // The threshold is low because background compactions free memory but use little CPU.
         let is_due = is_quiet && used.saturating_sub(self.trimmed) >= BUSY / 10;
         if is_due {
             self.trimmed = used;
@@ -42,9 +42,9 @@ impl Schedule {
 }
 
 #[cfg(target_env = "gnu")]
-#[expect(unsafe_code, reason = "libc has no safe function for it")]
+#[expect(unsafe_code, reason = "malloc_trim has no safe wrapper")]
 fn trim() {
-    // SAFETY: it is thread-safe, and releases only pages that hold no allocation.
+    // SAFETY: `malloc_trim` is thread-safe, and releases only pages that hold no allocation.
     unsafe { libc::malloc_trim(0) };
 }
 

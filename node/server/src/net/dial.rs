@@ -1,5 +1,5 @@
-//! Connections to the other nodes: one for each address, made when it is used, and again when it
-//! breaks.
+//! Outgoing connections to other nodes: one per address, opened lazily and reopened after a
+//! failure.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +20,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::resolve::connect_any;
 use crate::config::DialOptions;
 
-/// The other nodes.
+/// Opens and caches connections to other nodes.
 #[derive(Debug)]
 pub struct Peers {
     options: DialOptions,
@@ -29,25 +29,25 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// No connection yet; each will be protected like this.
+    /// Creates a dialer whose connections use the TLS settings and peer secret in `guard`.
     #[must_use]
     pub fn new(options: DialOptions, guard: Guard) -> Self {
         Self { options, guard, channels: Mutex::default() }
     }
 
-    /// A connection that is made when it is used.
+    /// Returns a channel that connects on first use.
     fn connect(&self, address: &str) -> Channel {
         let endpoint = self.endpoint(address);
         let tls = self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls));
         let secret = self.guard.secret.clone();
-        // While a cluster is changed over, nodes may still know of neither.
+        // Early in a migration to TLS, peers may support neither TLS nor the secret.
         let is_early = tls.as_ref().is_some_and(|tls| tls.plain_text() == PlainText::Preferred);
         let (tls, secret) = if is_early { (None, None) } else { (tls, secret) };
         let timeout = Duration::from_millis(self.options.connect_timeout_ms);
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
             let (tls, secret) = (tls.clone(), secret.clone());
-            // In a task, as a channel polls its connector only while a call waits, and a lookup may
-            // outlast the call that began it.
+            // Spawned because a channel polls its connector only while a request is pending, and a
+            // DNS lookup may outlast the request that started it.
             let task = tokio::spawn(open(uri, tls, secret, timeout));
             async move { task.await.map_err(io::Error::other)?.map(TokioIo::new) }
         }))
@@ -56,9 +56,9 @@ impl Peers {
     fn endpoint(&self, address: &str) -> Endpoint {
         let options = &self.options;
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap_or_else(|error| {
-            // Addresses of a catalog were checked when they came into it; should one be no URI
-            // all the same, nobody answers at this one, and whoever dials is told so.
-            tracing::error!(address, %error, "the address of a node is none");
+            // Addresses are validated before they enter the catalog. If one is still not a valid
+            // URI, use an unreachable endpoint, so that callers get a connection error.
+            tracing::error!(address, %error, "invalid node address");
             Endpoint::from_static("http://127.0.0.1:0")
         });
         endpoint
@@ -85,7 +85,7 @@ async fn open(
     connect_any(lookup, timeout, connect).await
 }
 
-/// Connects, encrypts, and proves the secret.
+/// Connects, performs the TLS handshake and authenticates with the peer secret, as configured.
 async fn protected(
     address: SocketAddr,
     host: String,
@@ -107,12 +107,12 @@ async fn protected(
     Ok(stream)
 }
 
-/// Plain or encrypted.
+/// A plain TCP or TLS stream.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// A ping may wait behind a whole stream window: 4 MiB take this long at 140 kB/s.
+/// A ping may be queued behind a full stream window: 4 MiB take this long at 140 kB/s.
 const SNAPSHOT_KEEPALIVE_TIMEOUT_MS: u64 = 30_000;
 
 impl Dialer for Peers {
@@ -132,7 +132,7 @@ impl Dialer for Peers {
             return channel.clone();
         }
         if channels.len() >= self.options.addresses_max {
-            // Who uses one of them keeps it.
+            // Callers keep their clones, so connections in use stay open.
             channels.clear();
         }
         let channel = self.connect(address);
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     fn known(peers: &Peers) -> Vec<String> {
-        peers.channels.lock().expect("no test panics").keys().cloned().collect()
+        peers.channels.lock().expect("the lock is not poisoned").keys().cloned().collect()
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! What connections of this node are protected by.
+//! Loads the TLS certificates and the peer secret that secure this node's connections.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use prometheus_client::registry::Registry;
 
 use crate::config::Config;
 
-/// Certificates and the secret of the cluster, as the files have them.
+/// The node's TLS certificates and the cluster's peer secret, loaded from their files.
 #[derive(Debug, Clone, Default)]
 pub struct Guards {
     tls: Option<Arc<Tls>>,
-    /// Those of listeners that have certificates of their own.
+    /// TLS state of the listeners that have their own certificates.
     others: Vec<(TlsOptions, Arc<Tls>)>,
     secret: Option<Secret>,
 }
 
 impl Guards {
-    /// Reads the files.
+    /// Loads the certificates and the peer secret.
     ///
     /// # Errors
-    /// A file that can't be used, by its setting.
+    /// A file is unreadable or invalid. The error names its setting.
     pub fn load(config: &Config) -> Result<Self, String> {
         let mut others = Vec::new();
         for (name, listener) in &config.listen {
@@ -39,7 +39,7 @@ impl Guards {
         Ok(Self { tls: Tls::load(&config.tls)?, others, secret })
     }
 
-    /// What the node's own listeners ask for.
+    /// Returns the security settings for the built-in listeners and for outgoing peer connections.
     #[must_use]
     pub fn own(&self, purpose: Purpose) -> Guard {
         Guard {
@@ -48,7 +48,7 @@ impl Guards {
         }
     }
 
-    /// What a further listener for clients asks for.
+    /// Returns the security settings for an additional client listener with the given TLS options.
     #[must_use]
     pub fn of(&self, options: &TlsOptions, purpose: Purpose) -> Guard {
         let other = self.others.iter().find(|(known, _)| known == options);
@@ -58,14 +58,14 @@ impl Guards {
         }
     }
 
-    /// Registers what there is to be seen of them.
+    /// Registers the certificate metrics.
     pub fn register(&self, registry: &mut Registry) {
         if let Some(tls) = &self.tls {
             tls.register(registry);
         }
     }
 
-    /// Looks for new certificates, for ever.
+    /// Reloads the certificates whenever their files change.
     pub async fn follow(self) {
         let all = self.tls.iter().chain(self.others.iter().map(|(_, tls)| tls));
         futures_util::future::join_all(all.map(|tls| tls.follow())).await;

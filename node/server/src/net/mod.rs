@@ -1,4 +1,4 @@
-//! How other nodes are connected to, and what protects connections.
+//! Outgoing connections to other nodes, and transport security.
 
 mod dial;
 mod guards;

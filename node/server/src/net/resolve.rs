@@ -1,4 +1,4 @@
-//! From a name to a connection: the DNS lookup and each address have their own timeout.
+//! Resolves a host name and connects to it. The DNS lookup and each address have separate timeouts.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 /// The next address is tried after this long, while earlier attempts continue (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// The first connection to any address from `lookup`, or the last error.
+/// Returns the first successful connection to an address from `lookup`, or the last error.
 pub(super) async fn connect_any<T, F: Future<Output = io::Result<T>>>(
     lookup: impl Future<Output = io::Result<Vec<SocketAddr>>>,
     connect_timeout: Duration,
@@ -20,7 +20,8 @@ pub(super) async fn connect_any<T, F: Future<Output = io::Result<T>>>(
     let addresses = timeout(LOOKUP_TIMEOUT, lookup).await;
     let mut addresses = addresses.map_err(|_| timed_out("DNS lookup"))??.into_iter();
     let mut attempts = FuturesUnordered::new();
-    let mut error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut error =
+        io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no addresses");
     loop {
         if let Some(address) = addresses.next() {
             attempts.push(timeout(connect_timeout, Box::pin(connect(address))));
@@ -78,6 +79,6 @@ mod tests {
     async fn every_address_is_tried() {
         assert_eq!(connect(0, &[SILENT, REFUSING, SILENT, OPEN]).await, Ok(OPEN));
         assert_eq!(connect(0, &[SILENT]).await.unwrap_err(), "the connection attempt timed out");
-        assert_eq!(connect(0, &[]).await.unwrap_err(), "the name has no address");
+        assert_eq!(connect(0, &[]).await.unwrap_err(), "the host name resolved to no addresses");
     }
 }

@@ -1,5 +1,5 @@
-//! A cluster is changed over from plain text to certificates and a secret, node after node: each
-//! talks to those that are one round before or behind it.
+//! Tests the migration from plain text to TLS and a peer secret in three rolling restarts (rounds).
+//! Each node must interoperate with nodes that are one round ahead or behind.
 
 use std::path::Path;
 
@@ -16,10 +16,11 @@ use crate::authority;
 use crate::config::Config;
 use crate::net::Guards;
 
-/// What a node has before the first round, and in each of the three.
+/// Returns a node's transport security before the migration and after each of the three rounds.
 fn guards(folder: &Path) -> [Guards; 4] {
-    std::fs::write(folder.join("secret"), "correct horse battery").expect("it can be written");
-    let issued = authority::issue(folder).expect("it can be written");
+    std::fs::write(folder.join("secret"), "correct horse battery")
+        .expect("the directory is writable");
+    let issued = authority::issue(folder).expect("the directory is writable");
     [None, Some(PlainText::Preferred), Some(PlainText::Accepted), Some(PlainText::Refused)].map(
         |round| {
             let mut config = Config::default();
@@ -27,7 +28,7 @@ fn guards(folder: &Path) -> [Guards; 4] {
                 config.tls = TlsOptions { plain_text, ..issued.clone() };
                 config.access.peer_secret_file = Some(folder.join("secret"));
             }
-            Guards::load(&config).expect("the files are in order")
+            Guards::load(&config).expect("the files are valid")
         },
     )
 }
@@ -35,8 +36,8 @@ fn guards(folder: &Path) -> [Guards; 4] {
 async fn reaches(dialer: &Guards, listener: &Guards) -> bool {
     let options = AcceptOptions::new(8, 60_000);
     let acceptor = Acceptor::bind("test", "127.0.0.1:0", options, Connections::default()).await;
-    let acceptor = acceptor.expect("there is a free port").guarded(listener.own(Purpose::Nodes));
-    let address = acceptor.address().expect("it has one").to_string();
+    let acceptor = acceptor.expect("a port is free").guarded(listener.own(Purpose::Nodes));
+    let address = acceptor.address().expect("the listener is bound").to_string();
     let server = Server::builder().add_routes(Routes::default());
     let serving = tokio::spawn(server.serve_with_incoming(acceptor.into_stream()));
     let peers = Peers::new(DialOptions::default(), dialer.own(Purpose::Nodes));
@@ -49,14 +50,14 @@ async fn reaches(dialer: &Guards, listener: &Guards) -> bool {
 
 #[tokio::test]
 async fn nodes_of_neighbouring_rounds_talk_to_each_other() {
-    let folder = tempfile::tempdir().expect("a folder can be made");
+    let folder = tempfile::tempdir().expect("temp dir is created");
     let rounds = guards(folder.path());
     for (here, dialer) in rounds.iter().enumerate() {
         for (there, listener) in rounds.iter().enumerate() {
             let answered = reaches(dialer, listener).await;
             match here.abs_diff(there) {
-                0 | 1 => assert!(answered, "round {here} doesn't reach {there}"),
-                3 => assert!(!answered, "round {here} reaches {there}"),
+                0 | 1 => assert!(answered, "round {here} cannot connect to round {there}"),
+                3 => assert!(!answered, "round {here} can connect to round {there}"),
                 _ => {}
             }
         }

@@ -14,27 +14,27 @@ use crate::telemetry::Metrics;
 
 /// The listeners of a node.
 pub struct Listeners {
-    /// For clients.
+    /// Client listeners of all protocols.
     pub clients: Vec<ForClients>,
-    /// The address of the node's own listener for Kafka clients, where it has one.
+    /// Address of the built-in Kafka listener, if it is bound.
     pub kafka: Option<String>,
-    /// For the other nodes.
+    /// Listener for other nodes.
     pub peer: Acceptor,
-    /// For operators.
+    /// Listener for the console, metrics and health checks.
     pub http: Acceptor,
 }
 
 /// A listener for clients.
 pub struct ForClients {
-    /// Its name, where it is not one of the node's own.
+    /// Name of the `[listen.NAME]` section, or `None` for a built-in listener.
     pub name: Option<String>,
-    /// What its clients speak.
+    /// Protocol that the listener serves.
     pub protocol: ListenProtocol,
-    /// Takes their connections.
+    /// Accepts the listener's connections.
     pub acceptor: Acceptor,
 }
 
-/// Binds listeners, whose connections are counted together, within the budget for clients.
+/// Binds listeners that share the connection metrics and the connection budget for clients.
 struct Binder(Connections, ConnectionBudget);
 
 impl Binder {
@@ -48,12 +48,12 @@ impl Binder {
         let bound = Acceptor::bind(name, address, options, self.0.clone()).await;
         bound
             .map(|acceptor| acceptor.within(self.1.clone()))
-            .with_context(|| format!("{key} = {address} can't be listened on"))
+            .with_context(|| format!("failed to listen on {key} = {address}"))
             .map_err(|error| Failure::new(Exit::Address, error))
     }
 
-    /// Where somebody else has the default port, and nobody has asked for it, the node does without
-    /// it: what has run beside another program still does.
+    /// Binds a gateway's listener. If its address is the default and cannot be bound, the node
+    /// starts without the gateway, so that it can run next to another broker.
     async fn gateway(
         &self,
         gateway: &Gateway,
@@ -65,14 +65,14 @@ impl Binder {
             Ok(bound) => {
                 let is_kafka = gateway.protocol == ListenProtocol::Kafka;
                 let advertised = is_kafka.then(|| config.node.kafka_address(&address));
-                tracing::info!(protocol, address, advertised, "a gateway listens");
+                tracing::info!(protocol, address, advertised, "gateway listening");
                 Ok(Some(bound))
             }
             Err(failure) if gateway.chosen(&config.node).is_some() => Err(failure),
             Err(failure) => {
                 tracing::warn!(
                     error = %failure,
-                    "{protocol} is not served: set {key} to another address, or off"
+                    "{protocol} gateway disabled: set {key} to another address, or to off"
                 );
                 Ok(None)
             }
@@ -81,10 +81,10 @@ impl Binder {
 }
 
 impl Listeners {
-    /// Binds all of them.
+    /// Binds all listeners.
     ///
     /// # Errors
-    /// The one that can't be bound.
+    /// An address cannot be bound.
     pub async fn bind(
         config: &Config,
         metrics: &Metrics,
@@ -94,7 +94,7 @@ impl Listeners {
         metrics.register(|registry| connections.register(registry));
         let limit = descriptors::limit();
         let shares = Shares::of(config, limit);
-        tracing::info!(limit, ?shares, "dividing the limit of open files");
+        tracing::info!(limit, ?shares, "file descriptor budget");
         let binder = Binder(connections, ConnectionBudget::new(shares.clients));
         let (node, server) = (&config.node, &config.server);
         let (client, peer, http) = (&server.client, &server.peer, &server.http);
@@ -115,7 +115,7 @@ impl Listeners {
                 acceptor: bound.guarded(guard),
             });
         }
-        // A default port gives way to a gateway that was told to listen there.
+        // Bind explicit addresses first, so that they take precedence over default ports.
         let mut gateways = GATEWAYS.each_ref();
         gateways.sort_by_key(|gateway| gateway.chosen(node).is_none());
         let mut kafka = None;
@@ -131,7 +131,7 @@ impl Listeners {
         Ok(Self {
             clients,
             kafka,
-            // Budgets of their own, which clients can't use up.
+            // Separate budgets, so that clients cannot exhaust them.
             peer: peer
                 .within(ConnectionBudget::new(shares.peers))
                 .guarded(guards.own(Purpose::Nodes)),

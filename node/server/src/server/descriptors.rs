@@ -1,51 +1,53 @@
-//! Divides the process's file descriptors, so that connections never take those of storage.
+//! Divides the file descriptor limit, so that connections cannot use up the descriptors that
+//! storage needs.
 
 use rustix::process::Resource;
 
 use crate::config::Config;
 
-/// For listeners, logs, the runtime, and the files that storage is writing.
+/// Descriptors reserved for listeners, logs, the runtime, and files that storage is writing.
 const OTHER: usize = 64;
 
-/// Connections to other nodes are few, however many the listener for peers accepts.
+/// Maximum descriptors reserved for outgoing peer connections, regardless of the peer listener's
+/// limit.
 const DIALED_MAX: usize = 256;
 
-/// Even a limit that is too low for the rest admits an operator.
+/// Minimum client connections, so that an operator can connect even with a very low limit.
 const CLIENTS_MIN: usize = 8;
 
-/// The most descriptors that each user may have.
+/// The maximum number of file descriptors for each purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shares {
-    /// RocksDB's sorted files.
+    /// RocksDB's SST files.
     pub rows: u32,
     /// Payload segments that are open for reads.
     pub segments: usize,
     /// Connections from other nodes.
     pub peers: usize,
-    /// Connections to the port for health and metrics.
+    /// Connections to the HTTP port.
     pub pages: usize,
-    /// Connections of all listeners for clients together.
+    /// Client connections, across all listeners.
     pub clients: usize,
 }
 
-/// The current `RLIMIT_NOFILE`.
+/// Returns the soft `RLIMIT_NOFILE`.
 pub fn limit() -> usize {
     let current = rustix::process::getrlimit(Resource::Nofile).current;
     current.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
 }
 
 impl Shares {
-    /// Each setting holds up to a fraction of `limit`; clients get the rest.
+    /// Caps each configured maximum at a fraction of `limit`. Clients get the remainder.
     pub fn of(config: &Config, limit: usize) -> Self {
         let rows = (config.storage.open_files_max as usize).min((limit / 8).max(32));
         let segments = config.segments.open_files_max.min((limit / 16).max(8));
-        // Each peer opens five connections, one more for every 1,000 waiting consumers, and one
-        // for each snapshot. If they are used up, the connection for Raft is refused too.
+        // Each peer opens five connections, one more per 1,000 waiting consumers, and one per
+        // snapshot. If this budget is exhausted, the Raft connection is rejected too.
         let peers = config.server.peer.connections_max.min((limit / 8).max(32));
         let pages = config.server.http.connections_max.min((limit / 32).max(16));
         let reserved = rows + segments + peers + peers.min(DIALED_MAX) + pages + OTHER;
         let clients = limit.saturating_sub(reserved).max(CLIENTS_MIN);
-        let rows = u32::try_from(rows).expect("it is at most the setting");
+        let rows = u32::try_from(rows).expect("the value is capped by a u32 setting");
         Self { rows, segments, peers, pages, clients }
     }
 }

@@ -1,47 +1,47 @@
-//! The data directory: one process at a time.
+//! The data directory and its exclusive lock.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-/// A data directory that is this process's until it is dropped.
+/// A data directory that this process has locked. Dropping the value releases the lock.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
-    /// Locked; the lock goes with the process, however it ends.
+    /// The locked file. The operating system releases the lock when the process exits or crashes.
     _lock: File,
 }
 
-/// Why it can't be had.
+/// An error from locking the data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
-    /// Another process has it.
+    /// Another process holds the lock.
     #[error(
-        "the data directory {} is in use by process {holder}: stop that one, or use another \
+        "data directory {} is in use by process {holder}: stop that process, or use another \
          directory (--data-dir)",
         path.display()
     )]
     InUse {
-        /// The directory.
+        /// Path of the data directory.
         path: PathBuf,
-        /// Its number, as far as it is known.
+        /// Process id of the lock holder, or `(unknown)`.
         holder: String,
     },
-    /// It can't be made or written.
-    #[error("the data directory {}: {source}", path.display())]
+    /// The directory cannot be created or written.
+    #[error("failed to access data directory {}: {source}", path.display())]
     Io {
         /// The directory or its lock file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }
 
 impl Folder {
-    /// Makes the directory where it is missing, and takes it.
+    /// Creates the directory if it does not exist, and locks it.
     ///
     /// # Errors
-    /// Another process has it, or it can't be written.
+    /// Another process holds the lock, or the directory is not writable.
     pub fn take(path: &Path) -> Result<Self, FolderError> {
         let failed = |source| FolderError::Io { path: path.to_owned(), source };
         fs::create_dir_all(path).map_err(failed)?;
@@ -58,7 +58,7 @@ impl Folder {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let mut holder = String::new();
-                // It is for the message only.
+                // The process id is only used in the error message.
                 let _ = file.read_to_string(&mut holder);
                 let holder = holder.trim();
                 let holder = if holder.is_empty() { "(unknown)" } else { holder };
@@ -69,21 +69,22 @@ impl Folder {
             }
             Err(TryLockError::Error(source)) => return Err(failed(source)),
         }
-        // A full disk is no reason not to start: the number is for a message only.
+        // The process id is informational, so a full disk must not prevent startup here.
         let written = file.set_len(0).and_then(|()| file.rewind());
         if let Err(error) = written.and_then(|()| writeln!(file, "{}", std::process::id())) {
-            tracing::warn!(file = %lock.display(), %error, "the process number was not written");
+            tracing::warn!(file = %lock.display(), %error, "failed to write process id to lock \
+                 file");
         }
         Ok(Self { path: path.to_owned(), _lock: file })
     }
 
-    /// Where rows are.
+    /// Returns the directory of the key-value store.
     #[must_use]
     pub fn rows(&self) -> PathBuf {
         self.path.join("rows")
     }
 
-    /// Where payloads are.
+    /// Returns the directory of the payload segments.
     #[must_use]
     pub fn segments(&self) -> PathBuf {
         self.path.join("segments")
@@ -96,23 +97,23 @@ mod tests {
 
     #[test]
     fn a_directory_has_one_owner_at_a_time() {
-        let scratch = tempfile::tempdir().expect("a folder can be made");
+        let scratch = tempfile::tempdir().expect("temp dir is created");
         let path = scratch.path().join("deep").join("data");
-        let first = Folder::take(&path).expect("nobody has it");
-        let error = Folder::take(&path).expect_err("the first has it").to_string();
+        let first = Folder::take(&path).expect("the directory is unlocked");
+        let error = Folder::take(&path).expect_err("the directory is locked").to_string();
         assert!(error.contains(&path.display().to_string()), "{error}");
         let own = format!("in use by process {}:", std::process::id());
         assert!(error.contains(&own), "{error}");
         drop(first);
-        Folder::take(&path).expect("nobody has it any more");
+        Folder::take(&path).expect("the lock was released");
     }
 
     #[test]
     fn what_is_no_directory_is_named() {
-        let scratch = tempfile::tempdir().expect("a folder can be made");
+        let scratch = tempfile::tempdir().expect("temp dir is created");
         let path = scratch.path().join("file");
         fs::write(&path, "").unwrap();
-        let error = Folder::take(&path).expect_err("it is a file").to_string();
+        let error = Folder::take(&path).expect_err("the path is a file").to_string();
         assert!(error.contains(&path.display().to_string()), "{error}");
     }
 }

@@ -1,17 +1,18 @@
-//! How much memory the process may use: what its control groups permit, or what the machine has.
+//! Detects the memory limit of the process: the cgroup limit or the machine's memory, whichever is
+//! lower.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::config::Config;
 
-/// What is taken where neither can be found out.
+/// The limit assumed if neither a cgroup limit nor the machine's memory can be read.
 const UNKNOWN: u64 = 4 << 30;
 
-/// The part of it that is for clients, where the configuration says nothing.
+/// By default, the memory budget for clients is the limit divided by this value.
 const CLIENTS: u64 = 4;
 
-/// Sets what the configuration leaves to the machine.
+/// Derives unset memory settings from the memory limit.
 pub fn fit(config: &mut Config) {
     let bytes = &mut config.broker.memory.client_bytes_max;
     if *bytes == 0 {
@@ -20,7 +21,7 @@ pub fn fit(config: &mut Config) {
     config.grpc.fit(*bytes);
 }
 
-/// With the files of the system under `root`.
+/// Returns the memory limit in bytes, reading `proc` and `sys` under `root`.
 fn of(root: &Path) -> u64 {
     let machine = fs::read_to_string(root.join("proc/meminfo")).ok().and_then(|text| total(&text));
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
@@ -28,16 +29,16 @@ fn of(root: &Path) -> u64 {
     limits.chain(machine).min().unwrap_or(UNKNOWN)
 }
 
-/// `MemTotal:       24683456 kB`.
+/// Parses a line such as `MemTotal:       24683456 kB` into bytes.
 fn total(meminfo: &str) -> Option<u64> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
     kib.checked_mul(1_024)
 }
 
-/// The limits of a control group and of those around it: `0::/path` in version 2,
-/// `9:memory:/path` in version 1. In a container the path may be that of the host: then the limit
-/// is at the top.
+/// Returns the memory limits of a cgroup and its ancestors. `line` is `0::/path` in cgroup v2 and
+/// `9:memory:/path` in v1. In a container the path may be the host's; the limit is then at the root
+/// of the hierarchy.
 fn limits(root: &Path, line: &str) -> Vec<u64> {
     let mut parts = line.splitn(3, ':').skip(1);
     let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { return Vec::new() };
@@ -50,7 +51,7 @@ fn limits(root: &Path, line: &str) -> Vec<u64> {
     };
     let own: PathBuf = top.join(path.trim_start_matches('/'));
     let around = own.ancestors().take_while(|folder| folder.starts_with(&top));
-    // `max` is no number, and no limit.
+    // The value `max` (unlimited) fails to parse and is skipped.
     let limit = |folder: &Path| fs::read_to_string(folder.join(file)).ok()?.trim().parse().ok();
     around.filter_map(limit).collect()
 }
@@ -59,13 +60,14 @@ fn limits(root: &Path, line: &str) -> Vec<u64> {
 mod tests {
     use super::*;
 
-    /// A system with these files.
+    /// Creates a temporary root directory with the given files.
     fn system(files: &[(&str, &str)]) -> tempfile::TempDir {
-        let root = tempfile::tempdir().expect("a folder can be made");
+        let root = tempfile::tempdir().expect("temp dir is created");
         for (path, text) in files {
             let path = root.path().join(path);
-            fs::create_dir_all(path.parent().expect("it is in a folder")).expect("it can be made");
-            fs::write(path, text).expect("it can be written");
+            fs::create_dir_all(path.parent().expect("the path has a parent"))
+                .expect("the directory is created");
+            fs::write(path, text).expect("the file is written");
         }
         root
     }

@@ -1,4 +1,4 @@
-//! The servers behind the listeners: gRPC for clients and for the other nodes, and the pages.
+//! Configures the servers behind the listeners: gRPC for clients and peers, and HTTP.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use tonic::transport::Server;
 use crate::config::{ClientOptions, PageOptions, PeerOptions};
 use crate::telemetry;
 
-/// The limits of the pages.
+/// Returns the limits of the HTTP server.
 pub fn for_pages(options: &PageOptions) -> kontiki_console::Limits {
     let header_timeout = Duration::from_millis(options.header_timeout_ms);
     kontiki_console::Limits { header_timeout, header_bytes_max: options.header_bytes_max }
 }
 
-/// A server for clients.
+/// Builds the gRPC server for clients.
 pub fn for_clients(options: &ClientOptions, grpc: &kontiki_grpc::Options) -> Server {
     let server = kontiki_grpc::configure(Server::builder(), grpc);
     server
@@ -21,7 +21,7 @@ pub fn for_clients(options: &ClientOptions, grpc: &kontiki_grpc::Options) -> Ser
         .trace_fn(telemetry::request_span)
 }
 
-/// A server for the other nodes.
+/// Builds the gRPC server for other nodes.
 pub fn for_peers(options: &PeerOptions) -> Server {
     Server::builder()
         .max_concurrent_streams(options.streams_max)

@@ -1,7 +1,8 @@
 //! `kontiki server`: one node, composed of its storage, its broker and its listeners.
 //!
-//! `folder` is the data directory, `bind` the ports, `parts` what is opened, `running` the life of
-//! the node until it has stopped, `standby` how many of its threads work.
+//! `data_dir` locks the data directory, `bind` binds the ports, `components` opens storage and the
+//! broker, `lifecycle` runs the node from startup to shutdown, and `standby` idles surplus worker
+//! threads.
 
 mod bind;
 mod descriptors;
@@ -20,10 +21,10 @@ pub use self::preflight::check;
 use crate::config::Config;
 use crate::exit::Failure;
 
-/// Runs a node until it is asked to stop.
+/// Runs a node until it receives a shutdown signal.
 ///
 /// # Errors
-/// Why it couldn't start, or had to end, with the exit status for that.
+/// Startup failed or a fatal error occurred. The error includes the exit status.
 pub fn run(mut config: Config) -> Result<(), Failure> {
     limit::fit(&mut config);
     raise_open_files();
@@ -35,36 +36,36 @@ pub fn run(mut config: Config) -> Result<(), Failure> {
     if config.server.worker_threads > 0 {
         runtime.worker_threads(config.server.worker_threads);
     }
-    let runtime = runtime.build().context("the threads of the server can't be started")?;
+    let runtime = runtime.build().context("failed to start the worker threads")?;
     let adapts = config.server.worker_threads == 0 && runtime.metrics().num_workers() > 1;
     let standby = adapts.then(|| standby::Standby::start(runtime.handle().clone())).transpose();
-    let standby = standby.context("the threads of the server can't be started")?;
+    let standby = standby.context("failed to start the standby thread")?;
     let ended = runtime.block_on(running::run(config));
     drop(standby);
-    // Tasks that don't end (a client that is slow to hang up) don't keep the process.
+    // Stuck tasks, such as a client that is slow to disconnect, must not delay the exit.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     ended
 }
 
-/// Asks the system for SIGTERM when the parent is gone; it may be gone already.
+/// Arranges for this process to receive SIGTERM when its parent exits.
 ///
 /// # Errors
 /// The parent has already exited, or the system call fails.
 pub fn end_with(parent: i32) -> Result<(), Failure> {
     rustix::process::set_parent_process_death_signal(Some(Signal::TERM))
-        .context("the system doesn't tell when the parent process ends")?;
+        .context("failed to set the parent death signal")?;
     let now = rustix::process::getppid().map(rustix::process::Pid::as_raw_pid);
     if now == Some(parent) {
         return Ok(());
     }
-    Err(Failure::from(anyhow::anyhow!("process {parent}, which has started this node, is gone")))
+    Err(Failure::from(anyhow::anyhow!("parent process {parent} has already exited")))
 }
 
-/// Every connection is an open file: as many as the system lets this process have.
+/// Raises the soft limit of open files to the hard limit. Every connection uses a descriptor.
 fn raise_open_files() {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    // Where it is refused, the limit stays, and is in the metrics.
+    // On failure the old limit stays in effect. The metrics report the effective limit.
     let _ = rustix::process::setrlimit(Resource::Nofile, raised);
 }
 

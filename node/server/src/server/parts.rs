@@ -1,4 +1,5 @@
-//! What a node is made of: opened in the order in which a failure says most.
+//! Opens the components of a node (storage, broker, committer), and maps their errors to exit
+//! statuses and remedies.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -58,22 +59,23 @@ impl From<StartError> for Failure {
     }
 }
 
-/// The remedy for an I/O error, which may pass, and may affect all nodes at once.
-const UNREADABLE: &str = "Stored data can't be read: check the disk (dmesg, SMART), and start this \
-    node again. If the error stays and the other nodes are ready, move the data directory away \
-    first: the node copies everything from them. Keep the old directory until all nodes are \
-    ready; in a cluster of one node, it is the only copy";
+/// The remedy for an I/O error, which may be transient and may affect all nodes at once.
+const UNREADABLE: &str = "Stored data is unreadable: check the disk (dmesg, SMART) and restart \
+                          this node. If the error persists and the other nodes are ready, move the \
+                          data directory away before restarting: the node then copies its data \
+                          from them. Keep the old directory until all nodes are ready; in a \
+                          single-node cluster it is the only copy";
 
-/// What to do about a data directory that can't be opened.
+/// Returns advice for the operator about an error from opening the data directory.
 fn remedy(error: &kontiki_storage::Error) -> Option<&'static str> {
     if error.is_unreadable() {
         return Some(UNREADABLE);
     }
     if error.is_corrupt() {
         return Some(
-            "Stored data is damaged: move the data directory away, and start this node again. It \
-             copies everything from the other nodes. Keep the old directory until all nodes are \
-             ready; in a cluster of one node, it is the only copy",
+            "Stored data is corrupt: move the data directory away and restart this node, which \
+             then copies its data from the other nodes. Keep the old directory until all nodes are \
+             ready; in a single-node cluster it is the only copy",
         );
     }
     let kontiki_storage::Error::Io { source, .. } = error else { return None };
@@ -82,47 +84,51 @@ fn remedy(error: &kontiki_storage::Error) -> Option<&'static str> {
         return Some(UNREADABLE);
     }
     let full = source.kind() == io::ErrorKind::StorageFull;
-    full.then_some("The disk is full: free some space, and start this node again. Nothing is lost")
+    full.then_some("The disk is full: free some space and restart this node. No data is lost")
 }
 
-/// Where a node keeps everything.
+/// The storage of a node.
 pub struct Storage {
-    /// Rows.
+    /// The key-value store.
     pub engine: Arc<dyn Engine>,
-    /// Payloads.
+    /// The payload store.
     pub payloads: Arc<dyn Payloads>,
-    /// The engine again, to ask why it has failed.
+    /// The same engine as its concrete type, to query it for corruption after a failure.
     rocks: Weak<RocksEngine>,
 }
 
 impl Storage {
-    /// Opens both, which may take a while after a crash.
+    /// Opens both stores. Recovery after a crash may take a while.
     ///
     /// # Errors
-    /// I/O and damage.
+    /// An I/O error occurred, or the data is corrupt.
     pub async fn open(folder: &Folder, config: &Config) -> Result<Self, Failure> {
         let (rows, segments) = (folder.rows(), folder.segments());
         let (row_options, segment_options) = (config.storage.clone(), config.segments.clone());
         let opened =
             tokio::task::spawn_blocking(move || -> Result<Self, kontiki_storage::Error> {
-                // The rows are created first. Without them, the node would pass for a new one.
+                // The key-value store is created first, so segments without it mean data loss. The
+                // node must not start as if it were new.
                 let failed =
                     |e| kontiki_storage::Error::io(format!("reading {}", segments.display()), e);
                 if !rows.join(mark::FILE).exists() && has_file(&segments).map_err(failed)? {
                     let rows = rows.display().to_string();
-                    return Err(kontiki_storage::Error::corrupt(rows, "its files are missing"));
+                    return Err(kontiki_storage::Error::corrupt(
+                        rows,
+                        "the key-value store's files are missing",
+                    ));
                 }
                 let engine = RocksEngine::open(&rows, row_options)?;
                 let rocks = Arc::downgrade(&engine);
                 let payloads = Arc::new(Files::open(&segments, segment_options)?);
                 Ok(Self { engine, payloads, rocks })
             });
-        let opened = opened.await.context("opening the data directory failed")?;
+        let opened = opened.await.context("failed to open the data directory")?;
         opened.map_err(|error| StartError::Storage(error).into())
     }
 }
 
-/// Whether there is a file in it. A new mount point has none, but may have `lost+found`.
+/// Whether `dir` directly contains a file. A fresh mount point has none, but may have `lost+found`.
 fn has_file(dir: &Path) -> io::Result<bool> {
     if !dir.try_exists()? {
         return Ok(false);
@@ -135,10 +141,10 @@ fn has_file(dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Prepares the broker.
+/// Creates the broker and its committer.
 ///
 /// # Errors
-/// Settings that can't work, a data directory that isn't this node's, storage.
+/// A setting is invalid, the data directory belongs to another node, or storage failed.
 pub async fn broker(
     config: &Config,
     storage: &Storage,
@@ -181,7 +187,7 @@ fn spec(config: &Config, kafka_listen: Option<&str>) -> NodeSpec {
     let kafka = kafka.map(|address| (KAFKA_LISTENER.to_owned(), address));
     NodeSpec {
         node: NodeId(node.id),
-        // The broker puts in that of the data directory.
+        // A placeholder: the broker replaces it with the id of the data directory.
         disk: DiskId([0; 16]),
         peer_address: node.peer_address(),
         client_address: node.client_address(),
@@ -192,12 +198,13 @@ fn spec(config: &Config, kafka_listen: Option<&str>) -> NodeSpec {
     }
 }
 
-/// Runs the committer on a thread of its own, where it may wait for the disk. Its answers are given
-/// here, and it rings by a socket: whoever waits for sockets hears of it, and nobody else is woken.
-/// A wake from another thread has the runtime look for work on a second one, each time.
+/// Runs the committer on a dedicated thread, where it can block on disk I/O. The returned future
+/// delivers its completions. The committer signals them through a socket, which wakes only the
+/// worker that polls for I/O; a cross-thread task wake-up would also wake a second worker each
+/// time.
 ///
 /// # Errors
-/// The system has no thread, or no socket.
+/// The thread or the socket pair cannot be created.
 pub fn committer(
     mut committer: Committer,
 ) -> io::Result<impl Future<Output = Result<(), String>> + Send> {
@@ -207,13 +214,13 @@ pub fn committer(
     heard.set_nonblocking(true)?;
     let heard = tokio::net::UnixStream::from_std(heard)?;
     let answers = committer.answered_elsewhere(move || {
-        // Where there is no room for another byte, there are bytes to be heard.
+        // If the socket buffer is full, a wake-up is already pending.
         let _ = (&bell).write(&[0]);
     });
     let (done, mut ended) = tokio::sync::oneshot::channel();
     std::thread::Builder::new().name("committer".to_owned()).spawn(move || {
         runtime.block_on(committer.run());
-        // Nobody listens where the process ends anyway.
+        // The receiver is dropped only when the process is exiting.
         let _ = done.send(());
     })?;
     Ok(async move {
@@ -228,7 +235,7 @@ pub fn committer(
                 }
                 ended = &mut ended => {
                     answers.give();
-                    return ended.map_err(|_| "the committer has panicked".to_owned());
+                    return ended.map_err(|_| "the committer panicked".to_owned());
                 }
             }
         }
@@ -249,29 +256,29 @@ fn random() -> [u8; 16] {
         match got {
             Ok(count) => filled += count,
             Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("the system has no random bytes: {error}"),
+            Err(error) => panic!("getrandom failed: {error}"),
         }
     }
     bytes
 }
 
-/// Ends the process: going on would risk what has been promised.
+/// Exits the process, because continuing could violate durability guarantees.
 fn fatal(error: &FatalError, rocks: &Weak<RocksEngine>) {
-    // Any writer may be the first to fail, so its error doesn't tell.
+    // Check the engine for corruption: the first writer to fail may report only a secondary error.
     if let Some(damage) = rocks.upgrade().and_then(|rocks| rocks.damage().cloned()) {
         let failure = Failure::from(StartError::Storage(damage));
-        tracing::error!(error = %failure, status = failure.status, "this node has to end");
+        tracing::error!(error = %failure, status = failure.status, "fatal error, exiting");
         std::process::exit(failure.status.into());
     }
     let exit = match error {
         FatalError::Storage(_) => Exit::StorageFailed,
         FatalError::Raft { .. } | FatalError::Task(_) => Exit::RaftFailed,
     };
-    tracing::error!(%error, status = exit.code(), "this node has to end");
+    tracing::error!(%error, status = exit.code(), "fatal error, exiting");
     std::process::exit(exit.code().into());
 }
 
-/// Says where things are, for the log.
+/// Logs the version, addresses and main settings at startup.
 pub fn announce(config: &Config, path: &Path) {
     let node = &config.node;
     tracing::info!(
@@ -288,7 +295,7 @@ pub fn announce(config: &Config, path: &Path) {
         encrypted = config.tls.is_on(),
         users = config.access.enabled,
         memory_for_clients = config.broker.memory.client_bytes_max,
-        "a node starts"
+        "node starting"
     );
 }
 

@@ -1,5 +1,5 @@
-//! The checks that a node makes at start-up and that `kontiki config check` shares. They change
-//! nothing and use no network, so they can run beside a running node.
+//! Startup checks, shared with `kontiki config check`. They modify nothing and use no network, so
+//! they are safe to run next to a running node.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,16 +15,16 @@ use crate::config::{Config, GATEWAYS};
 use crate::exit::{Exit, Failure};
 use crate::net::Guards;
 
-/// Makes the checks of a starting node without starting one. With `skip_files`, it does not access
-/// the files and directories that the settings name.
+/// Runs the startup checks without starting a node. With `skip_files`, the files and directories
+/// named in the settings are not accessed.
 ///
 /// # Errors
-/// The first failed check, with the exit status that a node would have.
+/// Returns the first failed check, with the exit status that a starting node would have.
 pub fn check(config: &Config, skip_files: bool) -> Result<(), Failure> {
     if skip_files { check_addresses(config) } else { run(config).map(drop) }
 }
 
-/// Makes all checks, and returns the certificates and the peer secret that it has read.
+/// Runs all checks, and returns the loaded certificates and peer secret.
 pub(super) fn run(config: &Config) -> Result<Guards, Failure> {
     check_addresses(config)?;
     let data_dir = &config.node.data_dir;
@@ -35,7 +35,7 @@ pub(super) fn run(config: &Config) -> Result<Guards, Failure> {
     config.access.check_files().map_err(usage)?;
     if let Some(path) = &config.access.audit_file {
         check_audit_file(path, data_dir).map_err(|error| {
-            usage(format!("access.audit_file = {} can't be written: {error}", path.display()))
+            usage(format!("access.audit_file = {} is not writable: {error}", path.display()))
         })?;
     }
     Ok(guards)
@@ -57,13 +57,13 @@ fn check_addresses(config: &Config) -> Result<(), Failure> {
     for (name, listener) in &config.listen {
         listeners.push((format!("listen.{name}.address"), listener.address.as_str()));
     }
-    // A gateway on its default port is left out: a node starts without it if the port is in use.
+    // Skip gateways on default ports: a node starts without them if the port is in use.
     for gateway in &GATEWAYS {
         listeners.extend(gateway.chosen(node).map(|it| (format!("node.{}", gateway.key), it)));
     }
     for (index, (key, address)) in listeners.iter().enumerate() {
         if let Some((other, _)) = listeners[..index].iter().find(|it| overlap(it.1, address)) {
-            let why = anyhow!("{key} = {address} can't be listened on: {other} has the same port");
+            let why = anyhow!("cannot listen on {key} = {address}: {other} uses the same port");
             return Err(Failure::new(Exit::Address, why));
         }
     }
@@ -82,7 +82,7 @@ fn overlap(one: &str, other: &str) -> bool {
 
 /// Checks that the directory is writable or can be created.
 fn check_data_dir(path: &Path) -> io::Result<()> {
-    // Joined, so that the ancestors of a relative path end with the working directory.
+    // Prefix with `.`, so that the last ancestor of a relative path is the working directory.
     for dir in Path::new(".").join(path).ancestors() {
         match dir.metadata() {
             Ok(found) if found.is_dir() => return check_writable(dir),
@@ -94,7 +94,7 @@ fn check_data_dir(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks that the file is writable or can be created. It is not opened: it may be a pipe.
+/// Checks that the file is writable or can be created, without opening it: it may be a pipe.
 fn check_audit_file(path: &Path, data_dir: &Path) -> io::Result<()> {
     match path.metadata() {
         Ok(found) if found.is_dir() => Err(Errno::ISDIR.into()),

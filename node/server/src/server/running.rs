@@ -1,4 +1,4 @@
-//! The life of a node, from its first file to its last connection.
+//! The lifecycle of a node: startup, serving and graceful shutdown.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,8 +21,8 @@ use crate::config::{Config, ListenProtocol};
 use crate::exit::{Exit, Failure};
 use crate::telemetry::{Metrics, Telemetry};
 
-/// Connections have this long to end by themselves when the node has stopped: those of fetch
-/// streams and of other nodes never would.
+/// Time for connections to close after the broker has stopped. Fetch streams and peer connections
+/// never close on their own, so they are then aborted.
 const HANG_UP: Duration = Duration::from_secs(1);
 
 /// The interval between checks whether the node has been removed from its cluster.
@@ -30,7 +30,7 @@ const REMOVAL_CHECK: Duration = Duration::from_millis(250);
 /// A removed node keeps its client ports for this long, so that `remove-node` gets its response.
 const REMOVAL_GRACE: Duration = Duration::from_secs(2);
 
-/// The broker, once there is one; and whether the node is about to stop.
+/// The broker, once it has started, and whether the node is shutting down.
 #[derive(Clone, Default)]
 struct State {
     broker: Arc<OnceLock<Broker>>,
@@ -44,7 +44,7 @@ impl State {
         }
         match self.broker.get() {
             Some(broker) => broker.is_ready().map(|()| broker.warning()),
-            None => Err("the data directory is being opened".to_owned()),
+            None => Err("the node is opening its data directory".to_owned()),
         }
     }
 
@@ -53,21 +53,21 @@ impl State {
     }
 }
 
-/// Runs a node until it is asked to stop.
+/// Runs a node until it receives a shutdown signal.
 ///
 /// # Errors
-/// Why it couldn't start, or had to end.
+/// Startup failed or a fatal error occurred.
 pub async fn run(config: Config) -> Result<(), Failure> {
     let telemetry = Telemetry::install(&config.telemetry, config.node.id)
         .map_err(|error| Failure::new(Exit::Usage, error))?;
     let ended = live(Arc::new(config)).await;
     match &ended {
-        Ok(()) => tracing::info!("the node has stopped"),
+        Ok(()) => tracing::info!("node stopped"),
         Err(failure) => {
-            tracing::error!(error = %failure, status = failure.status, "the node ends");
+            tracing::error!(error = %failure, status = failure.status, "node failed");
         }
     }
-    // Where the tasks of the exporter need this thread, it may not block it.
+    // Flush on a blocking thread, because the exporter's tasks may need this worker.
     let _ = tokio::task::spawn_blocking(move || telemetry.finish()).await;
     ended
 }
@@ -82,7 +82,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     metrics.register(|registry| guards.register(registry));
     let listeners = Listeners::bind(&config, &metrics, &guards).await?;
     let kafka = listeners.kafka.as_deref();
-    // Ends when it is dropped.
+    // Dropping the set aborts these tasks.
     let mut background = JoinSet::new();
     background.spawn(guards.clone().follow());
     background.spawn(kontiki_heap::run());
@@ -93,7 +93,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     let serving = kontiki_console::serve(listeners.http, pages, limits, stopped.clone());
     tasks.spawn(async move {
         serving.await;
-        ("the pages", Ok(()))
+        ("the HTTP server", Ok(()))
     });
 
     let storage = tokio::select! {
@@ -103,8 +103,9 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     metrics.storage(Arc::clone(&storage.engine), Arc::clone(&storage.payloads));
     let (broker, committer) = parts::broker(&config, &storage, &guards, kafka).await?;
     metrics.register(|registry| broker.register_metrics(registry));
-    let committed = parts::committer(committer)
-        .map_err(|error| Failure::new(Exit::Failed, anyhow!("no thread to commit: {error}")))?;
+    let committed = parts::committer(committer).map_err(|error| {
+        Failure::new(Exit::Failed, anyhow!("failed to start the committer thread: {error}"))
+    })?;
     tasks.spawn(async move { ("the committer", committed.await) });
 
     let peer_routes = kontiki_grpc::peer_routes(&broker);
@@ -114,7 +115,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     tasks.spawn(async move { ("the peer listener", peers.await) });
     background.spawn(spawn_clients(&mut tasks, &config, &broker, listeners.clients, &stopped));
     tasks.spawn(run_membership(broker.clone()));
-    assert!(state.broker.set(broker.clone()).is_ok(), "a node has one broker");
+    assert!(state.broker.set(broker.clone()).is_ok(), "the broker is set only once");
 
     let failed = tokio::select! {
         () = signals.any() => None,
@@ -122,7 +123,7 @@ async fn live(config: Arc<Config>) -> Result<(), Failure> {
     };
     let within = Duration::from_millis(server.stop_timeout_ms);
     let ended = end(&broker, &state, &stop, &mut tasks, within, &mut signals).await;
-    // Rows and payloads are closed before the lock is given back.
+    // Close storage before releasing the lock on the data directory.
     background.shutdown().await;
     drop((tasks, broker, state, storage));
     drop(folder);
@@ -144,7 +145,7 @@ fn spawn_clients(
         listener.acceptor = listener.acceptor.closed_while(is_closed.clone());
         let (config, registry, ports) = (Arc::clone(config), registry.clone(), Arc::clone(&ports));
         let clients = for_clients(config, broker.clone(), registry, ports, listener, stop.clone());
-        tasks.spawn(async move { ("a listener for clients", clients.await) });
+        tasks.spawn(async move { ("a client listener", clients.await) });
     }
     close_while_removed(broker.clone(), closed)
 }
@@ -160,13 +161,16 @@ async fn close_while_removed(broker: Broker, closed: watch::Sender<bool>) {
             tokio::time::sleep(REMOVAL_GRACE).await;
         }
         let is_removed = broker.is_removed();
-        tracing::info!(open = !is_removed, "client ports changed with the node's membership");
+        tracing::info!(
+            open = !is_removed,
+            "client ports opened or closed after a membership change"
+        );
         closed.send_replace(is_removed);
     }
 }
 
-/// Serves the clients of a listener until `stop` is true. The management API shows the connections
-/// that the listeners for AMQP put into the `registry`.
+/// Serves one client listener until `stop` is true. AMQP listeners record their connections in
+/// `registry`, where the management API reads them.
 async fn for_clients(
     config: Arc<Config>,
     broker: Broker,
@@ -231,7 +235,8 @@ fn pages(config: &Config, metrics: &Metrics, state: &State) -> Pages {
     }
 }
 
-/// Its failure concerns the data directory, and a restart does not help.
+/// Task name for a node identity conflict. It concerns the data directory, so restarting does not
+/// help.
 const IDENTITY_CHECK: &str = "the identity check";
 
 async fn run_membership(broker: Broker) -> (&'static str, Result<(), String>) {
@@ -243,18 +248,18 @@ async fn run_membership(broker: Broker) -> (&'static str, Result<(), String>) {
 
 type Ended = Result<(&'static str, Result<(), String>), tokio::task::JoinError>;
 
-/// A part has ended that should not have.
+/// Returns the failure for a server task that ended while the node was running.
 fn unexpected(ended: Ended) -> Failure {
     let why = match ended {
         Ok((IDENTITY_CHECK, Err(why))) => return Failure::new(Exit::Data, anyhow!(why)),
-        Ok((part, Ok(()))) => format!("{part} ended by itself"),
+        Ok((part, Ok(()))) => format!("{part} exited unexpectedly"),
         Ok((part, Err(why))) => format!("{part} failed: {why}"),
-        Err(error) => format!("a part of the server panicked: {error}"),
+        Err(error) => format!("a server task panicked: {error}"),
     };
     Failure::new(Exit::Fault, anyhow!(why))
 }
 
-/// Ends in order; a second signal ends at once.
+/// Shuts down gracefully. A second signal aborts the shutdown.
 async fn end(
     broker: &Broker,
     state: &State,
@@ -263,26 +268,26 @@ async fn end(
     within: Duration,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
-    tracing::info!("the node stops: leaderships are handed over");
+    tracing::info!("shutting down, transferring leaderships");
     state.stopping.send_replace(true);
     let late = |why: &str| Failure::new(Exit::StopTimeout, anyhow!("{why}"));
     tokio::select! {
         () = broker.shutdown() => {}
         () = tokio::time::sleep(within) => {
-            return Err(late("not stopped within server.stop_timeout_ms"));
+            return Err(late("shutdown did not finish within server.stop_timeout_ms"));
         }
-        () = signals.any() => return Err(late("a second signal came while the node stopped")),
+        () = signals.any() => return Err(late("shutdown aborted by a second signal")),
     }
     stop.send_replace(true);
     let hang_up = async { while tasks.join_next().await.is_some() {} };
     if tokio::time::timeout(HANG_UP, hang_up).await.is_err() {
-        tracing::debug!("connections are cut off");
+        tracing::debug!("aborting remaining connections");
         tasks.shutdown().await;
     }
     Ok(())
 }
 
-/// SIGTERM and SIGINT.
+/// Handlers for SIGTERM and SIGINT.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -291,13 +296,15 @@ struct Signals {
 impl Signals {
     fn new() -> Result<Self, Failure> {
         let listen = |kind| {
-            signal(kind).map_err(|error| Failure::from(anyhow!("signals can't be heard: {error}")))
+            signal(kind).map_err(|error| {
+                Failure::from(anyhow!("failed to install a signal handler: {error}"))
+            })
         };
         let (terminate, interrupt) = (SignalKind::terminate(), SignalKind::interrupt());
         Ok(Self { terminate: listen(terminate)?, interrupt: listen(interrupt)? })
     }
 
-    /// The next of them.
+    /// Waits for either signal.
     async fn any(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}

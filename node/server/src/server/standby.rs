@@ -1,9 +1,9 @@
 //! Keeps a light load on one worker thread.
 //!
-//! tokio wakes another worker whenever two tasks are ready, which is several times in each commit.
-//! Those tasks take less time than the wake-up. So while one worker is enough, the others are kept
-//! on standby in a task that blocks. They are back within two [`CHECK`]s when that one never
-//! pauses, and after a [`WINDOW`] in which it had too little time to spare.
+//! tokio wakes another worker whenever two tasks are ready, which happens several times per commit.
+//! These tasks take less time than the wake-up. So while one worker is enough, the others are kept
+//! on standby by a blocking task each. They resume within two [`CHECK`]s if the active worker never
+//! parks, or after a [`WINDOW`] in which it was too busy.
 
 use std::convert::Infallible;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -15,23 +15,23 @@ use tokio::time::Instant;
 
 /// The time over which the load is measured.
 const WINDOW: Duration = Duration::from_millis(50);
-/// The one worker has to run out of tasks at least this often.
+/// The check interval. Standby ends unless the active worker parks at least once per interval.
 const CHECK: Duration = Duration::from_millis(5);
-/// With fewer wake-ups in a second, the checks would cost more than they save.
+/// Minimum parks per second for standby. Below this rate, the checks cost more than they save.
 const PARKS_MIN: f64 = 1_000.0;
-/// The most that one worker is given, as a share of its time.
+/// Maximum fraction of its time that the single active worker may be busy.
 const BUSY_MAX: f64 = 0.75;
 
-/// All workers work when this is dropped.
+/// Handle of the standby thread. Dropping it resumes all workers.
 pub struct Standby {
     _stop: mpsc::SyncSender<Infallible>,
 }
 
-/// Totals of all workers. One on standby adds nothing until it is back.
+/// Runtime metrics summed over all workers. A worker on standby reports nothing until it resumes.
 #[derive(Clone, Copy)]
 struct Sample {
     at: Instant,
-    /// How often one has run out of tasks.
+    /// Number of times that a worker ran out of tasks and parked.
     parks: u64,
     busy: Duration,
 }
@@ -43,13 +43,13 @@ impl Sample {
             && self.busy.saturating_sub(before.busy).as_secs_f64() <= BUSY_MAX * seconds
     }
 
-    /// Whether the others are needed, by the last check and the start of the window.
+    /// Whether standby must end, given the samples from the last check and the start of the window.
     fn ends_standby(self, last: Self, window: Self) -> bool {
         self.parks == last.parks || self.at - window.at >= WINDOW && !self.is_light_since(window)
     }
 }
 
-/// Keeps all workers but one on standby until it is dropped.
+/// Keeps all workers but one on standby until dropped.
 struct Hold(Arc<OnceLock<()>>);
 
 impl Hold {
@@ -69,14 +69,14 @@ impl Drop for Hold {
     }
 }
 
-/// Has a thread of its own, since it has to notice a worker that is stuck.
+/// Monitors the load from a dedicated thread, so that it can detect a blocked worker.
 struct Watcher {
     runtime: Handle,
     stop: mpsc::Receiver<Infallible>,
 }
 
 impl Watcher {
-    /// `None`: it is stopped.
+    /// Sleeps for `pause`, then takes a sample. Returns `None` once [`Standby`] is dropped.
     fn sample_after(&self, pause: Duration) -> Option<Sample> {
         if self.stop.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             return None;
@@ -90,7 +90,7 @@ impl Watcher {
 
     fn run(&self) -> Option<Infallible> {
         loop {
-            // The pause keeps the time on standby out of the measurement.
+            // The initial pause excludes the time on standby from the measurement.
             let mut before = self.sample_after(CHECK)?;
             let mut now = self.sample_after(WINDOW)?;
             while !now.is_light_since(before) {
@@ -113,10 +113,10 @@ impl Watcher {
 }
 
 impl Standby {
-    /// Begins to watch a runtime.
+    /// Starts the thread that monitors `runtime`.
     ///
     /// # Errors
-    /// The system has no thread.
+    /// The thread cannot be spawned.
     pub fn start(runtime: Handle) -> std::io::Result<Self> {
         let (sender, stop) = mpsc::sync_channel(0);
         let watcher = Watcher { runtime, stop };
@@ -139,7 +139,7 @@ mod tests {
             Sample { at, parks, busy }.is_light_since(before)
         };
         assert!(is_light(5_000, 400));
-        assert!(!is_light(5_000, 800), "too much for one");
+        assert!(!is_light(5_000, 800), "too busy for one worker");
         assert!(!is_light(100, 10), "idle");
     }
 

@@ -1,4 +1,4 @@
-//! The log, on standard error.
+//! Logging to standard error.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,37 +15,37 @@ use crate::config::{LogFormat, TelemetryOptions};
 
 static PANICS: AtomicU64 = AtomicU64::new(0);
 
-/// How many tasks have panicked since the start.
+/// Returns the number of panics since the process started.
 #[must_use]
 pub fn panics() -> u64 {
     PANICS.load(Ordering::Relaxed)
 }
 
-/// Why nothing can be told.
+/// An error from setting up logging or tracing.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
-    /// The filter.
+    /// The log filter is invalid.
     #[error("telemetry.log_filter: {0}")]
     Filter(#[from] FilterError),
-    /// Traces.
+    /// The trace exporter cannot be created.
     #[error("telemetry.otlp_endpoint: {0}")]
     Traces(#[from] opentelemetry_otlp::ExporterBuildError),
-    /// Something else has been installed already.
-    #[error("the log is installed already: {0}")]
+    /// A global subscriber is already installed.
+    #[error("logging is already initialized: {0}")]
     Installed(#[from] tracing_subscriber::util::TryInitError),
 }
 
-/// The log and the traces of this process.
+/// Logging and tracing of this process.
 #[derive(Debug)]
 pub struct Telemetry {
     traces: Option<SdkTracerProvider>,
 }
 
 impl Telemetry {
-    /// Installs both. Needs to be called in a tokio runtime where traces are on.
+    /// Installs the global subscriber. If tracing is enabled, requires a tokio runtime.
     ///
     /// # Errors
-    /// A setting that can't work, or an earlier installation.
+    /// A setting is invalid, or a subscriber is already installed.
     pub fn install(options: &TelemetryOptions, node: u32) -> Result<Self, TelemetryError> {
         let filter = with_audit(filter(&options.log_filter)?);
         let pretty = match options.log_format {
@@ -68,29 +68,29 @@ impl Telemetry {
         Ok(Self { traces })
     }
 
-    /// Sends what waits to be sent. Blocks for as long as the collector may take.
+    /// Flushes pending spans. Blocks for up to the export timeout.
     pub fn finish(self) {
         if let Some(Err(error)) = self.traces.map(|traces| traces.shutdown()) {
-            tracing::warn!(%error, "the last traces were not sent");
+            tracing::warn!(%error, "failed to flush traces");
         }
     }
 }
 
-/// Audit events pass whatever the operator's filter says.
+/// Enables audit events regardless of the configured filter.
 fn with_audit(filter: EnvFilter) -> EnvFilter {
-    filter.add_directive(format!("{AUDIT_TARGET}=info").parse().expect("it is a directive"))
+    filter.add_directive(format!("{AUDIT_TARGET}=info").parse().expect("the directive is valid"))
 }
 
-/// The log of a command: warnings, for people. `KONTIKI_LOG` is its filter.
+/// Sets up human-readable logging for CLI commands. The filter is `KONTIKI_LOG`, by default `warn`.
 pub fn install_for_commands() {
-    // The benchmarks' AMQP client logs errors whenever a measured cluster ends.
+    // The benchmarks' AMQP client (lapin) logs errors whenever a benchmarked cluster stops.
     let asked = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn,lapin=off".to_owned());
     let filter = command_filter(&asked).unwrap_or_else(|error| {
-        let _ = writeln!(std::io::stderr(), "kontiki: KONTIKI_LOG: {error}; it is warn now");
+        let _ = writeln!(std::io::stderr(), "kontiki: invalid KONTIKI_LOG: {error}; using warn");
         EnvFilter::new("warn")
     });
     let lines = text::layer(std::io::stderr, std::io::stderr().is_terminal()).with_filter(filter);
-    // Only tests install two.
+    // Fails only in tests, which install a subscriber more than once.
     let _ = tracing_subscriber::registry().with(lines).try_init();
 }
 
@@ -101,14 +101,14 @@ fn command_filter(text: &str) -> Result<EnvFilter, FilterError> {
     filter(&text.replace("kontiki_server", "kontiki_cli"))
 }
 
-/// A panic is a line of the log like others, and counted.
+/// Installs a panic hook that logs and counts panics.
 fn log_panics() {
     let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         PANICS.fetch_add(1, Ordering::Relaxed);
         let at = info.location().map(ToString::to_string).unwrap_or_default();
-        let why = info.payload_as_str().unwrap_or("no text");
-        tracing::error!(at, why, "a fault of this release: a task has panicked");
+        let why = info.payload_as_str().unwrap_or("no message");
+        tracing::error!(at, why, "task panicked; this is a bug");
         default(info);
     }));
 }

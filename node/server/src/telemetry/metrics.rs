@@ -1,5 +1,5 @@
-//! Everything that `/metrics` shows. The list for people is `docs/metrics.md`; a test
-//! compares the two.
+//! The registry behind `/metrics`. A test checks that `docs/metrics.md` lists exactly these
+//! metrics.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -13,7 +13,7 @@ use super::process::ProcessCollector;
 use super::shards::{ShardCollector, Statuses};
 use super::storage::StorageCollector;
 
-/// The figures of this process. Cheap to clone.
+/// The metrics of this process. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Metrics(Arc<Mutex<Registry>>);
 
@@ -22,36 +22,36 @@ impl Default for Metrics {
         let mut registry = Registry::with_prefix("kontiki");
         let profile = crate::profile::NAME;
         let build = Info::new([("version", env!("CARGO_PKG_VERSION")), ("profile", profile)]);
-        registry.register("build", "The release that runs", build);
+        registry.register("build", "Version and build profile of the running binary", build);
         registry.register_collector(Box::new(ProcessCollector));
         Self(Arc::new(Mutex::new(registry)))
     }
 }
 
 impl Metrics {
-    /// Adds figures.
+    /// Calls `register` with the registry, to add metrics.
     pub fn register(&self, register: impl FnOnce(&mut Registry)) {
         register(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Adds those of storage.
+    /// Registers the storage metrics.
     pub fn storage(&self, engine: Arc<dyn Engine>, payloads: Arc<dyn Payloads>) {
         let collector = StorageCollector { engine, payloads };
         self.register(|registry| registry.register_collector(Box::new(collector)));
     }
 
-    /// Adds those of the replicas on this node, of up to `shards_max` one by one.
+    /// Registers per-shard metrics for up to `shards_max` replicas on this node.
     pub fn shards(&self, statuses: Statuses, shards_max: usize) {
         let collector = ShardCollector { statuses, shards_max };
         self.register(|registry| registry.register_collector(Box::new(collector)));
     }
 
-    /// The page.
+    /// Encodes all metrics in the Prometheus text format.
     #[must_use]
     pub fn page(&self) -> String {
         let mut page = String::new();
         let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        prometheus_text::encode(&mut page, &registry).expect("a string takes everything");
+        prometheus_text::encode(&mut page, &registry).expect("writing to a String cannot fail");
         page
     }
 }

@@ -1,4 +1,4 @@
-//! The list for people has every metric that is exported, and no other.
+//! Tests of `/metrics`, including that `docs/metrics.md` lists exactly the exported metrics.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::net::Peers;
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
 
-/// Set, the list is written instead of compared.
+/// If this environment variable is set, the test regenerates `docs/metrics.md`.
 const WRITE: &str = "KONTIKI_WRITE_METRICS";
 
 fn status(shard: u32) -> Status {
@@ -38,19 +38,19 @@ fn status(shard: u32) -> Status {
     }
 }
 
-/// All figures of a node, as the server composes them.
+/// Returns the `/metrics` output of a node, with everything that the server registers.
 async fn page() -> String {
     let metrics = Metrics::default();
-    let folder = tempfile::tempdir().expect("a folder can be made");
+    let folder = tempfile::tempdir().expect("temp dir is created");
     let engine = memory::MemoryEngine::open(&memory::Disk::new());
     let payloads = Files::open(folder.path(), kontiki_storage::files::Options::default());
-    let payloads: Arc<dyn Payloads> = Arc::new(payloads.expect("the folder can be used"));
+    let payloads: Arc<dyn Payloads> = Arc::new(payloads.expect("an empty directory opens"));
     metrics.storage(engine.clone(), Arc::clone(&payloads));
     metrics.shards(Arc::new(|| (0..5).rev().map(status).collect()), 3);
     let (broker, _committer) = broker(engine, payloads).await;
     metrics.register(|registry| broker.register_metrics(registry));
     let entered = broker.door().enter(Credentials::Nothing, None).await;
-    assert!(entered.is_err(), "nobody is let in without saying who it is");
+    assert!(entered.is_err(), "a client without credentials is rejected");
     let tls = certificate(folder.path());
     metrics.register(|registry| tls.register(registry));
     let connections = Connections::default();
@@ -60,17 +60,18 @@ async fn page() -> String {
     metrics.page()
 }
 
-/// One that the node has made for itself.
+/// Returns a TLS configuration with a self-signed certificate.
 fn certificate(folder: &std::path::Path) -> Arc<Tls> {
-    let key = rcgen::KeyPair::generate().expect("there is randomness");
-    let params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).expect("it is a name");
+    let key = rcgen::KeyPair::generate().expect("key generation succeeds");
+    let params = rcgen::CertificateParams::new(vec!["localhost".to_owned()])
+        .expect("the host name is valid");
     let made = params.self_signed(&key).expect("the key can sign");
     let (certificate_file, key_file) = (folder.join("tls.crt"), folder.join("tls.key"));
-    std::fs::write(&certificate_file, made.pem()).expect("the folder can be used");
-    std::fs::write(&key_file, key.serialize_pem()).expect("the folder can be used");
+    std::fs::write(&certificate_file, made.pem()).expect("the directory is writable");
+    std::fs::write(&key_file, key.serialize_pem()).expect("the directory is writable");
     let (certificate_file, key_file) = (Some(certificate_file), Some(key_file));
     let options = TlsOptions { certificate_file, key_file, ..TlsOptions::default() };
-    Tls::load(&options).expect("it is in order").expect("there is a certificate")
+    Tls::load(&options).expect("the certificate is valid").expect("a certificate is configured")
 }
 
 async fn broker(
@@ -103,10 +104,10 @@ async fn broker(
         raft: kontiki_raft::Options::default(),
         access: kontiki_broker::access::Options { enabled: true, ..Default::default() },
     };
-    kontiki_broker::Broker::start(start).await.expect("it is prepared")
+    kontiki_broker::Broker::start(start).await.expect("the broker starts")
 }
 
-/// Name, type and help of every metric on a page.
+/// Returns the type and help text of every metric in `page`, by name.
 fn families(page: &str) -> BTreeMap<String, (String, String)> {
     let mut families = BTreeMap::new();
     for line in page.lines() {
@@ -127,20 +128,23 @@ async fn the_list_of_metrics_is_the_list_of_metrics() {
     let families = families(&page().await);
     assert!(families.len() > 30, "{families:?}");
     let mut list = String::from(
-        "# Metrics\n\nWhat `/metrics` on a node's HTTP port shows, in Prometheus' text format. \
-         Names say the unit:\n`_bytes`, `_seconds`; everything else is a count.\n\n\
-         | name | type | meaning |\n|---|---|---|\n",
+        "# Metrics\n\nEach node exports these metrics in the Prometheus text format at `/metrics` \
+         on its HTTP port. Names\nend in their unit, `_bytes` or `_seconds`; all other values are \
+         counts.\n\n| name | type | meaning |\n|---|---|---|\n",
     );
     for (name, (kind, help)) in &families {
         assert!(name.starts_with("kontiki_"), "{name}");
-        assert!(!help.is_empty(), "{name} has no meaning");
+        assert!(!help.is_empty(), "{name} has no help text");
         list.push_str(&format!("| `{name}` | {kind} | {help} |\n"));
     }
     if std::env::var_os(WRITE).is_some() {
-        std::fs::write(PATH, &list).expect("the list can be written");
+        std::fs::write(PATH, &list).expect("docs/metrics.md is writable");
     }
-    let written = std::fs::read_to_string(PATH).expect("the list is there");
-    assert!(written == list, "run this test with {WRITE}=1 and commit {PATH}; it would be\n{list}");
+    let written = std::fs::read_to_string(PATH).expect("docs/metrics.md exists");
+    assert!(
+        written == list,
+        "run this test with {WRITE}=1 and commit {PATH}; expected contents:\n{list}"
+    );
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! What the process tells about itself: a log, figures, and traces where they are asked for.
+//! Logging, metrics and optional tracing.
 
 mod log;
 mod metrics;

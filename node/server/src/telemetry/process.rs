@@ -1,4 +1,4 @@
-//! Figures of the process, from the system, when they are asked for.
+//! Process metrics, read from the operating system on each scrape.
 
 use std::fs;
 
@@ -9,11 +9,11 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use rustix::process::Resource;
 use rustix::time::{ClockId, clock_gettime};
 
-/// Memory, processor time, files and threads of this process.
+/// Collects the memory, CPU time, open files and threads of this process.
 #[derive(Debug)]
 pub struct ProcessCollector;
 
-/// Encodes one figure.
+/// Encodes one metric without labels.
 pub fn figure(
     encoder: &mut DescriptorEncoder,
     name: &str,
@@ -36,19 +36,24 @@ impl Collector for ProcessCollector {
             figure(encoder, "process_threads", "Threads", &ConstGauge::new(threads))?;
         }
         if let Ok(files) = fs::read_dir("/proc/self/fd") {
-            // One of them is the folder that is being read.
+            // Exclude the descriptor that is used to read this directory.
             let count = (files.count() as u64).saturating_sub(1);
-            figure(encoder, "process_open_files", "Open files", &ConstGauge::new(count))?;
+            figure(
+                encoder,
+                "process_open_files",
+                "Open file descriptors",
+                &ConstGauge::new(count),
+            )?;
         }
         if let Some(limit) = rustix::process::getrlimit(Resource::Nofile).current {
-            let help = "Files that may be open";
+            let help = "Maximum number of open file descriptors";
             figure(encoder, "process_open_files_limit", help, &ConstGauge::new(limit))?;
         }
         let time = clock_gettime(ClockId::ProcessCPUTime);
         let seconds = time.tv_sec as f64 + time.tv_nsec as f64 / 1e9;
-        let help = "Processor time of all threads, in seconds";
+        let help = "CPU time of all threads, in seconds";
         figure(encoder, "process_cpu_seconds", help, &ConstCounter::new(seconds))?;
-        let help = "Tasks that have panicked: faults of the release";
+        let help = "Task panics; each indicates a bug";
         figure(encoder, "process_panics", help, &ConstCounter::new(super::panics()))
     }
 }

@@ -1,4 +1,4 @@
-//! Figures of each replica on this node, up to a number of them.
+//! Per-shard metrics of the replicas on this node, for a limited number of shards.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-/// All replicas on this node, as they are now.
+/// Returns the current status of all replicas on this node.
 pub type Statuses = Arc<dyn Fn() -> Vec<Status> + Send + Sync>;
 
-/// Term, leader and log of each replica.
+/// Collects the term, leader and log indexes of each replica.
 pub struct ShardCollector {
-    /// The replicas.
+    /// Source of the replica statuses.
     pub statuses: Statuses,
-    /// So many are shown, those of the lowest shards.
+    /// Maximum number of shards to export, lowest ids first.
     pub shards_max: usize,
 }
 
@@ -30,23 +30,25 @@ type Column = (&'static str, &'static str, fn(&Status) -> Option<u64>);
 
 const COLUMNS: [Column; 7] = [
     ("shard_term", "Raft term of a replica", |status| Some(status.term)),
-    ("shard_leader_node", "The node that leads the shard; 0 where none is known", |status| {
+    ("shard_leader_node", "Node id of the shard's leader; 0 if unknown", |status| {
         Some(status.leader.map_or(0, |leader| leader.node().0.into()))
     }),
-    ("shard_leads", "1 where the replica leads and serves", |status| Some(status.ready.into())),
+    ("shard_leads", "1 if the replica is the leader and ready to serve", |status| {
+        Some(status.ready.into())
+    }),
     ("shard_last_index", "Last log index of a replica", |status| Some(status.last.0)),
     ("shard_applied_index", "Last log index that a replica has applied", |status| {
         Some(status.applied.0)
     }),
     (
         "shard_behind_entries",
-        "Entries that the slowest other replica lacks, where this one leads",
+        "Log entries by which the slowest follower lags; reported by the leader",
         |status| {
             let slowest = status.matched.iter().map(|(_, index)| index.0).min()?;
             status.ready.then(|| status.last.0.saturating_sub(slowest))
         },
     ),
-    ("shard_failed", "1 where the replica has failed and waits to be rebuilt", |status| {
+    ("shard_failed", "1 if the replica has failed and is waiting to be rebuilt", |status| {
         Some(status.failed.into())
     }),
 ];

@@ -1,4 +1,4 @@
-//! Figures of storage, asked for when somebody looks.
+//! Storage metrics, read on each scrape.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::process::figure;
 
-/// What the engine and the segments cost.
+/// Collects the disk, memory and I/O usage of the key-value store and the segments.
 pub struct StorageCollector {
-    /// Rows.
+    /// The key-value store.
     pub engine: Arc<dyn Engine>,
-    /// Payloads.
+    /// The payload store.
     pub payloads: Arc<dyn Payloads>,
 }
 
@@ -30,45 +30,61 @@ impl Collector for StorageCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let (rows, segments) = (self.engine.stats(), self.payloads.stats());
         let gauges = [
-            ("storage_rows_disk_bytes", "Bytes of the files of rows", rows.disk_bytes),
+            (
+                "storage_rows_disk_bytes",
+                "Disk usage of the key-value store, in bytes",
+                rows.disk_bytes,
+            ),
             (
                 "storage_rows_memory_bytes",
-                "Bytes of rows that are in memory and not in sorted files yet",
+                "Bytes in the key-value store's memtables, not yet flushed to SST files",
                 rows.memory_bytes,
             ),
-            ("storage_rows_cache_bytes", "Bytes of cached blocks of rows", rows.cache_bytes),
-            ("storage_segments", "Segments of payloads", segments.segments),
-            ("storage_segments_disk_bytes", "Bytes of segments", segments.disk_bytes),
+            (
+                "storage_rows_cache_bytes",
+                "Bytes in the key-value store's block cache",
+                rows.cache_bytes,
+            ),
+            ("storage_segments", "Payload segment files", segments.segments),
+            (
+                "storage_segments_disk_bytes",
+                "Disk usage of payload segments, in bytes",
+                segments.disk_bytes,
+            ),
         ];
         for (name, help, value) in gauges {
             figure(&mut encoder, name, help, &ConstGauge::new(value))?;
         }
         let counters = [
-            ("storage_rows_wal_bytes", "Bytes written to the rows' log", rows.wal_bytes),
+            (
+                "storage_rows_wal_bytes",
+                "Bytes written to the key-value store's write-ahead log",
+                rows.wal_bytes,
+            ),
             (
                 "storage_rows_compaction_bytes",
-                "Bytes of rows written by flushes and compactions",
+                "Bytes written by flushes and compactions of the key-value store",
                 rows.compaction_bytes,
             ),
-            ("storage_rows_syncs", "Syncs of rows", rows.syncs),
+            ("storage_rows_syncs", "Disk syncs of the key-value store", rows.syncs),
             (
                 "storage_segments_appended_bytes",
-                "Bytes appended to segments",
+                "Bytes appended to payload segments",
                 segments.appended_bytes,
             ),
-            ("storage_segments_syncs", "Syncs of segments", segments.syncs),
+            ("storage_segments_syncs", "Disk syncs of payload segments", segments.syncs),
         ];
         for (name, help, value) in counters {
             figure(&mut encoder, name, help, &ConstCounter::new(value))?;
         }
-        // What is not known is left out.
+        // `u64::MAX` means unknown; omit the metric in that case.
         let free = rows.free_bytes.min(segments.free_bytes);
         if free != u64::MAX {
-            let help = "Free bytes on the disk of the data folder";
+            let help = "Free bytes on the file system of the data directory";
             figure(&mut encoder, "storage_free_bytes", help, &ConstGauge::new(free))?;
         }
         if segments.total_bytes != u64::MAX {
-            let help = "Bytes of the disk of the data folder";
+            let help = "Total bytes of the file system of the data directory";
             let total = ConstGauge::new(segments.total_bytes);
             figure(&mut encoder, "storage_total_bytes", help, &total)?;
         }

@@ -1,4 +1,4 @@
-//! Traces, sent over OTLP where an endpoint is configured.
+//! Exports traces over OTLP if an endpoint is configured.
 
 use std::time::Duration;
 
@@ -19,10 +19,10 @@ use tracing_subscriber::{Layer, filter};
 
 use crate::config::TelemetryOptions;
 
-/// Spans of requests have a target of their own: they cost nothing unless somebody listens to it.
+/// Request spans have their own target, so that they cost nothing unless it is enabled.
 const TARGET: &str = "kontiki::request";
 
-/// What sends spans; `None` where nothing is to be sent.
+/// Builds the span exporter, or returns `None` if no endpoint is configured.
 pub fn provider(
     options: &TelemetryOptions,
     node: u32,
@@ -51,8 +51,8 @@ pub fn provider(
     Ok(Some(provider))
 }
 
-/// Hands the product's own spans to the provider. What the libraries below say is left out: the
-/// exporter uses them itself, and would trace its own sending.
+/// Returns a layer that exports only Kontiki's own spans. Library spans are excluded because the
+/// exporter uses the same libraries and would trace its own exports.
 pub fn layer<S>(provider: &SdkTracerProvider) -> impl Layer<S> + use<S>
 where
     S: Subscriber + for<'span> LookupSpan<'span> + Send + Sync,
@@ -61,7 +61,8 @@ where
     tracing_opentelemetry::layer().with_tracer(provider.tracer("kontiki")).with_filter(targets)
 }
 
-/// The span of a gRPC request: a part of the caller's trace where the request says which.
+/// Returns the span of a gRPC request. It joins the caller's trace if the request has a
+/// `traceparent` header.
 pub fn request_span(request: &http::Request<()>) -> Span {
     let path = request.uri().path();
     let span = tracing::debug_span!(
@@ -74,7 +75,7 @@ pub fn request_span(request: &http::Request<()>) -> Span {
     if !span.is_disabled() {
         let caller = TraceContextPropagator::new()
             .extract_with_context(&Context::new(), &Headers(request.headers()));
-        // It fails for spans that nobody records.
+        // Fails only for spans that are not recorded.
         let _ = span.set_parent(caller);
     }
     span

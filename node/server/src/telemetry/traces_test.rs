@@ -1,4 +1,4 @@
-//! Spans reach a collector, and belong to the trace of the caller.
+//! Tests that spans are exported to a collector and join the caller's trace.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 
 use super::*;
 
-/// What a collector is to a client: it takes every call, and passes on what was in it.
+/// A mock OTLP collector that accepts every request and forwards its path and body to the test.
 #[derive(Clone)]
 struct Collector(mpsc::Sender<(String, Bytes)>);
 
@@ -43,9 +43,11 @@ impl Service<http::Request<Body>> for Collector {
             while let Some(frame) =
                 std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await
             {
-                bytes.extend_from_slice(&frame.expect("it comes").into_data().unwrap_or_default());
+                bytes.extend_from_slice(
+                    &frame.expect("the body is readable").into_data().unwrap_or_default(),
+                );
             }
-            calls.send((path, bytes.into())).await.expect("the test waits for it");
+            calls.send((path, bytes.into())).await.expect("the test holds the receiver");
             Ok(tonic::Status::ok("").into_http())
         })
     }
@@ -81,15 +83,15 @@ async fn a_request_is_part_of_its_callers_trace() {
             }
             request
         };
-        // Nobody has decided, and of those none is to be traced.
+        // No sampling decision by the caller, and the ratio is 0: not traced.
         drop(request_span(&request(None, "/kontiki.v1.Log/Fetch")));
-        // The caller has decided that it is traced.
+        // The caller sampled this trace.
         let caller = "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01";
         drop(request_span(&request(Some(caller), "/kontiki.v1.Log/Produce")));
     });
     let flushed = tokio::task::spawn_blocking(move || provider.shutdown());
-    let (path, body) = called.recv().await.expect("it is sent");
-    flushed.await.unwrap().expect("the collector has answered");
+    let (path, body) = called.recv().await.expect("the spans are exported");
+    flushed.await.unwrap().expect("the export succeeds");
     assert_eq!(path, "/opentelemetry.proto.collector.trace.v1.TraceService/Export");
     assert!(holds(&body, b"kontiki.v1.Log/Produce"), "{body:?}");
     assert!(!holds(&body, b"kontiki.v1.Log/Fetch"), "{body:?}");
@@ -105,6 +107,9 @@ fn nothing_is_traced_unless_it_is_asked_for() {
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::sink);
     let log = tracing_subscriber::registry().with(lines.with_filter(filter.unwrap()));
     tracing::subscriber::with_default(log, || {
-        assert!(request_span(&http::Request::new(())).is_disabled(), "the log alone wants none");
+        assert!(
+            request_span(&http::Request::new(())).is_disabled(),
+            "logging alone does not enable the span"
+        );
     });
 }

@@ -1,4 +1,4 @@
-//! Changes users, roles and rules.
+//! Manages users, roles and rules.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,48 +14,48 @@ use crate::door::random;
 use crate::options::BYTES_PER_S_MIN;
 use crate::{password, rules};
 
-/// The shortest password, in bytes.
+/// Minimum password length, in bytes.
 pub(crate) const PASSWORD_BYTES_MIN: usize = 8;
-/// The longest one.
+/// Maximum password length, in bytes.
 const PASSWORD_BYTES_MAX: usize = 1_024;
 
-/// A user who is to be created.
+/// A request to create a user.
 #[derive(Clone, Default)]
 pub struct NewUser {
-    /// Their name.
+    /// User name.
     pub name: String,
-    /// Their password; empty: they have none.
+    /// Password, or empty for a user without one.
     pub password: String,
-    /// Their roles.
+    /// Roles to assign.
     pub roles: Vec<String>,
-    /// What they may take; none: what the nodes are set to.
+    /// The user's quota, or `None` for the nodes' defaults.
     pub quota: Option<Quota>,
 }
 
-/// What is to change of a user; what is `None` stays.
+/// A change to a user. Fields that are `None` stay unchanged.
 #[derive(Clone, Default)]
 pub struct UserChange {
-    /// Their name.
+    /// Name of the user to change.
     pub name: String,
     /// A new password.
     pub password: Option<String>,
-    /// All roles that they are to have.
+    /// The new set of roles, which replaces the current one.
     pub roles: Option<Vec<String>>,
-    /// Whether they are locked out.
+    /// Whether the user is disabled and cannot log in.
     pub disabled: Option<bool>,
-    /// What they may take.
+    /// A new quota.
     pub quota: Option<Quota>,
 }
 
 impl fmt::Debug for NewUser {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NewUser").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
 impl fmt::Debug for UserChange {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("UserChange").field("name", &self.name).finish_non_exhaustive()
     }
@@ -65,7 +65,8 @@ impl Door {
     /// Creates a user.
     ///
     /// # Errors
-    /// A name, role or password that can't be, one that exists, or the catalog can't be asked.
+    /// The name, a role, the password or the quota is invalid, the user exists, or the catalog is
+    /// unavailable.
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         let NewUser { name, password, roles, quota } = new;
         check_quota(quota)?;
@@ -79,7 +80,8 @@ impl Door {
     /// Changes a user.
     ///
     /// # Errors
-    /// No such user, a role or password that can't be, or the catalog can't be asked.
+    /// The user does not exist, a role, the password or the quota is invalid, or the catalog is
+    /// unavailable.
     pub async fn alter_user(&self, change: UserChange) -> Result<(), Error> {
         let UserChange { name, password, roles, disabled, quota } = change;
         check_quota(quota)?;
@@ -91,11 +93,11 @@ impl Door {
         self.change(Command::AlterUser(alter)).await
     }
 
-    /// Changes some limits of a user. The others keep their values, which for a user without own
-    /// limits are this node's defaults.
+    /// Changes individual limits of a user's quota. The other limits keep their values; for a user
+    /// without a quota, these are this node's defaults.
     ///
     /// # Errors
-    /// No such user, a limit out of range, or the catalog is unavailable.
+    /// The user does not exist, a limit is out of range, or the catalog is unavailable.
     pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
         if change == QuotaChange::default() {
             return self.alter_user(UserChange { name, ..UserChange::default() }).await;
@@ -108,14 +110,14 @@ impl Door {
         self.change(Command::AlterUser(alter)).await
     }
 
-    /// Gives a user the password of which RabbitMQ has this hash.
+    /// Sets a user's password from a RabbitMQ password hash.
     ///
     /// # Errors
-    /// No such user, a hash that is none, or the catalog can't be asked.
+    /// The user does not exist, the hash is malformed, or the catalog is unavailable.
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
-        let expected = "Base64 of a salt of 4 bytes and a SHA-256 or SHA-512 hash";
+        let expected = "Base64 of a 4-byte salt followed by a SHA-256 or SHA-512 hash";
         let how = password::imported(hash);
-        let how = how.ok_or_else(|| Error::invalid("password_hash", "something else", expected))?;
+        let how = how.ok_or_else(|| Error::invalid("password_hash", "malformed", expected))?;
         let keys = self.hashed(hash, self.password(&name)).await?;
         let password = Some(Password { imported: Some(how), ..keys });
         self.change(Command::AlterUser(AlterUser { name, password, ..AlterUser::default() })).await
@@ -124,15 +126,15 @@ impl Door {
     /// Deletes a user.
     ///
     /// # Errors
-    /// No such user, or the catalog can't be asked.
+    /// The user does not exist, or the catalog is unavailable.
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
         self.change(Command::DeleteUser { name }).await
     }
 
-    /// Makes an access key: its id and its secret, which is not shown again.
+    /// Creates an access key. Returns its id and its secret, which cannot be retrieved later.
     ///
     /// # Errors
-    /// No such user, one with as many keys as there may be, or the catalog can't be asked.
+    /// The user does not exist or has the maximum number of keys, or the catalog is unavailable.
     pub async fn create_key(&self, name: String) -> Result<(String, String), Error> {
         let id = format!("K{}", URL_SAFE_NO_PAD.encode(random::<15>()));
         let secret = URL_SAFE_NO_PAD.encode(random::<30>());
@@ -145,7 +147,7 @@ impl Door {
     /// Deletes an access key.
     ///
     /// # Errors
-    /// No such user or key, or the catalog can't be asked.
+    /// The user or key does not exist, or the catalog is unavailable.
     pub async fn delete_key(&self, name: String, id: String) -> Result<(), Error> {
         let remove_key = Some(id);
         self.change(Command::AlterUser(AlterUser { name, remove_key, ..AlterUser::default() }))
@@ -155,30 +157,30 @@ impl Door {
     /// Creates a role.
     ///
     /// # Errors
-    /// A name that can't be, one that exists, or the catalog can't be asked.
+    /// The name is invalid, the role exists, or the catalog is unavailable.
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
         self.change(Command::CreateRole { name }).await
     }
 
-    /// Deletes a role that nobody has.
+    /// Deletes a role that is not assigned to any user.
     ///
     /// # Errors
-    /// No such role, one that somebody has, or the catalog can't be asked.
+    /// The role does not exist or is still assigned, or the catalog is unavailable.
     pub async fn delete_role(&self, name: String) -> Result<(), Error> {
         self.change(Command::DeleteRole { name }).await
     }
 
-    /// Adds a rule: its number, and whether it was there already.
+    /// Adds a rule. Returns its number and whether it already existed.
     ///
     /// # Errors
-    /// No such role, a name that can't be, or the catalog can't be asked.
+    /// The role does not exist, a name is invalid, or the catalog is unavailable.
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
         let exists = || self.node().catalog.look(|catalog| rules::matches_existing(&rule, catalog));
         rules::check_effect(&rule, exists)?;
         let deadline = self.node().default_deadline();
         let reply = self.node().ask_catalog(Command::AddRule { rule }, deadline).await?;
         let Reply::RuleAdded { number, existed } = reply else {
-            return Err(Error::internal("an answer about a rule was expected"));
+            return Err(Error::internal("unexpected reply from the catalog to AddRule"));
         };
         self.node().catalog_everywhere().await;
         Ok((number, existed))
@@ -187,12 +189,12 @@ impl Door {
     /// Deletes a rule.
     ///
     /// # Errors
-    /// No such rule, or the catalog can't be asked.
+    /// The rule does not exist, or the catalog is unavailable.
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
         self.change(Command::DeleteRule { number }).await
     }
 
-    /// Users after a name, by name, and whether more follow.
+    /// Returns up to `limit` users whose names sort after `after`, and whether more follow.
     #[must_use]
     pub fn users(&self, after: &str, limit: usize) -> (Vec<Arc<User>>, bool) {
         let access = self.access();
@@ -201,13 +203,13 @@ impl Door {
         (page, rest.next().is_some())
     }
 
-    /// The roles that were created, by name.
+    /// Returns the custom roles, sorted by name.
     #[must_use]
     pub fn roles(&self) -> Vec<Role> {
         self.access().roles().cloned().collect()
     }
 
-    /// All rules, by number.
+    /// Returns all rules, sorted by number.
     #[must_use]
     pub fn rules(&self) -> Vec<Arc<RuleRow>> {
         self.access().rules().cloned().collect()
@@ -224,12 +226,12 @@ impl Door {
         self.access().user(name)?.password.clone()
     }
 
-    /// Reuses the keys of `current` if they match. A new salt ends the user's connections, and
-    /// provisioning tools set the same password on every run.
+    /// Hashes a password, but reuses `current` if it matches: a new salt would close the user's
+    /// connections, and provisioning tools set the same password on every run.
     async fn hashed(&self, text: &str, current: Option<Password>) -> Result<Password, Error> {
         if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&text.len()) {
-            let expected = format!("{PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX}");
-            return Err(Error::invalid("the length of the password", text.len(), &expected));
+            let expected = format!("{PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes");
+            return Err(Error::invalid("password length", text.len(), &expected));
         }
         let (text, iterations) = (text.to_owned(), self.options().password_iterations);
         let hash = move || {
@@ -240,14 +242,14 @@ impl Door {
                 .unwrap_or_else(|| password::new(&text, iterations))
         };
         let hashed = tokio::task::spawn_blocking(hash).await;
-        hashed.map_err(|_| Error::internal("a password could not be hashed"))
+        hashed.map_err(|_| Error::internal("failed to hash the password"))
     }
 }
 
 fn check_quota(quota: Option<Quota>) -> Result<(), Error> {
     match quota {
         Some(Quota { bytes_per_s, .. }) if (1..BYTES_PER_S_MIN).contains(&bytes_per_s) => {
-            let expected = format!("0, which is any number, or at least {BYTES_PER_S_MIN}");
+            let expected = format!("0 (unlimited) or at least {BYTES_PER_S_MIN}");
             Err(Error::invalid("bytes_per_s", bytes_per_s, &expected))
         }
         Some(_) | None => Ok(()),

@@ -1,5 +1,5 @@
-//! The audit log: what administrators did, and what was refused to whom. A JSON object in each line
-//! of a file of its own, or with the node's log.
+//! The audit log of administrative changes and denied requests. Events go to a dedicated file, one
+//! JSON object per line, or to the node's log.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -13,34 +13,34 @@ use tokio::time::{Duration, Instant};
 
 use crate::{Door, Principal};
 
-/// Events that wait to be written.
+/// Capacity of the queue of events for the audit file.
 const WAITING: usize = 10_000;
-/// Refusals that are written in a second: somebody who does nothing else must not fill the disk.
+/// Maximum denials logged per second, so that a client cannot fill the disk with them.
 const REFUSALS_PER_S: u32 = 100;
-/// Clients choose names and verbs; longer ones are truncated.
+/// Maximum length of client-supplied names and verbs; longer ones are truncated.
 const NAME_BYTES_MAX: usize = 1_024;
-/// The same for the detail.
+/// Maximum length of an event's detail; longer ones are truncated.
 const DETAIL_BYTES_MAX: usize = 8_192;
 
 /// The target of audit events in the node's log. No log filter hides it.
 pub const AUDIT_TARGET: &str = "kontiki_audit";
 
-/// Something worth remembering.
+/// An event in the audit log.
 #[derive(Debug, Clone, Copy)]
 pub struct Event<'a> {
-    /// Who did or wanted it.
+    /// The principal that made the request.
     pub who: &'a Principal,
-    /// Where from.
+    /// The client's IP address, if known.
     pub from: Option<IpAddr>,
-    /// By which protocol.
+    /// The protocol of the request.
     pub protocol: &'a str,
-    /// What.
+    /// The operation, such as `delete_topic`.
     pub verb: &'a str,
-    /// The kind of the thing and its name.
+    /// Kind and name of the affected resource.
     pub thing: (&'a str, &'a str),
-    /// Whether it was permitted.
+    /// Whether the request was authorized.
     pub allowed: bool,
-    /// `ok`, or the kind of the failure.
+    /// `ok`, or the kind of the error.
     pub outcome: &'a str,
     /// The arguments of a change, without secrets.
     pub detail: &'a str,
@@ -54,7 +54,7 @@ impl Door {
     }
 }
 
-/// Where events go.
+/// Writes audit events to the audit file or the node's log.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     file: Option<SyncSender<String>>,
@@ -63,10 +63,10 @@ pub(crate) struct Audit {
 }
 
 impl Audit {
-    /// Writes to a file, or to the log.
+    /// Opens the audit file at `path`. Without a path, events go to the node's log.
     ///
     /// # Errors
-    /// The file can't be written.
+    /// The file cannot be opened for writing.
     pub(crate) fn open(path: Option<&Path>) -> io::Result<Self> {
         let Some(path) = path else { return Ok(Self::default()) };
         let file = OpenOptions::new().create(true).append(true).open(path)?;
@@ -98,7 +98,8 @@ impl Audit {
                 return;
             }
         }
-        // Also where the file lags behind. As strings, all fields are escaped in every log format.
+        // Also the fallback when the file's queue is full. Fields are passed as strings, so that
+        // every log format escapes them.
         tracing::info!(
             target: AUDIT_TARGET,
             who, from, protocol, verb, kind, name, allowed, outcome, detail, "audit"
@@ -121,7 +122,7 @@ fn truncated(text: &str, bytes_max: usize) -> &str {
     &text[..end.unwrap_or_default()]
 }
 
-/// Writes until the node ends.
+/// Writes queued lines to the file until the sender is dropped.
 fn write(mut file: File, lines: &mpsc::Receiver<String>, path: &str) {
     let mut failed = false;
     while let Ok(line) = lines.recv() {
@@ -129,7 +130,7 @@ fn write(mut file: File, lines: &mpsc::Receiver<String>, path: &str) {
             Ok(()) => failed = false,
             Err(error) => {
                 if !std::mem::replace(&mut failed, true) {
-                    tracing::error!(path, %error, "the audit log can't be written");
+                    tracing::error!(path, %error, "failed to write the audit log");
                 }
                 tracing::info!(target: AUDIT_TARGET, line = line.trim_end(), "audit");
             }
@@ -158,17 +159,17 @@ mod tests {
 
     #[test]
     fn each_event_is_a_line_of_json() {
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = tempfile::tempdir().expect("temp dir is created");
         let path = folder.path().join("audit.jsonl");
-        let audit = Audit::open(Some(&path)).expect("it can be written");
+        let audit = Audit::open(Some(&path)).expect("the file is writable");
         let who = Principal::User("ann".into());
         audit.add(7, &event(&who, true));
         drop(audit);
         let mut text = String::new();
         while text.is_empty() {
-            text = std::fs::read_to_string(&path).expect("it can be read");
+            text = std::fs::read_to_string(&path).expect("the file is readable");
         }
-        let line: serde_json::Value = serde_json::from_str(&text).expect("it is JSON");
+        let line: serde_json::Value = serde_json::from_str(&text).expect("the line is valid JSON");
         let expected = serde_json::json!({
             "time_ms": 7, "who": "ann", "from": "127.0.0.1", "protocol": "grpc",
             "verb": "delete_topic", "kind": "topic", "name": "a \"b\"", "allowed": true,
@@ -183,7 +184,7 @@ mod tests {
         (0..=REFUSALS_PER_S).for_each(|_| audit.add(0, &event(&Principal::Anonymous, false)));
         assert_eq!(audit.dropped.get(), 1);
         audit.add(0, &event(&Principal::Anonymous, true));
-        assert_eq!(audit.dropped.get(), 1, "what was done is always written");
+        assert_eq!(audit.dropped.get(), 1, "authorized requests are always logged");
         tokio::time::advance(Duration::from_secs(1)).await;
         audit.add(0, &event(&Principal::Anonymous, false));
         assert_eq!(audit.dropped.get(), 1);

@@ -1,4 +1,4 @@
-//! Somebody who was let in.
+//! An authenticated client, and authorization checks on its requests.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -12,17 +12,17 @@ use crate::credential::Credential;
 use crate::door::{Door, Login};
 use crate::grants::Grants;
 
-/// Who a client is.
+/// The identity under which a client acts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Principal {
-    /// Somebody who didn't have to say.
+    /// An unauthenticated client, when authentication is disabled.
     Anonymous,
-    /// A user of the cluster, or somebody for whom a certificate or a token vouches.
+    /// A user of the cluster, or a user identified by a certificate or token.
     User(Arc<str>),
 }
 
 impl Principal {
-    /// The name, in logs and errors.
+    /// Returns the name used in logs and errors.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -38,28 +38,28 @@ impl fmt::Display for Principal {
     }
 }
 
-/// What is the same for all connections of somebody.
+/// A principal with its roles, grants and quota usage, shared by all of its connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Known {
     pub(crate) principal: Principal,
-    /// When the user was created, if the catalog has them.
+    /// Creation time of the user, if it exists in the catalog.
     pub(crate) created_ms: Option<i64>,
-    /// Those that a token has named; others are in the catalog.
+    /// Roles listed in the client's token, as opposed to roles assigned in the catalog.
     pub(crate) told_roles: Vec<String>,
-    /// All of them.
+    /// All effective roles.
     pub(crate) roles: Vec<String>,
     pub(crate) grants: Grants,
     pub(crate) usage: Option<Arc<Usage>>,
 }
 
-/// Somebody who was let in, with what they may do. Cheap to clone.
+/// An authenticated or anonymous client and its permissions. Cheap to clone.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) known: Arc<Known>,
     pub(crate) from: Option<IpAddr>,
-    /// Who let them in; nobody, where nobody has to say who they are.
+    /// The authenticator that admitted the client, or `None` if authentication is disabled.
     pub(crate) door: Option<Door>,
-    /// `None` for an anonymous client. Its rights exclude those added by [`Client::with_right`].
+    /// `None` for an anonymous client. Excludes the rights added by [`Client::with_right`].
     pub(crate) login: Option<Arc<Login>>,
 }
 
@@ -70,7 +70,7 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Somebody who didn't have to say who they are, and may do everything.
+    /// Returns an anonymous client with all permissions, for use when authentication is disabled.
     #[must_use]
     pub fn anonymous() -> Self {
         let known = Known {
@@ -84,49 +84,50 @@ impl Client {
         Self { known: Arc::new(known), from: None, door: None, login: None }
     }
 
-    /// Who they are.
+    /// Returns the client's principal.
     #[must_use]
     pub fn principal(&self) -> &Principal {
         &self.known.principal
     }
 
-    /// Their roles.
+    /// Returns the client's effective roles.
     #[must_use]
     pub fn roles(&self) -> &[String] {
         &self.known.roles
     }
 
-    /// What they take of this node, where that is limited.
+    /// Returns the principal's quota usage on this node, or `None` if it is unlimited.
     #[must_use]
     pub fn usage(&self) -> Option<&Arc<Usage>> {
         self.known.usage.as_ref()
     }
 
-    /// Where they connect from, as far as that is known.
+    /// Returns the client's IP address, if known.
     #[must_use]
     pub fn from(&self) -> Option<IpAddr> {
         self.from
     }
 
-    /// Whether there is nothing that would be refused.
+    /// Whether the client is authorized for every operation.
     #[must_use]
     pub fn may_do_everything(&self) -> bool {
         self.known.grants.is_everything()
     }
 
-    /// Whether something may be done with a thing.
+    /// Whether the client has `right` on the named resource.
     #[must_use]
     pub fn allowed(&self, right: Right, kind: Kind, name: &str) -> bool {
         self.known.grants.allow(right, kind, name)
     }
 
-    /// The same as a refusal. It is the same whether there is such a thing or not.
+    /// Checks that the client has `right` on the named resource. The error does not reveal whether
+    /// the resource exists.
     ///
     /// # Errors
-    /// Denied.
+    /// Permission is denied, or this node's copy of the catalog may be stale.
     pub fn may(&self, right: Right, kind: Kind, name: &str) -> Result<(), Error> {
         if self.allowed(right, kind, name) {
-            // Operators need the cluster's health most when a node is cut off.
+            // Allowed even with a stale catalog: operators need to inspect a partitioned node.
             let is_diagnosis = (right, kind) == (Right::Describe, Kind::Cluster);
             return if is_diagnosis { Ok(()) } else { self.require_current_rights() };
         }
@@ -142,16 +143,16 @@ impl Client {
             }
         };
         let detail = format!(
-            "{who} may not {right} {thing}: an administrator can permit it with `kontiki rule \
-             allow`"
+            "permission denied: {who} may not {right} {thing}; an administrator can allow it with \
+             `kontiki rule allow`"
         );
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
     }
 
-    /// Refuses if this node may have missed a change of the client's rights.
+    /// Fails if this node may have missed a change to the client's permissions.
     ///
     /// # Errors
-    /// Unavailable.
+    /// `Unavailable`, if this node's copy of the catalog may be stale.
     pub fn require_current_rights(&self) -> Result<(), Error> {
         match &self.door {
             Some(door) if !door.is_sure() && !self.is_file_administrator() => {
@@ -171,13 +172,14 @@ impl Client {
         }
     }
 
-    /// This user's rights do not come from the catalog.
+    /// Whether the client is an administrator from the file, whose rights do not depend on the
+    /// catalog.
     fn is_file_administrator(&self) -> bool {
         matches!(self.credential(), Some(Credential::FilePassword(_)))
     }
 
-    /// The same client for one request, with a right that a thing's own policy gives. A rule that
-    /// denies it still wins.
+    /// Returns a copy of the client for one request, with an additional right granted by the
+    /// resource's own policy. Deny rules still take precedence.
     #[must_use]
     pub fn with_right(&self, right: Right, kind: Kind, name: &str) -> Self {
         let mut known = Known::clone(&self.known);
@@ -197,10 +199,10 @@ impl Client {
         matches!(self.credential(), Some(Credential::Password { .. }))
     }
 
-    /// Checks that the client may give `user` a password or access key, which never expires.
+    /// Checks that the client may create a password or access key for `user`. These never expire.
     ///
     /// # Errors
-    /// Denied: it is that user, and logged in with a credential that expires.
+    /// Permission is denied if the client is `user` and logged in with a credential that expires.
     pub fn may_create_credentials(&self, user: &str) -> Result<(), Error> {
         if user != self.known.principal.name() {
             return Ok(());
@@ -216,8 +218,8 @@ impl Client {
             | None => return Ok(()),
         };
         let detail = format!(
-            "{} may not create their own password or access key with a {used}, which expires: ask \
-             another administrator",
+            "permission denied: {} logged in with a {used}, which expires, and may not create \
+             their own password or access key; ask another administrator",
             self.known.principal
         );
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
@@ -234,15 +236,15 @@ impl Client {
         self.door.as_ref().is_none_or(|door| door.is_current(self))
     }
 
-    /// The same client with its current rights.
+    /// Returns the client with its current permissions.
     ///
     /// # Errors
-    /// The user is locked or deleted, or the credential has expired or was deleted or replaced.
+    /// The user is disabled or deleted, or the credential has expired or was deleted or replaced.
     pub fn refreshed(&self) -> Result<Self, Error> {
         self.door.as_ref().map_or_else(|| Ok(self.clone()), |door| door.refreshed(self))
     }
 
-    /// Resolves when [`Client::is_current`] becomes false: streams have to end then.
+    /// Resolves when [`Client::is_current`] becomes false. The client's streams must then end.
     pub async fn changed(&self) {
         match &self.door {
             Some(door) => door.changed(self).await,

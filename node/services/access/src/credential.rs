@@ -1,27 +1,29 @@
-//! The credential that a client logged in with, kept so that its connections end with it.
+//! The credential that a client logged in with, kept so that its connections can be closed when the
+//! credential expires or is revoked.
 
 use jsonwebtoken::jwk::AlgorithmParameters;
 use kontiki_state::catalog::access::Access;
 
 use crate::files::Secrets;
 
-/// See the module. Not `Debug`: one variant holds a secret.
+/// Identifies the credential of a login. Not `Debug`, because one variant holds a secret.
 #[derive(PartialEq)]
 pub(crate) enum Credential {
-    /// A password of `access.administrator_file`.
+    /// A password from `access.administrator_file`.
     FilePassword(String),
     /// The password of a cluster user. Each password has a random salt, which identifies it.
     Password { salt: Vec<u8> },
     /// An access key.
     AccessKey { id: String },
-    /// A bearer token: its expiry in seconds since 1970, and the key that verified it.
+    /// A bearer token: its expiry in Unix seconds, and the key that verified it.
     Token { expires_s: u64, key: AlgorithmParameters },
     /// A client certificate. The listener closes the connection when it expires.
     Certificate,
 }
 
 impl Credential {
-    /// The password that is currently set for a name. The file takes precedence.
+    /// Returns the current password credential of `name`. The administrator file takes precedence
+    /// over the catalog.
     pub(crate) fn password_of(name: &str, secrets: &Secrets, access: &Access) -> Option<Self> {
         if let Some(password) = secrets.password(name) {
             return Some(Self::FilePassword(password.to_owned()));
@@ -30,13 +32,13 @@ impl Credential {
         Some(Self::Password { salt: password.sha256.salt.clone() })
     }
 
-    /// Expiry in seconds since 1970, for a token.
+    /// Returns the expiry of a token in Unix seconds, or `None` for other credentials.
     pub(crate) fn expires_s(&self) -> Option<u64> {
         let Self::Token { expires_s, .. } = self else { return None };
         Some(*expires_s)
     }
 
-    /// The reason why this no longer authenticates `name`, apart from expiry.
+    /// Returns the reason if this credential was revoked for `name`. Does not check expiry.
     pub(crate) fn revocation(
         &self,
         name: &str,
@@ -46,7 +48,7 @@ impl Credential {
         match self {
             Self::FilePassword(_) | Self::Password { .. } => {
                 let is_set = Self::password_of(name, secrets, access).as_ref() == Some(self);
-                (!is_set).then(|| format!("user {name:?} was deleted, or has a new password"))
+                (!is_set).then(|| format!("user {name:?} was deleted, or its password was changed"))
             }
             Self::AccessKey { id } => {
                 let exists = access.user_with_key(id).is_some_and(|user| user.name == name);

@@ -1,4 +1,4 @@
-//! Lets clients in: finds out who they are, and what they may do.
+//! Authenticates clients and resolves their permissions.
 
 mod login;
 mod signed;
@@ -28,49 +28,49 @@ use crate::options::Options;
 use crate::password;
 use crate::usage::Usage;
 
-/// How often the files are looked at.
+/// Interval between checks of the administrator and JWKS files for changes.
 const FILES: Duration = Duration::from_secs(5);
-/// Logins that are remembered, so that a password isn't hashed for each call.
+/// Maximum entries in each cache. The login cache avoids hashing a password for every request.
 const REMEMBERED: usize = 10_000;
 
-/// What a client proves itself by.
+/// The credentials that a client presents.
 #[derive(Clone, Copy)]
 pub enum Credentials<'a> {
-    /// It has said nothing.
+    /// The client sent no credentials.
     Nothing,
-    /// A user with their password, or an access key with its secret.
+    /// A user name and password, or an access key id and secret.
     Password {
-        /// The user, or the id of the key.
+        /// The user name or access key id.
         name: &'a str,
         /// The password or secret.
         password: &'a str,
     },
     /// A bearer token.
     Token(&'a str),
-    /// A certificate of this name, which has been checked.
+    /// The name in a client certificate that the TLS handshake has already verified.
     Certificate(&'a str),
 }
 
-/// Somebody who was let in.
+/// The result of a successful authentication.
 #[derive(Debug, Clone)]
 pub struct Entry {
-    /// Who.
+    /// The client and its permissions.
     pub client: Client,
-    /// They have to prove themselves again then: seconds since 1970.
+    /// Expiry of the credential in Unix seconds. The client must authenticate again by then.
     pub until: Option<u64>,
 }
 
-/// A name, and the roles that a token has named.
+/// Key of the identity cache: a user name, and the roles listed in its token.
 type Named = (String, Vec<String>);
 
-/// Where credentials came from, and their hash. A remembered login skips the pause after wrong
-/// passwords, so it must not tell somebody at another address that a guess was right.
+/// Key of the login cache: the client's address and the hash of its credentials. A cache hit skips
+/// the backoff after failed logins, so it must not confirm a guess made from another address.
 type Proof = (Option<IpAddr>, [u8; 32]);
 
 /// A cached value, and the epoch in which it is valid.
 type Cached<T> = (u64, Arc<T>);
 
-/// See the module. Cheap to clone.
+/// Authenticates clients of all protocols. Cheap to clone.
 #[derive(Clone)]
 pub struct Door(Arc<Inner>, &'static str);
 
@@ -79,25 +79,27 @@ struct Inner {
     options: Options,
     files: Mutex<Files>,
     secrets: RwLock<Arc<Secrets>>,
-    /// Rises with every change of who may do what.
+    /// Incremented on every change to users, roles, rules or credential files.
     epoch: watch::Sender<u64>,
-    /// What was found out since then, by name and by the roles of a token.
+    /// Cached identities, by user name and token roles.
     known: RwLock<HashMap<Named, Cached<Known>>>,
     logins: RwLock<HashMap<Proof, Cached<Login>>>,
-    /// Under it, logins are remembered: nobody else can find out passwords from them.
+    /// Random HMAC key for the login cache's keys, so that they do not reveal passwords.
     key: hmac::Key,
     usages: Mutex<HashMap<Account, Weak<Usage>>>,
     failures: Failures,
-    /// One password is hashed at a time: whoever guesses doesn't take the processor from others.
+    /// Allows one password hash at a time, so that password guessing cannot exhaust the CPU.
     hashing: Semaphore,
     audit: Audit,
     counts: Family<[(&'static str, &'static str); 1], Counter>,
 }
 
-/// Random bytes.
+/// Returns cryptographically secure random bytes.
 pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("the system has random bytes");
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .expect("the system's random number generator is available");
     bytes
 }
 
@@ -105,21 +107,21 @@ fn refused(detail: impl Into<String>) -> Error {
     Error::new(Kind::Denied, Code::NOT_AUTHENTICATED, detail)
 }
 
-/// Who may know which users there are?
+/// The same error for a wrong password and an unknown user, so that users cannot be enumerated.
 fn wrong_password(name: &str) -> Error {
-    refused(format!("the password of {name:?} is wrong, or there is no such user"))
+    refused(format!("authentication failed for {name:?}: wrong password or unknown user"))
 }
 
 impl Door {
-    /// Reads the files that the options name.
+    /// Creates an authenticator, reading the files named in `options`.
     ///
     /// # Errors
-    /// One that can't be used, for people.
+    /// A file is unreadable or invalid, or the audit file is not writable.
     pub fn new(node: &Arc<Node>, options: Options) -> Result<Self, String> {
         let mut files = Files::default();
         let secrets = files.read(&options)?.unwrap_or_default();
         let audit = Audit::open(options.audit_file.as_deref())
-            .map_err(|error| format!("access.audit_file can't be written: {error}"))?;
+            .map_err(|error| format!("access.audit_file is not writable: {error}"))?;
         let inner = Inner {
             node: Arc::clone(node),
             options,
@@ -138,13 +140,13 @@ impl Door {
         Ok(Self(Arc::new(inner), ""))
     }
 
-    /// The same, naming a protocol in the audit entries of refused logins.
+    /// Returns a handle that records `protocol` in the audit events of failed logins.
     #[must_use]
     pub fn via(&self, protocol: &'static str) -> Self {
         Self(Arc::clone(&self.0), protocol)
     }
 
-    /// Whether clients have to say who they are.
+    /// Whether clients must authenticate (`access.enabled`).
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.0.options.enabled
@@ -158,22 +160,21 @@ impl Door {
         &self.0.options
     }
 
-    /// Registers what is counted.
+    /// Registers the login and audit metrics.
     pub fn register(&self, registry: &mut Registry) {
-        let help =
-            "Logins of clients, by outcome; each user and password is checked once in a while";
+        let help = "Client logins, by outcome; logins served from the cache are not counted";
         registry.register("access_logins", help, self.0.counts.clone());
-        let help = "Refusals that were not written to the audit log, since there were too many";
+        let help = "Denied requests omitted from the audit log by its rate limit";
         registry.register("access_audit_dropped", help, self.0.audit.dropped.clone());
     }
 
-    /// Follows changes of users, roles, rules and files, until the node ends.
+    /// Watches users, roles, rules and credential files for changes, until the node stops.
     pub async fn run(&self) {
         let mut catalog = self.0.node.catalog.watch();
         let mut access = self.access();
         let mut trouble = String::new();
         let mut skew_ms = 0;
-        // Not a sleep in the loop: each change of the catalog would begin it anew.
+        // An interval, because every catalog change would restart a sleep inside the loop.
         let mut files = tokio::time::interval(FILES);
         loop {
             tokio::select! {
@@ -188,7 +189,7 @@ impl Door {
                     }
                 }
                 _ = files.tick(), if self.has_files() => {
-                    // Connections sleep until their tokens expire, and would miss a step.
+                    // Connections sleep until their tokens expire, so wake them after a clock step.
                     let before = std::mem::replace(&mut skew_ms, self.0.node.raft.clock_skew_ms());
                     if u128::from(skew_ms.abs_diff(before)) > FILES.as_millis() {
                         self.begin_anew();
@@ -197,7 +198,8 @@ impl Door {
                         Ok(()) => trouble.clear(),
                         Err(why) if why == trouble => {}
                         Err(why) => {
-                            tracing::error!(%why, "a file of [access] can't be used");
+                            tracing::error!(%why, "failed to reload an [access] file; keeping the \
+                                 previous contents");
                             trouble = why;
                         }
                     }
@@ -214,20 +216,20 @@ impl Door {
         let mut files = self.0.files.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(secrets) = files.read(&self.0.options)? {
             *self.0.secrets.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(secrets);
-            tracing::info!("files of [access] have changed and are in force");
+            tracing::info!("reloaded [access] files");
             self.begin_anew();
         }
         Ok(())
     }
 
-    /// Whatever was found out before counts no more.
+    /// Starts a new epoch, which invalidates all cached identities and logins.
     fn begin_anew(&self) {
         self.0.epoch.send_modify(|epoch| *epoch += 1);
         self.0.known.write().unwrap_or_else(PoisonError::into_inner).clear();
         self.0.logins.write().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// Whether bearer tokens are taken.
+    /// Whether bearer tokens are accepted (`access.jwks_file` is set).
     #[must_use]
     pub fn takes_tokens(&self) -> bool {
         self.secrets().tokens.is_some()
@@ -241,7 +243,8 @@ impl Door {
         Arc::clone(&self.0.secrets.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Lets somebody in who needs no checking, or has been checked a while ago.
+    /// The fast path of [`Door::enter`]: succeeds only if authentication is disabled, the client
+    /// has a verified certificate, or its login is cached.
     #[must_use]
     pub fn recall(&self, credentials: Credentials<'_>, from: Option<IpAddr>) -> Option<Entry> {
         if !self.is_closed() {
@@ -268,7 +271,7 @@ impl Door {
         (self.time_left(&login.credential) != Some(Duration::ZERO)).then(|| Arc::clone(login))
     }
 
-    /// Rises with every change of who may do what.
+    /// Returns a counter that increases on every change to users, roles, rules or credential files.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         *self.0.epoch.borrow()
@@ -285,7 +288,7 @@ impl Door {
         match credentials {
             Credentials::Nothing | Credentials::Certificate(_) => return None,
             Credentials::Password { name, password } => {
-                // A name has no such byte.
+                // Separated by NUL, which names cannot contain.
                 let parts = [name.as_bytes(), &[0], password.as_bytes()];
                 parts.iter().for_each(|part| hash.update(part));
             }
@@ -294,10 +297,10 @@ impl Door {
         hash.sign().as_ref().try_into().ok()
     }
 
-    /// Lets somebody in, or not.
+    /// Authenticates a client.
     ///
     /// # Errors
-    /// Denied, with code `NOT_AUTHENTICATED`; throttled after many failures.
+    /// `Denied` with code `NOT_AUTHENTICATED`, or `Throttled` after repeated failures.
     pub async fn enter(
         &self,
         credentials: Credentials<'_>,
@@ -309,8 +312,8 @@ impl Door {
         let epoch = *self.0.epoch.borrow();
         let checked = match credentials {
             Credentials::Nothing => Err(refused(
-                "this node wants to know who calls: give a user and password, an access key, a \
-                 token or a client certificate",
+                "authentication required: provide a user name and password, an access key, a token \
+                 or a client certificate",
             )),
             Credentials::Certificate(name) => self.check_certificate(name),
             Credentials::Token(token) => self.check_token(token),
@@ -333,7 +336,7 @@ impl Door {
         Ok(self.entry(login, from))
     }
 
-    /// Counts a login, and notes a refusal.
+    /// Counts a login attempt, and writes a failed one to the audit log.
     pub(crate) fn noted<T>(
         &self,
         checked: Result<T, Error>,
@@ -360,17 +363,17 @@ impl Door {
         })
     }
 
-    /// Somebody says that they know the password of a user: whether they may try.
+    /// Fails with `Throttled` while password attempts for `name` from this address are in backoff.
     pub(crate) fn attempt(&self, name: &str, from: Option<IpAddr>) -> Result<(), Error> {
         let Some(wait) = self.0.failures.wait(from, name) else { return Ok(()) };
         let retry_after_ms = u32::try_from(wait.as_millis().max(1)).unwrap_or(u32::MAX);
         let detail =
-            format!("too many wrong passwords for {name:?}: try again after {retry_after_ms} ms");
+            format!("too many failed logins for {name:?}: retry after {retry_after_ms} ms");
         let error = Error::new(Kind::Throttled, Code::THROTTLED, detail);
         Err(Error { retry_after_ms, ..error })
     }
 
-    /// The outcome of such an attempt: `proven` is the password that the client knew, if any.
+    /// Completes a password attempt. `verified` is the matching credential, or `None` on failure.
     pub(crate) fn attempted(
         &self,
         name: &str,
@@ -388,7 +391,7 @@ impl Door {
         Ok(self.entry(login, from))
     }
 
-    /// Bytes that are always the same for a name, and that nobody else can find out.
+    /// Returns unpredictable bytes that are stable for `name`: the SCRAM salt of an unknown user.
     pub(crate) fn secret_of(&self, name: &str) -> Vec<u8> {
         hmac::sign(&self.0.key, name.as_bytes()).as_ref().to_vec()
     }
@@ -400,11 +403,12 @@ impl Door {
     fn check_token(&self, token: &str) -> Result<Arc<Login>, Error> {
         let secrets = self.secrets();
         let tokens = secrets.tokens.as_ref();
-        let tokens = tokens
-            .ok_or_else(|| refused("this node takes no tokens: access.jwks_file isn't set"))?;
+        let tokens = tokens.ok_or_else(|| {
+            refused("token authentication is disabled on this node: access.jwks_file is not set")
+        })?;
         let now_s = u64::try_from(self.0.node.wall_ms() / 1_000).unwrap_or_default();
         let bearer = tokens.check(token, now_s);
-        let bearer = bearer.map_err(|why| refused(format!("the token is not taken: {why}")))?;
+        let bearer = bearer.map_err(|why| refused(format!("invalid token: {why}")))?;
         let credential = Credential::Token { expires_s: bearer.until, key: bearer.key };
         self.log_in(&bearer.name, &bearer.roles, Arc::new(credential))
     }
@@ -422,7 +426,7 @@ impl Door {
                 self.0.failures.forget(from, name);
                 self.log_in(&owner, &[], credential)
             }
-            // The user may be new, and is no stranger who guesses.
+            // The user may be newer than this node's catalog, so do not count a failure.
             None if !self.is_sure() && !self.knows(name) => Err(Error::not_caught_up()),
             None => {
                 self.0.failures.add(from, name);
@@ -431,7 +435,7 @@ impl Door {
         }
     }
 
-    /// Whether this node knows who there is and what they may do.
+    /// Whether this node's copy of users, roles and rules is known to be up to date.
     pub(crate) fn is_sure(&self) -> bool {
         self.0.node.catalog.is_current()
     }
@@ -441,7 +445,7 @@ impl Door {
         access.user(name).is_some() || access.user_with_key(name).is_some()
     }
 
-    /// The user whom a name and password authenticate, and the credential that matched.
+    /// Returns the user that `name` and `password` authenticate, and the credential that matched.
     async fn owner(
         &self,
         credentials: Credentials<'_>,
@@ -465,13 +469,13 @@ impl Door {
             return Ok(right.then(|| (user.name.clone(), Arc::new(credential))));
         }
         let permit = self.0.hashing.acquire().await;
-        let _permit = permit.expect("nobody closes it");
-        // Another connection may have asked the same meanwhile.
+        let _permit = permit.expect("the semaphore is never closed");
+        // Another connection may have verified the same credentials during the wait.
         if let Some(login) = self.cached_login(credentials, from) {
             let owner = login.known.principal.name().to_owned();
             return Ok(Some((owner, Arc::clone(&login.credential))));
         }
-        // Guesses that were sent at once have all passed the first check.
+        // Check the backoff again: concurrent guesses have all passed the first check.
         self.attempt(name, from)?;
         let known = access.user(name).cloned();
         let (text, iterations) = (password.to_owned(), self.0.options.password_iterations);
@@ -483,7 +487,7 @@ impl Door {
         Ok(by_password().filter(|_| right))
     }
 
-    /// Notes something in the audit log.
+    /// Writes an event to the audit log.
     pub fn audit(&self, event: &Event<'_>) {
         self.0.audit.add(self.0.node.wall_ms(), event);
     }

@@ -1,4 +1,4 @@
-//! Slows down who guesses passwords: after some failures nothing is checked for a while.
+//! Exponential backoff after failed logins, to slow down password guessing.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -8,29 +8,29 @@ use std::time::Duration;
 use kontiki_state::catalog::access::PRINCIPAL_BYTES_MAX;
 use tokio::time::Instant;
 
-/// Failures that have no consequence.
+/// Number of failures at which the backoff starts.
 const FREE: u32 = 5;
-/// The first pause; it doubles.
+/// The initial backoff. It doubles with each further failure.
 const FIRST: Duration = Duration::from_secs(1);
-/// The longest pause. Whoever waits for as long begins anew.
+/// The maximum backoff. The failure count resets after this long without a failure.
 const LONGEST: Duration = Duration::from_secs(60);
-/// Names and addresses that are remembered.
+/// Maximum number of tracked pairs of address and name.
 const REMEMBERED: usize = 10_000;
 
-/// By whom a name was tried, and which.
+/// The client's address and the user name that it tried.
 type Key = (Option<IpAddr>, String);
 
-/// No user has a longer name, and strangers don't decide how much is remembered.
+/// Truncates the name to the maximum length of user names, to bound memory use.
 fn key(from: Option<IpAddr>, name: &str) -> Key {
     (from, name.chars().take(PRINCIPAL_BYTES_MAX).collect())
 }
 
-/// Failures of late.
+/// Recent failed logins: count and time of the last one, by address and name.
 #[derive(Debug, Default)]
 pub(crate) struct Failures(Mutex<HashMap<Key, (u32, Instant)>>);
 
 impl Failures {
-    /// How long somebody has to wait before they may try this name again.
+    /// Returns how long this address must wait before it may try `name` again.
     pub(crate) fn wait(&self, from: Option<IpAddr>, name: &str) -> Option<Duration> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (count, last) = known.get(&key(from, name))?;
@@ -38,15 +38,15 @@ impl Failures {
         (!left.is_zero()).then_some(left)
     }
 
-    /// One more.
+    /// Records a failed login.
     pub(crate) fn add(&self, from: Option<IpAddr>, name: &str) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= REMEMBERED {
             known.retain(|_, (_, last)| last.elapsed() < LONGEST);
         }
         if known.len() >= REMEMBERED {
-            // So many at a time are an attack from everywhere: passwords are checked one after the
-            // other all the same.
+            // Only a distributed attack fills the table. Password checks are still limited to one
+            // at a time.
             known.clear();
         }
         let now = Instant::now();
@@ -57,7 +57,7 @@ impl Failures {
         *entry = (entry.0.saturating_add(1), now);
     }
 
-    /// It was right this time.
+    /// Resets the failure count after a successful login.
     pub(crate) fn forget(&self, from: Option<IpAddr>, name: &str) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !known.is_empty() {
@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(failures.wait(here, "ann"), Some(LONGEST));
         tokio::time::advance(LONGEST).await;
         failures.add(here, "ann");
-        assert_eq!(failures.wait(here, "ann"), None, "it is forgotten");
+        assert_eq!(failures.wait(here, "ann"), None, "the failure count was reset");
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Secrets and keys that are in files, and are read again when they change.
+//! Loads the administrator and JWKS files, and reloads them when they change.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,32 +10,32 @@ use crate::Options;
 use crate::password;
 use crate::tokens::Tokens;
 
-/// What the files say.
+/// The parsed contents of the administrator and JWKS files.
 #[derive(Debug, Default)]
 pub(crate) struct Secrets {
     administrators: BTreeMap<String, Administrator>,
     pub(crate) tokens: Option<Tokens>,
 }
 
-/// Somebody whom a file names.
+/// An entry of the administrator file.
 #[derive(Debug)]
 struct Administrator {
     password: String,
-    /// The same, as users of the cluster have it.
+    /// SCRAM keys derived from the password, in the same form as for cluster users.
     keys: Password,
 }
 
-/// The files, as they were read last.
+/// The contents of the files at the last successful read, to detect changes.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     known: BTreeMap<PathBuf, Vec<u8>>,
 }
 
 impl Files {
-    /// Reads them. `None`: nothing has changed.
+    /// Reads and parses the files. Returns `None` if they are unchanged.
     ///
     /// # Errors
-    /// Which file can't be used, and why; what it said before still counts.
+    /// A file is unreadable or invalid. The caller keeps using the previous secrets.
     pub(crate) fn read(&mut self, options: &Options) -> Result<Option<Secrets>, String> {
         let mut now = BTreeMap::new();
         let files = [&options.administrator_file, &options.jwks_file];
@@ -77,19 +77,18 @@ impl Options {
 }
 
 fn unreadable(path: &std::path::Path, error: &io::Error) -> String {
-    format!("{} can't be read: {error}", path.display())
+    format!("failed to read {}: {error}", path.display())
 }
 
-/// Names and passwords, one in each line.
+/// Parses one `name:password` pair per line.
 fn administrators(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    let text = std::str::from_utf8(file).map_err(|_| "it is no text in UTF-8".to_owned())?;
+    let text = std::str::from_utf8(file).map_err(|_| "the file is not valid UTF-8".to_owned())?;
     let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.trim_end_matches('\r'));
     let mut all = BTreeMap::new();
     for (number, line) in (1..).zip(lines).filter(|(_, line)| !line.trim().is_empty()) {
-        // The line itself is a secret.
-        let wrong = || {
-            format!("line {number} must be name:password, with 8 bytes or more behind the colon")
-        };
+        // Do not quote the line in the error: it contains a password.
+        let wrong =
+            || format!("line {number} must be name:password, with a password of at least 8 bytes");
         let (name, password) = line.split_once(':').ok_or_else(wrong)?;
         if name.is_empty() || password.len() < crate::admin::PASSWORD_BYTES_MIN {
             return Err(wrong());
@@ -97,29 +96,29 @@ fn administrators(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
         all.insert(name.to_owned(), password.to_owned());
     }
     if all.is_empty() {
-        return Err("it is empty: write name:password into it".to_owned());
+        return Err("the file is empty: add a line name:password".to_owned());
     }
     Ok(all)
 }
 
 impl Secrets {
-    /// Whether a name is an administrator's of the file, and the password theirs.
+    /// Returns whether `given` is the password of `name`, or `None` if the file has no such name.
     pub(crate) fn administrator(&self, name: &str, given: &str) -> Option<bool> {
         let known = self.administrators.get(name)?;
         Some(password::same(known.password.as_bytes(), given.as_bytes()))
     }
 
-    /// The password of an administrator.
+    /// Returns an administrator's password.
     pub(crate) fn password(&self, name: &str) -> Option<&str> {
         self.administrators.get(name).map(|known| known.password.as_str())
     }
 
-    /// What an administrator's password is checked by.
+    /// Returns an administrator's SCRAM keys.
     pub(crate) fn keys(&self, name: &str) -> Option<&Password> {
         self.administrators.get(name).map(|known| &known.keys)
     }
 
-    /// Whether somebody is one of them.
+    /// Whether the administrator file lists `name`.
     pub(crate) fn is_administrator(&self, name: &str) -> bool {
         self.administrators.contains_key(name)
     }
@@ -131,22 +130,23 @@ mod tests {
 
     #[test]
     fn a_file_is_read_again_when_it_changes_and_a_wrong_one_changes_nothing() {
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = tempfile::tempdir().expect("temp dir is created");
         let path = folder.path().join("administrator");
         let options = Options { administrator_file: Some(path.clone()), ..Options::default() };
         let mut files = Files::default();
-        assert!(files.read(&options).expect_err("there is none").contains("administrator"));
+        assert!(files.read(&options).expect_err("the file is missing").contains("administrator"));
         std::fs::write(&path, "\u{feff}root:correct horse\r\n\n").unwrap();
-        let secrets = files.read(&options).expect("it is in order").expect("it is new");
+        let secrets =
+            files.read(&options).expect("the file is valid").expect("the file has changed");
         assert_eq!(secrets.administrator("root", "correct horse"), Some(true));
         assert_eq!(secrets.administrator("root", "correct"), Some(false));
         assert_eq!(secrets.administrator("ann", "correct horse"), None);
-        assert!(files.read(&options).expect("it is in order").is_none());
+        assert!(files.read(&options).expect("the file is valid").is_none());
         std::fs::write(&path, "root:short").unwrap();
-        let error = files.read(&options).expect_err("it is too short");
+        let error = files.read(&options).expect_err("the password is too short");
         assert!(error.contains("line 1") && !error.contains("short\n"), "{error}");
-        assert!(!error.contains("root:"), "a secret is not repeated: {error}");
+        assert!(!error.contains("root:"), "the error does not quote the line: {error}");
         std::fs::write(&path, "root:battery staple").unwrap();
-        assert!(files.read(&options).expect("it is in order").is_some());
+        assert!(files.read(&options).expect("the file is valid").is_some());
     }
 }

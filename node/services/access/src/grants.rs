@@ -1,4 +1,4 @@
-//! What rules permit one principal, so that a question takes two look-ups.
+//! The rules of one principal, precomputed so that an authorization check takes two lookups.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use kontiki_state::catalog::host;
 
 use crate::{Permission, Scope};
 
-/// The kinds of things that are in virtual hosts.
+/// The kinds of resources that belong to a virtual host.
 const HOSTED: [Kind; 3] = [Kind::Queue, Kind::Exchange, Kind::Topic];
 
-/// Rights that are allowed and denied, for each kind of thing.
+/// Allowed and denied rights, by resource kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Masks {
     allowed: [Rights; Kind::ALL.len()],
@@ -27,39 +27,39 @@ impl Masks {
     }
 }
 
-/// The topics that a user with these roles may read.
+/// Returns a filter for the topics that a user with these roles may read.
 #[must_use]
 pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> Seen {
     let grants = Grants::of(access, user, roles);
     Seen::those(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
 }
 
-/// Whether a prefix ends inside the mark of virtual hosts, like `v`. It is meant for plain names,
-/// and must not grant the names of all virtual hosts.
+/// Whether `prefix` ends inside the `vhost:` marker, like `v`. Such a prefix is meant for plain
+/// names, and must not match the names of all virtual hosts.
 fn splits_mark(prefix: &str) -> bool {
     !prefix.is_empty() && prefix.len() < host::MARK.len() && host::MARK.starts_with(prefix)
 }
 
-/// See the module.
+/// The effective rights of one principal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Grants {
-    /// Everything, whatever rules say.
+    /// Whether everything is allowed, regardless of rules.
     everything: bool,
-    /// Cluster-wide rights; only the kinds of a [`Scope`] are set.
+    /// Cluster-wide rights. Only the entries for the kinds of a [`Scope`] are used.
     scopes: Masks,
     names: BTreeMap<String, Masks>,
     prefixes: Vec<(String, Masks)>,
-    /// By virtual host.
+    /// RabbitMQ-style permissions, by virtual host.
     permissions: BTreeMap<String, Permission>,
 }
 
 impl Grants {
-    /// Everything.
+    /// Returns grants that allow everything.
     pub(crate) fn everything() -> Self {
         Self { everything: true, ..Self::default() }
     }
 
-    /// What a user with these roles may do.
+    /// Computes the grants of a user with these roles.
     pub(crate) fn of(access: &Access, name: &str, roles: &[String]) -> Self {
         let has = |wanted: &str| roles.iter().any(|role| role == wanted);
         if has(ADMINISTRATOR) {
@@ -73,7 +73,7 @@ impl Grants {
                 &[Right::Read, Right::Describe]
             };
             for kind in Kind::ALL.iter().filter(|kind| **kind != Kind::Access) {
-                // Nobody but administrators reads or writes the cluster as a whole.
+                // The built-in reader and writer roles may only describe the cluster.
                 let of_cluster: &[Right] = &[Right::Describe];
                 let rights = if *kind == Kind::Cluster { of_cluster } else { rights };
                 grants.add(&Rule {
@@ -86,7 +86,7 @@ impl Grants {
             }
         }
         for row in access.permissions(name) {
-            // One that this release can't compile permits nothing.
+            // A permission that this release cannot compile grants nothing.
             let permission = Permission::parse(&row.value).ok();
             grants.permissions.extend(permission.map(|it| (row.key.host.clone(), it)));
         }
@@ -125,7 +125,7 @@ impl Grants {
         }
     }
 
-    /// The rights that rules allow and deny. A [`Scope`] has no name, so none is looked at.
+    /// Returns the bit masks of allowed and denied rights. For a [`Scope`], `name` is ignored.
     fn rights(&self, kind: Kind, name: &str) -> (u32, u32) {
         let of = |masks: &Masks| (masks.allowed[kind as usize].0, masks.denied[kind as usize].0);
         if Scope::of(kind).is_some() {
@@ -142,8 +142,8 @@ impl Grants {
         (allowed, denied)
     }
 
-    /// Whether something may be done with a thing. What is denied is, whatever else is allowed;
-    /// whoever may do anything with a thing may also see it.
+    /// Whether `right` is granted on the named resource. Deny rules override allow rules. Any right
+    /// on a resource implies `Describe`.
     pub(crate) fn allow(&self, right: Right, kind: Kind, name: &str) -> bool {
         if self.everything {
             return true;
@@ -163,7 +163,7 @@ impl Grants {
         }
     }
 
-    /// The names and prefixes of all rules.
+    /// Returns the masks of all exact names and prefixes.
     fn masks(&self) -> impl Iterator<Item = (&String, &Masks)> {
         self.names.iter().chain(self.prefixes.iter().map(|(prefix, masks)| (prefix, masks)))
     }
@@ -180,7 +180,8 @@ impl Grants {
             })
     }
 
-    /// Only a permission allows it, and only while no rule denies a write that it could evade.
+    /// Whether publishing through the default exchange is allowed. It requires a RabbitMQ-style
+    /// permission, and no write deny rule in the virtual host, which it could bypass.
     pub(crate) fn may_use_default_exchange(&self, host: &str) -> bool {
         let is_denied = |kind: &Kind| self.is_denied_any(Right::Write, *kind, Some(host));
         let permits = |permission: &Permission| permission.rights("amq.default").has(Right::Write);
@@ -188,12 +189,12 @@ impl Grants {
             || self.permissions.get(host).is_some_and(permits) && !HOSTED.iter().any(is_denied)
     }
 
-    /// Whether a rule denies a right, as opposed to none granting it.
+    /// Whether a rule explicitly denies `right`, as opposed to no rule granting it.
     pub(crate) fn is_denied(&self, right: Right, kind: Kind, name: &str) -> bool {
         Rights(self.rights(kind, name).1).has(right)
     }
 
-    /// Whether a rule denies a right to some name of a virtual host, or of any.
+    /// Whether a rule denies `right` on any name in `host`, or in any virtual host if `None`.
     pub(crate) fn is_denied_any(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
         let is_in_host = |name: &str| {
             host.is_none_or(|host| {
@@ -203,7 +204,7 @@ impl Grants {
         self.masks().any(|(name, masks)| masks.denied[kind as usize].has(right) && is_in_host(name))
     }
 
-    /// Whether one rule grants a right to all names of a virtual host. Others may deny it.
+    /// Whether a single rule grants `right` on all names in `host`. Deny rules may still apply.
     pub(crate) fn is_granted_all(&self, right: Right, kind: Kind, host: &str) -> bool {
         let covers = |prefix: &str| {
             prefix.is_empty()
@@ -218,7 +219,7 @@ impl Grants {
                 .any(|(prefix, masks)| masks.allowed[kind as usize].has(right) && covers(prefix))
     }
 
-    /// Whether there is nothing that it would refuse.
+    /// Whether every operation is allowed.
     pub(crate) fn is_everything(&self) -> bool {
         self.everything
     }
@@ -265,7 +266,10 @@ mod tests {
         assert!(may(Right::Read, "orders.new") && may(Right::Write, "orders.new"));
         assert!(may(Right::Read, "orders.old") && !may(Right::Write, "orders.old"));
         assert!(!may(Right::Read, "orders") && !may(Right::Delete, "orders.new"));
-        assert!(!grants.allow(Right::Read, Kind::Queue, "orders.new"), "another kind");
+        assert!(
+            !grants.allow(Right::Read, Kind::Queue, "orders.new"),
+            "the rule applies only to topics"
+        );
     }
 
     #[test]
@@ -279,7 +283,10 @@ mod tests {
         assert!(grants.may_enter("shop") && !grants.may_enter("/"));
         assert!(grants.may_use_default_exchange("shop") && !grants.may_use_default_exchange("/"));
         grants.add(&rule(false, &[Right::Write], None, prefix("audit.")));
-        assert!(grants.may_use_default_exchange("shop"), "that rule is for another host");
+        assert!(
+            grants.may_use_default_exchange("shop"),
+            "the deny rule is for another virtual host"
+        );
         grants.add(&rule(false, &[Right::Write], None, exactly("vhost:shop:a")));
         assert!(!grants.allow(Right::Write, Kind::Queue, "vhost:shop:a"));
         assert!(!grants.may_use_default_exchange("shop"));

@@ -1,18 +1,18 @@
-//! Who clients are, what they may do, and how much of it: once for all protocols.
+//! Authentication, authorization and quotas, shared by all protocols.
 //!
-//! A gateway hands what a client proves itself by to the [`Door`], and gets a [`Client`]: a
-//! principal with what rules permit and how much it may take. Users, roles and rules are in the
-//! catalog, so every node decides by itself, without asking another one.
+//! A gateway passes a client's credentials to the [`Door`] and gets a [`Client`]: a principal with
+//! its permissions and quota. Users, roles and rules are stored in the catalog, which every node
+//! has a copy of, so each node decides locally.
 //!
-//! * `door`: lets clients in; `failures`: slows down who guesses
+//! * `authenticator`: authenticates clients; `failures`: backoff after failed logins
 //! * `credential`: identifies the password, key or token of a login, to detect its revocation
-//! * `scram`: a login that doesn't need the password itself
-//! * `password`, `tokens`: what clients prove themselves by; `files`: secrets that are in files
-//! * `grants`: what rules permit somebody; `scope`: cluster-wide rights; `rules`: validation
-//! * `permissions`, `pattern`: what a user may do in a virtual host, by regular expressions
-//! * `usage`: connections, requests and bytes of somebody, against limits
-//! * `audit`: what administrators did, and what was refused
-//! * `admin`: changes users, roles and rules
+//! * `scram`: SCRAM logins, which do not transmit the password
+//! * `password`, `tokens`: verify passwords and JWTs; `files`: the administrator and JWKS files
+//! * `grants`: a principal's effective rights; `scope`: cluster-wide rights; `rules`: validation
+//! * `permissions`, `pattern`: RabbitMQ-style permissions per virtual host (regular expressions)
+//! * `usage`: enforces per-user quotas on connections, requests and bytes
+//! * `audit`: the log of administrative changes and denied requests
+//! * `admin`: manages users, roles and rules
 
 mod admin;
 mod audit;

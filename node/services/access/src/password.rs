@@ -1,5 +1,5 @@
-//! Passwords as SCRAM keeps them (RFC 5802): what is stored can be checked against, and doesn't let
-//! anybody in by itself.
+//! Password hashing with SCRAM keys (RFC 5802). The stored keys can verify a password, but are not
+//! sufficient to log in.
 
 use std::num::NonZeroU32;
 
@@ -9,10 +9,10 @@ use kontiki_state::catalog::access::{ImportedHash, Password, ScramKeys};
 use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq as _;
 
-/// Bytes of a salt.
+/// Length of a salt, in bytes.
 pub(crate) const SALT_BYTES: usize = 16;
 
-/// One of the two forms of SCRAM.
+/// The algorithms of SCRAM-SHA-256 or SCRAM-SHA-512.
 struct Scheme {
     derive: pbkdf2::Algorithm,
     sign: hmac::Algorithm,
@@ -27,7 +27,7 @@ fn sha512() -> Scheme {
     Scheme { derive: pbkdf2::PBKDF2_HMAC_SHA512, sign: hmac::HMAC_SHA512, hash: &digest::SHA512 }
 }
 
-/// A new password, with a salt of its own.
+/// Derives the SCRAM keys of a password, with new random salts.
 pub(crate) fn new(text: &str, iterations: u32) -> Password {
     let keys = |scheme: Scheme| {
         let salt = super::door::random::<SALT_BYTES>().to_vec();
@@ -36,26 +36,27 @@ pub(crate) fn new(text: &str, iterations: u32) -> Password {
     Password { sha256: keys(sha256()), sha512: keys(sha512()), imported: None }
 }
 
-/// A password as RabbitMQ stores it by default, with a new salt.
+/// Hashes a password in RabbitMQ's default format, with a new salt.
 #[must_use]
 pub fn rabbitmq_hash(text: &str) -> String {
     hash_as(ImportedHash { salt: super::door::random(), sha512: false }, text)
 }
 
-/// Whether one of RabbitMQ's hashes is that of this password.
+/// Whether the RabbitMQ password hash `hash` matches the password `text`.
 #[must_use]
 pub fn is_rabbitmq_hash_of(hash: &str, text: &str) -> bool {
     imported(hash).is_some_and(|how| same(hash_as(how, text).as_bytes(), hash.as_bytes()))
 }
 
-/// Base64 of the salt and of the hash of salt and password.
+/// Computes `base64(salt + hash(salt + password))`, RabbitMQ's format.
 fn hash_as(ImportedHash { salt, sha512 }: ImportedHash, text: &str) -> String {
     let algorithm = if sha512 { &digest::SHA512 } else { &digest::SHA256 };
     let hash = digest::digest(algorithm, &[&salt[..], text.as_bytes()].concat());
     STANDARD.encode([&salt[..], hash.as_ref()].concat())
 }
 
-/// How one of RabbitMQ's hashes was made; its length tells the function.
+/// Extracts the salt and algorithm of a RabbitMQ password hash. The length determines the
+/// algorithm.
 pub(crate) fn imported(hash: &str) -> Option<ImportedHash> {
     let bytes = STANDARD.decode(hash).ok()?;
     let (salt, digest) = bytes.split_first_chunk()?;
@@ -64,7 +65,8 @@ pub(crate) fn imported(hash: &str) -> Option<ImportedHash> {
         .then_some(ImportedHash { salt: *salt, sha512: digest.len() == 64 })
 }
 
-/// Whether a text is this password. Takes as long where it isn't, and where there is none.
+/// Whether `text` matches the stored password. Takes the same time if it does not match or if no
+/// password is stored.
 pub(crate) fn fits(known: Option<&Password>, text: &str, iterations: u32) -> bool {
     let (salt, iterations) = match known {
         Some(Password { sha256: keys, .. }) => (keys.salt.clone(), keys.iterations),
@@ -75,7 +77,7 @@ pub(crate) fn fits(known: Option<&Password>, text: &str, iterations: u32) -> boo
     known.is_some_and(|known| same(&known.sha256.stored_key, &given.stored_key))
 }
 
-/// Whether two secrets are the same, in a time that doesn't tell where they differ.
+/// Compares two secrets in constant time.
 pub(crate) fn same(one: &[u8], other: &[u8]) -> bool {
     one.ct_eq(other).into()
 }
@@ -116,7 +118,7 @@ mod tests {
         assert!(fits(Some(&password), "correct horse", 4_096));
         assert!(!fits(Some(&password), "correct horsf", 4_096));
         assert!(!fits(None, "correct horse", 4_096));
-        assert_ne!(password, new("correct horse", 4_096), "another salt");
+        assert_ne!(password, new("correct horse", 4_096), "each hash has a new salt");
         let shown = format!("{password:?}");
         assert!(!shown.contains("stored") && !shown.contains("salt"), "{shown}");
     }

@@ -3,7 +3,7 @@
 use kontiki_shards::Error;
 use regex::{Regex, RegexBuilder};
 
-/// Memory of one compiled expression.
+/// Maximum memory of one compiled expression.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// A compiled expression. It matches anywhere in a name, in linear time. The only look-around is
@@ -19,18 +19,18 @@ impl Pattern {
     /// Compiles an expression.
     ///
     /// # Errors
-    /// It is none, or too large.
+    /// The expression is invalid, unsupported or too large.
     pub fn new(text: &str) -> Result<Self, Error> {
         let whole = || Some((None, compile(text)?));
         let (excluded, included) = whole().or_else(|| with_exclusion(text)).ok_or_else(|| {
             let expected = "a short regular expression without back-references, and without \
                             look-around other than ^(?!...) at its start";
-            Error::invalid("the pattern", format_args!("\"{text:.255}\""), expected)
+            Error::invalid("pattern", format_args!("\"{text:.255}\""), expected)
         })?;
         Ok(Self { text: text.to_owned(), excluded, included })
     }
 
-    /// Whether it matches a name.
+    /// Whether the pattern matches `name`.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         self.included.is_match(name) && !self.excluded.as_ref().is_some_and(|it| it.is_match(name))
@@ -55,7 +55,7 @@ fn with_exclusion(text: &str) -> Option<(Option<Regex>, Regex)> {
     let mut ends = rest.match_indices(')').map(|(at, _)| at).take(32);
     let end = ends.find(|end| compile(&rest[..*end]).is_some())?;
     let (excluded, included) = (&rest[..end], &rest[end + 1..]);
-    // An alternative outside of all groups would not be subject to the exclusion.
+    // Reject a top-level alternation: the exclusion would apply only to its first branch.
     if included.match_indices('|').take(32).any(|(at, _)| compile(&included[..at]).is_some()) {
         return None;
     }

@@ -1,6 +1,6 @@
 //! Validates new rules, and formats rules for the audit log.
 //!
-//! Validation precedes the proposal and is no part of `apply`, so stored rules always load.
+//! Rules are validated before they are proposed, not in `apply`, so stored rules always load.
 
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 use kontiki_state::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
@@ -8,9 +8,9 @@ use kontiki_state::catalog::{Catalog, host};
 
 use crate::Scope;
 
-const SYNTAX: &str = "give an exact name, or a prefix followed by one * at the end";
+const SYNTAX: &str = "use an exact name, or a prefix followed by a single *";
 
-/// A rule as the command line writes it, such as `deny role:crew read,write topic orders.*`.
+/// Formats a rule in command-line syntax, such as `deny role:crew read,write topic orders.*`.
 #[must_use]
 pub fn format_rule(rule: &Rule) -> String {
     let decision = if rule.allow { "allow" } else { "deny" };
@@ -32,7 +32,8 @@ fn pattern(names: &Names) -> String {
     }
 }
 
-/// Refuses a deny rule that would protect nothing. `exists` tells whether a resource matches it.
+/// Rejects a deny rule that cannot match anything. `exists` returns whether an existing resource
+/// matches the rule.
 pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result<(), Error> {
     let (Names::Exactly(text) | Names::Prefix(text)) = &rule.names;
     let has_plain_names = rule.kind == Some(Kind::Subscription)
@@ -41,20 +42,23 @@ pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result
     let why = match rule.kind.and_then(Scope::of) {
         _ if rule.allow => return Ok(()),
         Some(scope) if scope.is_subject_of(rule) => return Ok(()),
-        Some(scope) => format!("rules about {} take no name; leave it out", scope.kind()),
-        None if rule.names == Names::Exactly(String::new()) => format!("it is empty; {SYNTAX}"),
+        Some(scope) => format!("{} rules have no resource name; omit it", scope.kind()),
+        None if rule.names == Names::Exactly(String::new()) => {
+            format!("the pattern is empty; {SYNTAX}")
+        }
         None if rule.kind == Some(Kind::Exchange) && host::local(text) == "amq.default" => {
-            "rights to the default exchange are checked per queue; deny write to queues".to_owned()
+            "access to the default exchange is checked per queue; deny write on the queues instead"
+                .to_owned()
         }
         // Names of queues, exchanges and streams may contain these characters, but rarely do.
         None if has_wildcard(text) && !exists() => {
-            format!("rules have no other wildcards and no regular expressions; {SYNTAX}")
+            format!("other wildcards and regular expressions are not supported; {SYNTAX}")
         }
         None if has_plain_names && !text.bytes().all(is_plain) => {
-            format!("such names contain only a-z A-Z 0-9 . _ -; {SYNTAX}")
+            format!("names of this kind contain only a-z A-Z 0-9 . _ -; {SYNTAX}")
         }
         None if rule.kind != Some(Kind::Group) && text.chars().any(char::is_control) => {
-            format!("names contain no control characters; {SYNTAX}")
+            format!("names cannot contain control characters; {SYNTAX}")
         }
         None => return Ok(()),
     };

@@ -1,5 +1,5 @@
-//! Rights over the cluster as a whole. They have no names, so a rule about the names of topics or
-//! queues never grants them.
+//! Cluster-wide rights. They have no resource name, so a rule on topic or queue names never grants
+//! them.
 
 use kontiki_state::catalog::access::{Kind, Names, Rule};
 
@@ -15,7 +15,7 @@ pub enum Scope {
 impl Scope {
     pub(crate) const ALL: [Self; 2] = [Self::Cluster, Self::Access];
 
-    /// The scope that a kind of a stored rule stands for; `None` for kinds of named resources.
+    /// Returns the scope for a rule's kind, or `None` for kinds of named resources.
     #[must_use]
     pub fn of(kind: Kind) -> Option<Self> {
         match kind {
@@ -25,7 +25,7 @@ impl Scope {
         }
     }
 
-    /// Its kind in stored rules.
+    /// Returns the kind that represents this scope in stored rules.
     #[must_use]
     pub fn kind(self) -> Kind {
         match self {
@@ -36,13 +36,13 @@ impl Scope {
 
     /// Whether a rule applies to this scope.
     pub(crate) fn is_subject_of(self, rule: &Rule) -> bool {
-        // Stored rules may spell the scope as a name, too.
+        // Stored rules may also give the scope's own name as the resource name.
         let name = self.kind().name();
         match (rule.kind, &rule.names) {
             (Some(kind), Names::Prefix(prefix)) => kind == self.kind() && name.starts_with(prefix),
             (Some(kind), Names::Exactly(exact)) => kind == self.kind() && exact == name,
             (None, Names::Prefix(prefix)) => prefix.is_empty(),
-            // Ignoring a stored denial would give its user more rights after an upgrade.
+            // Honor such deny rules: ignoring them would grant more rights after an upgrade.
             (None, Names::Exactly(exact)) => !rule.allow && exact == name,
         }
     }

@@ -1,8 +1,8 @@
-//! A login by SCRAM (RFC 5802, RFC 7677): a client proves that it knows a password, and the node
-//! that it has known it too, and the password itself never travels.
+//! SCRAM authentication (RFC 5802, RFC 7677): client and server each prove knowledge of the
+//! password without transmitting it.
 //!
-//! Channel binding isn't offered. Access keys can't log in this way: only passwords are kept as it
-//! takes.
+//! Channel binding is not supported. Access keys cannot use SCRAM, because only passwords are
+//! stored as SCRAM keys.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ use crate::credential::Credential;
 use crate::door::{Door, Entry, random};
 use crate::password;
 
-/// The hash function of a login.
+/// The hash function of a SCRAM mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScramHash {
     /// SCRAM-SHA-256.
@@ -41,39 +41,39 @@ impl ScramHash {
     }
 }
 
-/// A login that waits for the client's proof.
+/// A SCRAM exchange that is waiting for the client-final message.
 pub struct Scram {
     door: Door,
     hash: ScramHash,
     from: Option<IpAddr>,
     name: String,
     keys: ScramKeys,
-    /// The password that `keys` are made of; `None` for an unknown user, whose keys are fake.
+    /// The password that `keys` are derived from. `None` for an unknown user, whose keys are fake.
     credential: Option<Credential>,
-    /// What the client has to repeat.
+    /// The combined client and server nonce, which the client must echo.
     nonce: String,
     binding: String,
-    /// What both have said so far, which is what both sign.
+    /// The messages exchanged so far: the start of the `AuthMessage` that both sides sign.
     said: String,
 }
 
 fn wrong(what: &str) -> Error {
-    let detail = format!("the login is not SCRAM: {what}");
+    let detail = format!("invalid SCRAM message: {what}");
     Error::new(Kind::Denied, Code::NOT_AUTHENTICATED, detail)
 }
 
 impl Scram {
-    /// Takes the first message of a client. Returns what it is told, and what goes on.
+    /// Processes the client-first message. Returns the server-first message and the exchange state.
     ///
     /// # Errors
-    /// No such message; throttled after many failures.
+    /// The message is invalid, or the user is throttled after repeated failures.
     pub fn begin(
         door: &Door,
         hash: ScramHash,
         from: Option<IpAddr>,
         message: &[u8],
     ) -> Result<(Vec<u8>, Self), Error> {
-        let message = std::str::from_utf8(message).map_err(|_| wrong("it is no text"))?;
+        let message = std::str::from_utf8(message).map_err(|_| wrong("not valid UTF-8"))?;
         let First { binding, bare, name, nonce } = First::read(message)?;
         door.attempt(&name, from).or_else(|error| door.noted(Err(error), &name, from))?;
         let (keys, credential) = keys(door, hash, &name);
@@ -86,18 +86,17 @@ impl Scram {
         Ok((reply.into_bytes(), login))
     }
 
-    /// Takes the proof. Returns what the client is told, and who it is.
+    /// Processes the client-final message. Returns the server-final message and the client.
     ///
     /// # Errors
-    /// Denied.
+    /// The message or the proof is invalid.
     pub fn finish(self, message: &[u8]) -> Result<(Vec<u8>, Entry), Error> {
-        let message = std::str::from_utf8(message).map_err(|_| wrong("it is no text"))?;
-        let (before, proof) =
-            message.rsplit_once(",p=").ok_or_else(|| wrong("a proof is missing"))?;
-        // librdkafka 2.0 puts its own nonce in front once more.
+        let message = std::str::from_utf8(message).map_err(|_| wrong("not valid UTF-8"))?;
+        let (before, proof) = message.rsplit_once(",p=").ok_or_else(|| wrong("missing proof"))?;
+        // librdkafka 2.0 prepends its client nonce a second time, so compare only the suffix.
         let nonce = before.strip_prefix(&format!("c={},r=", self.binding));
         let is_fresh = nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce));
-        let proof = STANDARD.decode(proof).map_err(|_| wrong("the proof is not Base64"))?;
+        let proof = STANDARD.decode(proof).map_err(|_| wrong("the proof is not valid Base64"))?;
         let said = format!("{},{before}", self.said);
         let right = is_fresh && self.proves(&proof, &said);
         let entry =
@@ -107,7 +106,7 @@ impl Scram {
         Ok((format!("v={signature}").into_bytes(), entry))
     }
 
-    /// The proof is the client's key, hidden by a signature that needs what is stored here.
+    /// Verifies the client proof, which is `ClientKey XOR HMAC(StoredKey, AuthMessage)`.
     fn proves(&self, proof: &[u8], said: &str) -> bool {
         let key = hmac::Key::new(self.hash.sign(), &self.keys.stored_key);
         let signature = hmac::sign(&key, said.as_bytes());
@@ -119,11 +118,12 @@ impl Scram {
     }
 }
 
-/// What a password is checked by. For somebody who isn't there it looks the same, and is of no use.
+/// Returns the SCRAM keys of a user. An unknown user gets plausible fake keys that never verify, so
+/// that users cannot be enumerated.
 fn keys(door: &Door, hash: ScramHash, name: &str) -> (ScramKeys, Option<Credential>) {
     let (secrets, access) = (door.secrets(), door.access());
     let of_user = access.user(name).and_then(|user| user.password.as_ref());
-    // With the keys of an imported password, its hash would do in place of the password.
+    // Exclude imported passwords: with their keys, the RabbitMQ hash would work as the password.
     let known = secrets.keys(name).or(of_user.filter(|known| known.imported.is_none()));
     let keys = known.map(|known| match hash {
         ScramHash::Sha256 => known.sha256.clone(),
@@ -142,9 +142,9 @@ fn keys(door: &Door, hash: ScramHash, name: &str) -> (ScramKeys, Option<Credenti
     }
 }
 
-/// The first message of a client.
+/// A parsed client-first message.
 struct First<'a> {
-    /// Whether it wants channel binding, and for whom it acts.
+    /// The GS2 header: channel binding flag and authorization identity.
     binding: &'a str,
     bare: &'a str,
     name: String,
@@ -155,34 +155,34 @@ impl<'a> First<'a> {
     fn read(message: &'a str) -> Result<Self, Error> {
         let mut parts = message.splitn(3, ',');
         let (flag, acts_for) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-        let bare = parts.next().ok_or_else(|| wrong("it is cut off"))?;
+        let bare = parts.next().ok_or_else(|| wrong("truncated"))?;
         if flag != "n" && flag != "y" {
-            return Err(wrong("channel binding is not offered"));
+            return Err(wrong("channel binding is not supported"));
         }
         let mut fields = bare.split(',');
         let name = fields.next().and_then(|field| field.strip_prefix("n="));
-        let name = unescaped(name.ok_or_else(|| wrong("a name is missing"))?)?;
+        let name = unescaped(name.ok_or_else(|| wrong("missing user name"))?)?;
         let nonce = fields.next().and_then(|field| field.strip_prefix("r="));
         let nonce = nonce.filter(|nonce| !nonce.is_empty());
-        let nonce = nonce.ok_or_else(|| wrong("a nonce is missing"))?;
+        let nonce = nonce.ok_or_else(|| wrong("missing nonce"))?;
         if fields.any(|field| field == "tokenauth=true") {
-            return Err(wrong("delegation tokens are not offered"));
+            return Err(wrong("delegation tokens are not supported"));
         }
         let acts_for = acts_for.strip_prefix("a=").map(unescaped).transpose()?;
         if acts_for.is_some_and(|other| other != name) {
-            return Err(wrong("nobody can act for somebody else"));
+            return Err(wrong("the authorization identity must match the user name"));
         }
         let binding = &message[..message.len() - bare.len()];
         Ok(Self { binding, bare, name, nonce })
     }
 }
 
-/// Names have no comma and no equals sign as they are.
+/// Decodes `=2C` and `=3D`, the escapes for comma and equals sign in SCRAM names.
 fn unescaped(name: &str) -> Result<String, Error> {
     let plain = name.replace("=2C", ",").replace("=3D", "=");
     let escapes = name.matches('=').count();
     let known = name.matches("=2C").count() + name.matches("=3D").count();
-    if escapes == known { Ok(plain) } else { Err(wrong("the name has an unknown escape")) }
+    if escapes == known { Ok(plain) } else { Err(wrong("invalid escape in the user name")) }
 }
 
 #[cfg(test)]
@@ -191,10 +191,10 @@ mod tests {
 
     #[test]
     fn the_first_message_says_who_wants_to_log_in() {
-        let first = First::read("n,,n=a=2Cb=3Dc,r=xyz").expect("it is right");
+        let first = First::read("n,,n=a=2Cb=3Dc,r=xyz").expect("the message is valid");
         assert_eq!((first.name.as_str(), first.nonce), ("a,b=c", "xyz"));
         assert_eq!((first.binding, first.bare), ("n,,", "n=a=2Cb=3Dc,r=xyz"));
-        let own = First::read("y,a=ann,n=ann,r=x").expect("for herself");
+        let own = First::read("y,a=ann,n=ann,r=x").expect("the authzid equals the user name");
         assert_eq!(own.binding, "y,a=ann,");
         for bad in [
             "",

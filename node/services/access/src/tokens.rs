@@ -1,4 +1,4 @@
-//! Bearer tokens (JWT, RFC 7519), signed with keys that a file has.
+//! Verifies bearer tokens (JWT, RFC 7519) against the keys in the JWKS file.
 
 use std::sync::Once;
 
@@ -11,21 +11,21 @@ use serde_json::{Map, Value};
 
 use crate::Options;
 
-/// How far the issuer's clock may be ahead when a token's `nbf` claim is checked.
+/// Allowed clock skew, in seconds, when checking a token's `nbf` claim.
 const LEEWAY_S: u64 = 60;
 
-/// Who a token says that its bearer is.
+/// The user and roles from a verified token.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Bearer {
     pub(crate) name: String,
     pub(crate) roles: Vec<String>,
-    /// Seconds since 1970.
+    /// Expiry, in Unix seconds.
     pub(crate) until: u64,
     /// The public key that verified the token.
     pub(crate) key: AlgorithmParameters,
 }
 
-/// Checks tokens.
+/// Verifies tokens against the configured keys, audience and issuer.
 #[derive(Debug)]
 pub(crate) struct Tokens {
     keys: JwkSet,
@@ -35,8 +35,8 @@ pub(crate) struct Tokens {
     roles_claim: String,
 }
 
-/// Signatures that can be checked with a public key. Those with a shared secret are not among them:
-/// a public key would pass for one.
+/// The supported RSA algorithms. HMAC algorithms are deliberately unsupported: a public key could
+/// be used as the shared secret.
 static RSA: [(Algorithm, &sign::RsaParameters); 6] = [
     (Algorithm::RS256, &sign::RSA_PKCS1_2048_8192_SHA256),
     (Algorithm::RS384, &sign::RSA_PKCS1_2048_8192_SHA384),
@@ -61,17 +61,17 @@ static PROVIDER: CryptoProvider = CryptoProvider {
 static INSTALLED: Once = Once::new();
 
 impl Tokens {
-    /// With the keys of a file.
+    /// Creates a verifier from the contents of a JWKS file.
     ///
     /// # Errors
-    /// It has none, for people.
+    /// The file is not a valid JWKS or contains no keys.
     pub(crate) fn new(options: &Options, file: &[u8]) -> Result<Self, String> {
         INSTALLED.call_once(|| {
-            PROVIDER.install_default().expect("nobody else installs one");
+            PROVIDER.install_default().expect("no other JWT crypto provider is installed");
         });
         let keys: JwkSet = serde_json::from_slice(file).map_err(|error| error.to_string())?;
         if keys.keys.is_empty() {
-            return Err("it has no keys".to_owned());
+            return Err("the file contains no keys".to_owned());
         }
         Ok(Self {
             keys,
@@ -82,23 +82,25 @@ impl Tokens {
         })
     }
 
-    /// The bearer of a token that is valid at `now_s`, in seconds since 1970.
+    /// Verifies a token at the time `now_s`, in Unix seconds.
     ///
     /// # Errors
-    /// Why it is not taken, for people. Nothing of the token is repeated.
+    /// Returns a human-readable reason, which never quotes the token.
     pub(crate) fn check(&self, token: &str, now_s: u64) -> Result<Bearer, String> {
-        let header = jsonwebtoken::decode_header(token).map_err(|_| "it is no token".to_owned())?;
+        let header =
+            jsonwebtoken::decode_header(token).map_err(|_| "not a well-formed JWT".to_owned())?;
         let rsa = RSA.iter().map(|(algorithm, _)| algorithm);
         let mut taken = rsa.chain(OTHERS.iter().map(|(algorithm, _)| algorithm));
         if !taken.any(|algorithm| *algorithm == header.alg) {
-            return Err(format!("it is signed with {:?}, which is not taken", header.alg));
+            return Err(format!("signature algorithm {:?} is not supported", header.alg));
         }
         let key = match &header.kid {
             Some(id) => self.keys.find(id),
             None => self.keys.keys.first().filter(|_| self.keys.keys.len() == 1),
         };
-        let jwk = key.ok_or("it is signed with a key that access.jwks_file doesn't have")?;
-        let key = DecodingKey::from_jwk(jwk).map_err(|error| format!("its key: {error}"))?;
+        let jwk = key.ok_or("the signing key is not in access.jwks_file")?;
+        let key =
+            DecodingKey::from_jwk(jwk).map_err(|error| format!("unusable signing key: {error}"))?;
         let mut wanted = Validation::new(header.alg);
         wanted.set_audience(&[&self.audience]);
         wanted.set_required_spec_claims(&["exp", "aud"]);
@@ -106,35 +108,35 @@ impl Tokens {
         (wanted.validate_exp, wanted.validate_nbf) = (false, false);
         if let Some(issuer) = &self.issuer {
             wanted.set_issuer(&[issuer]);
-            // The library compares only claims that are there.
+            // The library skips absent claims unless they are required.
             wanted.required_spec_claims.insert("iss".to_owned());
         }
         let checked = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &wanted);
         let claims = checked.map_err(|error| said(&error))?.claims;
         let name = claims.get(&self.name_claim).and_then(Value::as_str).unwrap_or_default();
         if name.is_empty() {
-            return Err(format!("its claim {} names nobody", self.name_claim));
+            return Err(format!("claim {} is missing or empty", self.name_claim));
         }
         let until = claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64;
         if until <= now_s {
-            return Err("it has expired: get a new one".to_owned());
+            return Err("it has expired; get a new token".to_owned());
         }
         if let Some(from) = claims.get("nbf") {
-            let from = from.as_f64().ok_or("its claim nbf is not a number")? as u64;
+            let from = from.as_f64().ok_or("claim nbf is not a number")? as u64;
             if from > now_s.saturating_add(LEEWAY_S) {
-                return Err("it is not valid yet".to_owned());
+                return Err("not valid yet (claim nbf)".to_owned());
             }
         }
         let (roles, key) = (self.roles(&claims), jwk.algorithm.clone());
         Ok(Bearer { name: name.to_owned(), roles, until, key })
     }
 
-    /// Whether the file has this public key.
+    /// Whether the JWKS file contains this public key.
     pub(crate) fn has_key(&self, key: &AlgorithmParameters) -> bool {
         self.keys.keys.iter().any(|jwk| jwk.algorithm == *key)
     }
 
-    /// A list, or words.
+    /// Returns the roles claim, which is a JSON array or a space-separated string.
     fn roles(&self, claims: &Map<String, Value>) -> Vec<String> {
         let texts = |values: &Vec<Value>| {
             values.iter().filter_map(Value::as_str).map(str::to_owned).collect::<Vec<_>>()
@@ -155,18 +157,18 @@ impl Tokens {
 fn said(error: &jsonwebtoken::errors::Error) -> String {
     let kind = error.kind();
     let text = if matches!(kind, ErrorKind::InvalidAudience) {
-        "it is meant for others than access.token_audience"
+        "the audience does not match access.token_audience"
     } else if matches!(kind, ErrorKind::InvalidIssuer) {
-        "it comes from others than access.token_issuer"
+        "the issuer does not match access.token_issuer"
     } else if matches!(kind, ErrorKind::InvalidSignature) {
-        "its signature is wrong"
+        "signature verification failed"
     } else {
-        "it can't be read, or lacks a claim (exp, aud, and iss with access.token_issuer)"
+        "malformed, or missing a required claim (exp, aud, and iss if access.token_issuer is set)"
     };
     text.to_owned()
 }
 
-/// Checks one signature.
+/// Verifies signatures with one algorithm and key.
 struct Verifier {
     algorithm: Algorithm,
     key: DecodingKey,
@@ -189,7 +191,7 @@ impl signature::Verifier<Vec<u8>> for Verifier {
             (DecodingKeyKind::SecretOrDer(key), None, Some((_, other))) => {
                 UnparsedPublicKey::new(*other, key).verify(message, signature)
             }
-            // A key of another family.
+            // The key type does not match the algorithm.
             (_, _, _) => return Err(signature::Error::new()),
         };
         checked.map_err(|_| signature::Error::new())

@@ -8,7 +8,7 @@ use super::*;
 
 const NOW_S: u64 = 1_700_000_000;
 
-/// Somebody who signs tokens.
+/// A test issuer that signs tokens with an ECDSA key.
 struct Issuer {
     pair: EcdsaKeyPair,
     random: SystemRandom,
@@ -18,8 +18,9 @@ impl Issuer {
     fn new() -> Self {
         let random = SystemRandom::new();
         let scheme = &ECDSA_P256_SHA256_FIXED_SIGNING;
-        let key = EcdsaKeyPair::generate_pkcs8(scheme, &random).expect("there is randomness");
-        let pair = EcdsaKeyPair::from_pkcs8(scheme, key.as_ref(), &random).expect("it is a key");
+        let key = EcdsaKeyPair::generate_pkcs8(scheme, &random).expect("key generation succeeds");
+        let pair =
+            EcdsaKeyPair::from_pkcs8(scheme, key.as_ref(), &random).expect("the key is valid");
         Self { pair, random }
     }
 
@@ -33,7 +34,7 @@ impl Issuer {
     fn token(&self, header: &Value, claims: &Value) -> String {
         let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
         let message = format!("{}.{}", encoded(header), encoded(claims));
-        let signed = self.pair.sign(&self.random, message.as_bytes()).expect("it signs");
+        let signed = self.pair.sign(&self.random, message.as_bytes()).expect("signing succeeds");
         format!("{message}.{}", URL_SAFE_NO_PAD.encode(signed))
     }
 }
@@ -60,8 +61,9 @@ fn claims() -> Value {
 #[test]
 fn a_token_says_who_bears_it() {
     let issuer = Issuer::new();
-    let tokens = Tokens::new(&options(), &issuer.keys()).expect("it has a key");
-    let bearer = tokens.check(&issuer.token(&header(), &claims()), NOW_S).expect("it is in order");
+    let tokens = Tokens::new(&options(), &issuer.keys()).expect("the JWKS is valid");
+    let bearer =
+        tokens.check(&issuer.token(&header(), &claims()), NOW_S).expect("the token is valid");
     let roles = vec!["crew".to_owned(), "reader".to_owned()];
     let key = tokens.keys.keys[0].algorithm.clone();
     assert_eq!(bearer, Bearer { name: "ann".to_owned(), roles, until: 4_102_444_800, key });
@@ -70,27 +72,29 @@ fn a_token_says_who_bears_it() {
 #[test]
 fn what_is_not_in_order_is_refused_with_the_reason() {
     let issuer = Issuer::new();
-    let tokens = Tokens::new(&options(), &issuer.keys()).expect("it has a key");
+    let tokens = Tokens::new(&options(), &issuer.keys()).expect("the JWKS is valid");
     let refused = |header: &Value, key: &str, value: Value| {
         let mut claims = claims();
         claims[key] = value;
-        tokens.check(&issuer.token(header, &claims), NOW_S).expect_err("it is wrong")
+        tokens.check(&issuer.token(header, &claims), NOW_S).expect_err("the token is invalid")
     };
     assert!(refused(&header(), "exp", json!(1_000_000)).contains("expired"));
-    assert!(refused(&header(), "exp", Value::Null).contains("lacks a claim"));
+    assert!(refused(&header(), "exp", Value::Null).contains("missing a required claim"));
     assert!(refused(&header(), "nbf", json!("soon")).contains("not a number"));
     assert!(refused(&header(), "aud", json!("others")).contains("token_audience"));
     assert!(refused(&header(), "iss", json!("others")).contains("token_issuer"));
-    assert!(refused(&header(), "iss", Value::Null).contains("lacks a claim"));
-    assert!(refused(&header(), "sub", json!("")).contains("names nobody"));
+    assert!(refused(&header(), "iss", Value::Null).contains("missing a required claim"));
+    assert!(refused(&header(), "sub", json!("")).contains("claim sub is missing or empty"));
     let unknown = json!({ "alg": "ES256", "kid": "two" });
     assert!(refused(&unknown, "sub", json!("ann")).contains("jwks_file"));
-    // A public key must not pass for a shared secret, nor nothing for a signature.
+    // HMAC must be rejected, or the public key could be used as the shared secret.
     let shared = json!({ "alg": "HS256", "kid": "one" });
-    assert!(refused(&shared, "sub", json!("ann")).contains("not taken"));
+    assert!(refused(&shared, "sub", json!("ann")).contains("not supported"));
     assert!(tokens.check("nonsense", NOW_S).is_err());
     let stranger = Issuer::new().token(&header(), &claims());
-    assert!(tokens.check(&stranger, NOW_S).expect_err("another key").contains("signature"));
+    assert!(
+        tokens.check(&stranger, NOW_S).expect_err("signed with another key").contains("signature")
+    );
 }
 
 #[test]
@@ -102,7 +106,7 @@ fn a_file_without_keys_is_refused() {
 #[test]
 fn validity_depends_on_the_given_time_and_not_on_the_system_clock() {
     let issuer = Issuer::new();
-    let tokens = Tokens::new(&options(), &issuer.keys()).expect("it has a key");
+    let tokens = Tokens::new(&options(), &issuer.keys()).expect("the JWKS is valid");
     for from in [1_000_000_u64, 4_000_000_000] {
         let mut claims = claims();
         claims["nbf"] = json!(from);

@@ -1,4 +1,4 @@
-//! What somebody takes of this node, against what they may take.
+//! Enforces a user's quota on this node: connections, request rate and byte rate.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,13 +8,13 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::access::Quota;
 use tokio::time::Instant;
 
-/// A connection takes so many parts of a second's bytes at a time, so that many connections of one
-/// user take turns instead of waiting for each other's large answers.
+/// A connection transfers at most this fraction (1/N) of the per-second byte quota at a time, so
+/// that a user's connections interleave instead of waiting behind large responses.
 const PORTIONS: u64 = 256;
-/// Less isn't worth a system call.
+/// Minimum chunk size. Smaller chunks are not worth a system call.
 const PORTION_BYTES_MIN: u64 = 4 << 10;
 
-/// Connections, requests and bytes of one user.
+/// The quota of one user, and its current usage of connections, requests and bytes.
 #[derive(Debug)]
 pub struct Usage {
     name: Arc<str>,
@@ -24,7 +24,7 @@ pub struct Usage {
     bytes: Mutex<Bucket>,
 }
 
-/// What is left of a second's worth; below zero, it was taken in advance.
+/// A token bucket that holds one second's quota. A negative balance is debt to be repaid.
 #[derive(Debug, Clone, Copy)]
 struct Bucket {
     left: f64,
@@ -36,21 +36,21 @@ impl Bucket {
         Self { left: rate, looked: Instant::now() }
     }
 
-    /// Fills up with what has come since.
+    /// Adds the tokens accrued since the last refill.
     fn fill(&mut self, rate: f64) {
         let since = self.looked.elapsed().as_secs_f64();
         self.looked = Instant::now();
         self.left = (self.left + since * rate).min(rate);
     }
 
-    /// How long it takes until there is so much.
+    /// Returns the time until the bucket holds `needed` tokens, or `None` if it already does.
     fn until(&self, wanted: f64, rate: f64) -> Option<Duration> {
         let lacking = wanted - self.left;
         (lacking > 0.0).then(|| Duration::from_secs_f64(lacking / rate))
     }
 }
 
-/// A connection that counts, until it is dropped.
+/// Counts one connection against the user's quota until dropped.
 #[derive(Debug)]
 pub struct Occupied(Arc<Usage>);
 
@@ -65,7 +65,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Usage {
-    /// Nothing is taken yet.
+    /// Creates a tracker with no usage and full buckets.
     #[must_use]
     pub fn new(name: Arc<str>, quota: Quota) -> Self {
         let requests = Mutex::new(Bucket::full(quota.requests_per_s.into()));
@@ -73,7 +73,7 @@ impl Usage {
         Self { name, quota: Mutex::new(quota), connections: AtomicU32::new(0), requests, bytes }
     }
 
-    /// Other limits count from now on.
+    /// Replaces the quota, effective immediately.
     pub(crate) fn set(&self, quota: Quota) {
         *lock(&self.quota) = quota;
     }
@@ -81,17 +81,17 @@ impl Usage {
     fn limit(&self, limit: impl std::fmt::Display, what: &str, after: Duration) -> Error {
         let retry_after_ms = u32::try_from(after.as_millis().max(1)).unwrap_or(u32::MAX);
         let detail = format!(
-            "{} is at their limit of {limit} {what} on this node: try again after \
-             {retry_after_ms} ms, and ask an administrator for more if it happens often",
+            "{} has reached the quota of {limit} {what} on this node: retry after {retry_after_ms} \
+             ms, or ask an administrator to raise the quota",
             self.name
         );
         Error { retry_after_ms, ..Error::new(Kind::Throttled, Code::THROTTLED, detail) }
     }
 
-    /// One more connection.
+    /// Counts a new connection.
     ///
     /// # Errors
-    /// There are as many as there may be.
+    /// `Throttled`, if the connection quota is reached.
     pub fn connect(self: &Arc<Self>) -> Result<Occupied, Error> {
         let max = lock(&self.quota).connections;
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
@@ -102,10 +102,10 @@ impl Usage {
         Ok(occupied)
     }
 
-    /// One more request.
+    /// Counts a request.
     ///
     /// # Errors
-    /// There were as many in this second as there may be.
+    /// `Throttled`, if the request rate quota is exceeded.
     pub fn request(&self) -> Result<(), Error> {
         let rate = lock(&self.quota).requests_per_s;
         if rate == 0 {
@@ -114,7 +114,7 @@ impl Usage {
         let mut requests = lock(&self.requests);
         requests.fill(rate.into());
         match requests.until(1.0, rate.into()) {
-            Some(after) => Err(self.limit(rate, "requests in a second", after)),
+            Some(after) => Err(self.limit(rate, "requests per second", after)),
             None => {
                 requests.left -= 1.0;
                 Ok(())
@@ -122,7 +122,8 @@ impl Usage {
         }
     }
 
-    /// One more request, which is done in any case: how long its client has to pause then.
+    /// Counts a request that is served even above the quota. Returns how long to throttle the
+    /// client.
     #[must_use]
     pub fn request_in_advance(&self) -> Duration {
         let rate = f64::from(lock(&self.quota).requests_per_s);
@@ -135,14 +136,14 @@ impl Usage {
         requests.until(0.0, rate).unwrap_or_default()
     }
 
-    /// Bytes that a connection may read or write at a time; none: any number.
+    /// Returns the maximum bytes per read or write, or `None` if the byte rate is unlimited.
     pub fn portion(&self) -> Option<usize> {
         let rate = lock(&self.quota).bytes_per_s;
         let portion = (rate / PORTIONS).max(PORTION_BYTES_MIN);
         (rate > 0).then(|| usize::try_from(portion).unwrap_or(usize::MAX))
     }
 
-    /// These bytes were read or written. How long the connection has to pause now.
+    /// Counts bytes that were read or written. Returns how long the connection must pause.
     pub fn transferred(&self, bytes: usize) -> Option<Duration> {
         let rate = lock(&self.quota).bytes_per_s as f64;
         if rate == 0.0 {
@@ -166,22 +167,22 @@ mod tests {
     #[test]
     fn connections_are_counted_until_they_are_gone() {
         let usage = usage(Quota { connections: 1, ..Quota::default() });
-        let first = usage.connect().expect("there is room");
-        let error = usage.connect().expect_err("it is taken");
+        let first = usage.connect().expect("the quota allows one connection");
+        let error = usage.connect().expect_err("the quota is reached");
         assert_eq!(error.kind, Kind::Throttled);
         assert!(error.detail.contains("ann") && error.retry_after_ms > 0, "{error:?}");
         drop(first);
         assert!(usage.connect().is_ok());
         usage.set(Quota::default());
         let many: Vec<_> = (0..9).map(|_| usage.connect()).collect();
-        assert!(many.iter().all(Result::is_ok), "no limit any more");
+        assert!(many.iter().all(Result::is_ok), "the quota is now unlimited");
     }
 
     #[tokio::test(start_paused = true)]
     async fn requests_come_back_with_time() {
         let usage = usage(Quota { requests_per_s: 10, ..Quota::default() });
         assert!((0..10).all(|_| usage.request().is_ok()));
-        let error = usage.request().expect_err("a second's worth is used up");
+        let error = usage.request().expect_err("the bucket is empty");
         assert_eq!(error.retry_after_ms, 100);
         tokio::time::advance(Duration::from_millis(100)).await;
         assert!(usage.request().is_ok() && usage.request().is_err());

@@ -1,8 +1,9 @@
-//! Copies all shards at one moment: each leader holds its shards, and when all are held, they go
-//! on. What was acknowledged before is in the copies, and where something is in them, everything is
-//! that came before it, on whatever shard.
+//! Takes a consistent point-in-time copy of all shards. Each leader holds (pauses) its shards; once
+//! all are held, they are released. The copies contain everything acknowledged before, and for
+//! every write in them also all earlier writes, on any shard.
 //!
-//! If a leadership moves or a node is slow, there was no such moment, and all begins again.
+//! If a leader changes or a node is slow, the shards were not all held at once, and the attempt is
+//! retried.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,35 +22,35 @@ use tonic::{Response, Status};
 
 use crate::Backups;
 
-/// Shards are held no longer: if the node that asked for it is gone, they go on by themselves.
+/// Maximum time that a shard is held. It then resumes even if the coordinating node has failed.
 const HOLD: Duration = Duration::from_secs(1);
-/// How long another node may take for what isn't about holding.
+/// Timeout of peer requests other than the hold request.
 const ASKED: Duration = Duration::from_secs(5);
-/// The pause before all begins again; it doubles.
+/// Initial backoff between attempts; it doubles each time.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Copies of all shards, on the nodes that led them.
+/// A started backup: a copy of every shard, kept on the node that was its leader.
 #[derive(Debug, Clone)]
 pub struct Begun {
-    /// Names them.
+    /// Id of the backup.
     pub backup: BackupId,
-    /// The cluster.
+    /// Id of the source cluster.
     pub cluster_id: String,
-    /// The moment, milliseconds since 1970.
+    /// The point in time of the backup, in Unix milliseconds.
     pub time_ms: i64,
     /// The cluster's feature level.
     pub feature_level: FeatureLevel,
-    /// For how long shards took no commands, at most.
+    /// The longest time for which a shard accepted no commands.
     pub paused: Duration,
-    /// Where the copy of each shard is.
+    /// The node that has each shard's copy.
     pub shards: BTreeMap<ShardId, NodeId>,
 }
 
 impl Backups {
-    /// Copies all shards as they are at one moment.
+    /// Takes a consistent point-in-time copy of all shards.
     ///
     /// # Errors
-    /// That was not possible in time: a shard has no leader, or leaderships move again and again.
+    /// No attempt succeeded before the deadline: a shard has no leader, or leaders keep changing.
     pub async fn begin(&self) -> Result<Begun, Error> {
         let deadline = self.node.default_deadline();
         self.node.catalog_barrier(deadline).await?;
@@ -60,7 +61,7 @@ impl Backups {
                 Ok(begun) => return Ok(begun),
                 Err(why) => why,
             };
-            tracing::info!(%backup, %why, "the shards are not copied yet");
+            tracing::info!(%backup, %why, "backup attempt failed");
             if Instant::now() + pause >= deadline {
                 return Err(why);
             }
@@ -84,7 +85,7 @@ impl Backups {
         let held = led.iter().map(|(node, shards)| self.hold_on(*node, backup, shards));
         let held: Result<Vec<()>, Error> = join_all(held).await.into_iter().collect();
         let time_ms = self.node.time_ms();
-        // Also where one is not held: the others are to go on.
+        // Release even if a hold failed, so that the other shards resume.
         let released = led.keys().map(|node| self.release_on(*node, backup));
         let released: Result<Vec<Duration>, Error> = join_all(released).await.into_iter().collect();
         match held.and(released) {
@@ -119,7 +120,7 @@ impl Backups {
         let request = HoldShardsRequest {
             backup: backup.0.to_vec().into(),
             shards: shards.iter().map(|shard| shard.0).collect(),
-            hold_ms: u32::try_from(HOLD.as_millis()).expect("it is short"),
+            hold_ms: u32::try_from(HOLD.as_millis()).expect("the constant fits into a u32"),
         };
         answered(node, HOLD, peer.hold_shards(request)).await.map(drop)
     }
@@ -134,10 +135,10 @@ impl Backups {
         Ok(Duration::from_millis(answer.held_ms.into()))
     }
 
-    /// Says that copies are still needed; to be said at least once a minute.
+    /// Keeps the backup's copies alive. Must be called at least once a minute.
     ///
     /// # Errors
-    /// A node has lost its own: the backup can't be completed.
+    /// A node has lost its copies, so the backup cannot be completed.
     pub async fn keep(
         &self,
         backup: BackupId,
@@ -147,8 +148,7 @@ impl Backups {
         join_all(kept).await.into_iter().collect()
     }
 
-    /// Says that copies are not needed any more. A node that doesn't hear of it forgets them in a
-    /// minute.
+    /// Drops the backup's copies. A node that misses this request expires them after a minute.
     pub async fn end(&self, backup: BackupId, nodes: impl IntoIterator<Item = NodeId>) {
         let ended = nodes.into_iter().map(|node| self.keep_on(node, backup, true));
         join_all(ended).await;
@@ -164,9 +164,9 @@ impl Backups {
     }
 }
 
-/// What another node asks of this one.
+/// Handlers for requests from other nodes.
 impl Backups {
-    /// Holds shards that this node leads.
+    /// Holds (pauses) the requested shards, which this node leads.
     pub async fn take_hold(&self, request: HoldShardsRequest) -> HoldShardsResponse {
         let shards: Vec<ShardId> = request.shards.into_iter().map(ShardId).collect();
         let within = Duration::from_millis(request.hold_ms.into()).min(HOLD);
@@ -177,7 +177,7 @@ impl Backups {
         HoldShardsResponse { failure: held.await.err().map(|error| Failure::from(&error)) }
     }
 
-    /// Lets them go on.
+    /// Releases the shards held for a backup.
     pub async fn take_release(&self, request: ReleaseShardsRequest) -> ReleaseShardsResponse {
         let released = async { self.copies.release(backup_id(&request.backup)?).await };
         match released.await {
@@ -191,7 +191,7 @@ impl Backups {
         }
     }
 
-    /// Keeps copies, or gives them up.
+    /// Extends the lifetime of a backup's copies, or drops them.
     pub fn take_keep(&self, request: &KeepCopiesRequest) -> KeepCopiesResponse {
         let kept = |backup| self.copies.keep(backup, request.end);
         let done = backup_id(&request.backup).and_then(kept);
@@ -199,13 +199,13 @@ impl Backups {
     }
 }
 
-/// The id that a request names.
+/// Parses the backup id in a request.
 pub(crate) fn backup_id(bytes: &[u8]) -> Result<BackupId, Error> {
     let id = <[u8; 16]>::try_from(bytes);
-    id.map(BackupId).map_err(|_| Error::invalid("backup", bytes.len(), "an id of 16 bytes"))
+    id.map(BackupId).map_err(|_| Error::invalid("backup id length", bytes.len(), "16 bytes"))
 }
 
-/// An answer that may say why something was not done.
+/// A peer response that may carry a failure.
 pub(crate) trait MayFail {
     fn failure(&mut self) -> Option<Failure>;
 }
@@ -230,7 +230,7 @@ async fn answered<T: MayFail>(
     let mut answer = match tokio::time::timeout(within, call).await {
         Ok(Ok(answer)) => answer.into_inner(),
         Ok(Err(status)) => return Err(refused(node, &status)),
-        Err(_) => return Err(Error::unreachable(node, "no answer in time")),
+        Err(_) => return Err(Error::unreachable(node, "request timed out")),
     };
     match answer.failure() {
         Some(failure) => Err(failure.into()),
@@ -238,10 +238,11 @@ async fn answered<T: MayFail>(
     }
 }
 
-/// Why another node doesn't even answer.
+/// Converts the gRPC error of a peer request.
 pub(crate) fn refused(node: NodeId, status: &Status) -> Error {
     if status.code() == tonic::Code::Unimplemented {
-        let detail = format!("node {node} runs a release without backups: upgrade it first");
+        let detail =
+            format!("node {node} runs a release that does not support backups: upgrade it first");
         return Error::new(Kind::Conflict, Code::BACKUP_FAILED, detail);
     }
     Error::unreachable(node, status.message())

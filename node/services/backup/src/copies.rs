@@ -1,4 +1,4 @@
-//! The copies that a node has of the shards that it led when a backup began.
+//! This node's copies of the shards that it led when a backup started.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,9 +11,9 @@ use kontiki_state::restore::BackupId;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
-/// How long copies are kept of which nobody has said that they are needed.
+/// Time after which copies expire unless a keepalive request extends them.
 const KEPT: Duration = Duration::from_secs(60);
-/// Backups of which a node has copies at a time: each of them keeps what is deleted on the disk.
+/// Maximum concurrent backups per node. Each one keeps deleted data on disk.
 const BACKUPS_MAX: usize = 4;
 
 pub(crate) struct Copies {
@@ -22,7 +22,7 @@ pub(crate) struct Copies {
 }
 
 struct OfBackup {
-    /// Shards that take no commands now, and since when.
+    /// The shards that are held and accept no commands; `since` is the start of the hold.
     held: Vec<Held>,
     since: Instant,
     copies: BTreeMap<ShardId, ShardCopy>,
@@ -35,10 +35,10 @@ impl Copies {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<BackupId, OfBackup>> {
-        self.all.lock().expect("nothing panics under this lock")
+        self.all.lock().expect("the lock is not poisoned")
     }
 
-    /// Holds shards that this node leads, for so long at most.
+    /// Holds (pauses) shards that this node leads, for at most `timeout`.
     pub(crate) async fn hold(
         self: &Arc<Self>,
         backup: BackupId,
@@ -47,7 +47,8 @@ impl Copies {
     ) -> Result<(), Error> {
         if self.lock().len() >= BACKUPS_MAX {
             let detail = format!(
-                "node {} has copies for {BACKUPS_MAX} backups: wait until one of them has ended",
+                "node {} already has the maximum of {BACKUPS_MAX} backups in progress: wait for \
+                 one to finish",
                 self.node.id
             );
             return Err(Error::new(Kind::Conflict, Code::BACKUP_FAILED, detail));
@@ -63,7 +64,7 @@ impl Copies {
         Ok(())
     }
 
-    /// Lets the shards go on; returns for how long they were held.
+    /// Releases the held shards and keeps their copies. Returns how long they were held.
     pub(crate) async fn release(&self, backup: BackupId) -> Result<Duration, Error> {
         let (held, since) = match self.lock().get_mut(&backup) {
             Some(known) => (std::mem::take(&mut known.held), known.since),
@@ -83,7 +84,7 @@ impl Copies {
         Ok(paused)
     }
 
-    /// They are still needed, or not any more.
+    /// Extends the lifetime of a backup's copies, or drops them if `end` is set.
     pub(crate) fn keep(&self, backup: BackupId, end: bool) -> Result<(), Error> {
         if end {
             self.end(backup);
@@ -95,7 +96,7 @@ impl Copies {
         Ok(())
     }
 
-    /// They are not needed any more.
+    /// Drops a backup's copies.
     pub(crate) fn end(&self, backup: BackupId) {
         let ended = self.lock().remove(&backup);
         drop(ended);
@@ -112,7 +113,7 @@ impl Copies {
             let needed_at = self.lock().get(&backup).map(|known| known.needed_at);
             let Some(until) = needed_at.map(|at| at + KEPT) else { return };
             if until <= Instant::now() {
-                tracing::warn!(%backup, "nobody has asked for this backup for a minute: it ends");
+                tracing::warn!(%backup, "backup expired: no keepalive for a minute");
                 return self.end(backup);
             }
             tokio::time::sleep_until(until).await;
@@ -126,8 +127,8 @@ impl Copies {
 
     fn unknown(&self, backup: BackupId) -> Error {
         let detail = format!(
-            "node {} has no copy for backup {backup} (any more): it was restarted, or nobody asked \
-             for a minute; begin the backup again",
+            "node {} has no copy for backup {backup}: the node restarted, or the backup expired \
+             after a minute without a keepalive; start the backup again",
             self.node.id
         );
         Error::new(Kind::NotFound, Code::UNKNOWN_BACKUP, detail)

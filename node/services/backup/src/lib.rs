@@ -1,10 +1,10 @@
-//! Backups, as far as nodes are concerned: copies of all shards at one moment, and the way of their
-//! rows into a new cluster. Where a backup is kept is up to whoever asks.
+//! The server side of backup and restore: point-in-time copies of all shards, and loading their
+//! rows into a new cluster. The client decides where a backup is stored.
 //!
-//! * `begin`: holds all shards for a moment, on the node that is asked
-//! * `copies`: what each node keeps of the shards that it leads
-//! * `read`: the rows of a copy, on whichever node it is
-//! * `restore`: rows into the shards of a new cluster
+//! * `begin`: briefly pauses all shards to copy them; runs on the node that got the request
+//! * `copies`: each node's copies of the shards that it leads
+//! * `read`: streams the rows of a copy from the node that has it
+//! * `restore`: writes rows into the shards of a new cluster
 
 mod begin;
 mod copies;
@@ -22,14 +22,14 @@ pub use self::restore::Contents;
 pub use kontiki_proto::node::snapshot_part::Row;
 pub use kontiki_state::restore::{BackupId, Restored};
 
-/// What a node does for backups.
+/// The backup and restore service of a node.
 pub struct Backups {
     node: Arc<Node>,
     copies: Arc<Copies>,
 }
 
 impl Backups {
-    /// Nothing is copied yet.
+    /// Creates the service.
     #[must_use]
     pub fn new(node: &Arc<Node>) -> Self {
         Self { node: Arc::clone(node), copies: Arc::new(Copies::new(node)) }

@@ -1,4 +1,4 @@
-//! The rows of a copy, on whichever node it is.
+//! Streams the rows of a shard's copy, from this node or a peer.
 
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
@@ -14,34 +14,34 @@ use tokio::sync::mpsc;
 use crate::Backups;
 use crate::begin::{backup_id, refused};
 
-/// Parts that are read before somebody wants them.
+/// Number of parts to read ahead of the consumer.
 const AHEAD: usize = 2;
 
-/// The next rows of a copy.
+/// A chunk of rows from a shard's copy.
 #[derive(Debug, Clone)]
 pub struct Part {
-    /// None where it is the last one.
+    /// The rows; empty in the last part.
     pub rows: Vec<Row>,
-    /// Of the rows, made where they were read from disk.
+    /// Checksum of the rows, computed on the node that read them from disk.
     pub crc: u32,
-    /// There are no more.
+    /// Whether this is the last part.
     pub last: bool,
 }
 
-/// The rows of a copy, as they are read. Without a last part, the rest is missing.
+/// The parts of a shard's copy, in order. If the stream ends without a last part, it is incomplete.
 pub type Parts = mpsc::Receiver<Result<Part, Error>>;
 
 impl Backups {
     pub(crate) fn peer(&self, node: NodeId) -> Result<PeerClient<PeerChannel>, Error> {
         let peer = self.node.router.peer(node);
-        peer.ok_or_else(|| Error::unreachable(node, "its address is unknown"))
+        peer.ok_or_else(|| Error::unreachable(node, "address unknown"))
     }
 
-    /// Reads the copy that a node has of a shard, after a key; from the beginning, where that is
-    /// empty.
+    /// Streams `node`'s copy of `shard`, starting after the key `after`, or at the beginning if
+    /// that is empty.
     ///
     /// # Errors
-    /// The node has none, or can't be reached.
+    /// The node has no such copy, or is unreachable.
     pub async fn read(
         &self,
         backup: BackupId,
@@ -83,30 +83,30 @@ impl Backups {
         tokio::spawn(async move {
             if let Err(error) = send_rows(shard, copy, after, &sender).await {
                 let error = match replica {
-                    // A replica with damaged rows is to be rebuilt.
+                    // Report the corruption, so that the replica is rebuilt.
                     Some(replica) if error.is_corrupt() => {
                         sound(&replica, Err::<(), _>(error.clone())).await;
                         error
                     }
                     Some(_) | None => error,
                 };
-                // Whoever reads may have gone.
+                // The receiver may have been dropped.
                 let _ = sender.send(Err(error.into())).await;
             }
         });
         Ok(parts)
     }
 
-    /// Reads a copy that this node has, for another one.
+    /// Streams a local copy for a peer's request.
     ///
     /// # Errors
-    /// It has none.
+    /// This node has no such copy.
     pub fn take_read(&self, request: &ReadCopyRequest) -> Result<Parts, Error> {
         self.read_here(backup_id(&request.backup)?, ShardId(request.shard), &request.after)
     }
 }
 
-/// Disks are waited for where that holds up nobody else.
+/// Sends the rows of a copy in parts, reading from disk on a blocking thread.
 async fn send_rows(
     shard: ShardId,
     copy: ShardCopy,
@@ -116,10 +116,10 @@ async fn send_rows(
     let mut rows = copy.rows(&after);
     loop {
         let read = move || (rows.next_part(), rows);
-        // The simulation has one thread: another one would make its runs differ.
+        // Read inline in the single-threaded simulation: a second thread would break determinism.
         let is_single = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
         let read = if is_single { Ok(read()) } else { tokio::task::spawn_blocking(read).await };
-        // The runtime ends.
+        // The runtime is shutting down.
         let Ok((part, rest)) = read else { return Ok(()) };
         rows = rest;
         let mut part = part?;
@@ -133,7 +133,7 @@ async fn send_rows(
     }
 }
 
-/// For another node.
+/// Converts a part or an error into the message sent to a peer.
 #[must_use]
 pub fn wire(part: Result<Part, Error>) -> CopyPart {
     match part {

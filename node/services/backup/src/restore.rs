@@ -1,7 +1,7 @@
-//! The rows of a backup, into the shards of a new cluster.
+//! Restores the rows of a backup into the shards of a new cluster.
 //!
-//! They go through the Raft logs like everything else. Nobody sees anything of them before all are
-//! there: then the catalog is what the backup says, and after it each shard.
+//! The rows are replicated through the Raft logs. They stay invisible until all have arrived; then
+//! the catalog switches to the restored state, followed by each shard.
 
 use std::collections::BTreeMap;
 
@@ -18,23 +18,23 @@ use kontiki_storage::id::ShardId;
 
 use crate::Backups;
 
-/// What a backup has, as far as a cluster has to fit it.
+/// The properties of a backup that the target cluster must be compatible with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Contents {
-    /// Names it.
+    /// Id of the backup.
     pub backup: BackupId,
-    /// How many shards it has, without the catalog.
+    /// Number of shards, excluding the catalog.
     pub shard_count: u32,
-    /// The feature level of its cluster.
+    /// Feature level of the source cluster.
     pub feature_level: u32,
 }
 
 impl Backups {
-    /// Prepares this cluster for a backup, or goes on where that was interrupted. Returns how far
-    /// each shard is.
+    /// Starts a restore into this cluster, or resumes an interrupted one. Returns each shard's
+    /// progress.
     ///
     /// # Errors
-    /// The cluster has been in use or doesn't fit, or a shard can't be asked.
+    /// The cluster has already been used or is incompatible, or a shard is unavailable.
     pub async fn begin_restore(
         &self,
         contents: Contents,
@@ -46,20 +46,20 @@ impl Backups {
         let Contents { backup, shard_count, feature_level } = contents;
         if cluster.shard_count != shard_count {
             return refused(format!(
-                "the backup has {shard_count} shards, this cluster {}: found a new one with \
-                 cluster.shards = {shard_count}",
+                "the backup has {shard_count} shards, but this cluster has {}: bootstrap a new \
+                 cluster with cluster.shards = {shard_count}",
                 cluster.shard_count
             ));
         }
         let least = FeatureLevel(feature_level).max(FeatureLevel::RESTORE);
         if cluster.feature_level < least {
             return refused(format!(
-                "a restore of this backup needs feature level {least}, this cluster is at {}: run \
-                 this release on all nodes, and raise the feature level",
+                "restoring this backup requires feature level {least}, but this cluster is at {}: \
+                 upgrade all nodes to this release and raise the feature level",
                 cluster.feature_level
             ));
         }
-        // The catalog first: from then on, nothing can be created.
+        // Begin with the catalog, which blocks the creation of new resources from then on.
         let catalog = self.ask(ShardId::CATALOG, Restore::Begin { backup }).await?;
         let shards = (1..=shard_count).map(ShardId).map(|shard| async move {
             Ok::<_, Error>((shard, self.ask(shard, Restore::Begin { backup }).await?))
@@ -69,10 +69,10 @@ impl Backups {
         Ok(all)
     }
 
-    /// Gives a shard the rows of a part. Returns how far it is.
+    /// Writes one part's rows to a shard. Returns the shard's progress.
     ///
     /// # Errors
-    /// They were damaged on their way, it is not their turn, or the shard can't be asked.
+    /// The checksum does not match, the part is out of order, or the shard is unavailable.
     pub async fn restore_part(
         &self,
         backup: BackupId,
@@ -86,7 +86,7 @@ impl Backups {
             return Err(Error::invalid(
                 "crc",
                 value,
-                &format!("{computed:#010x}, that of the rows"),
+                &format!("{computed:#010x} (the checksum of the received rows)"),
             ));
         }
         let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
@@ -101,10 +101,10 @@ impl Backups {
         self.node.ask_to_restore(shard, asked, payloads, deadline).await
     }
 
-    /// All parts are there: the cluster becomes what they say.
+    /// Completes a restore, making the restored data visible. `parts` is each shard's part count.
     ///
     /// # Errors
-    /// Some are missing, or a shard can't be asked.
+    /// Parts are missing, or a shard is unavailable.
     pub async fn finish_restore(
         &self,
         backup: BackupId,
@@ -115,8 +115,12 @@ impl Backups {
             if done.parts == *parts {
                 return Ok(());
             }
-            let what = format!("the number of parts of shard {shard}");
-            Err(Error::invalid(&what, parts, &format!("{}, as many as it has", done.parts)))
+            let what = format!("part count of shard {shard}");
+            Err(Error::invalid(
+                &what,
+                parts,
+                &format!("{} (the number of parts received)", done.parts),
+            ))
         });
         try_join_all(known).await?;
         self.node.catalog_barrier(self.node.default_deadline()).await?;
@@ -124,7 +128,11 @@ impl Backups {
             catalog.placements().all(|placement| parts.contains_key(&placement.shard))
         });
         let Some(&of_catalog) = parts.get(&ShardId::CATALOG).filter(|_| is_complete) else {
-            return Err(Error::invalid("shards", "incomplete", "all of them, with the catalog"));
+            return Err(Error::invalid(
+                "the shard list",
+                "incomplete",
+                "all shards, including the catalog",
+            ));
         };
         let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
         let mut era = None;
@@ -134,7 +142,8 @@ impl Backups {
             era = Some(NewEra { era: Era::at(self.node.time_ms()), ends });
         }
         self.ask(ShardId::CATALOG, Restore::Finish { backup, parts: of_catalog, era }).await?;
-        // An earlier, interrupted call may have chosen the era.
+        // Read the era (id epoch) back from the catalog: an earlier, interrupted call may have set
+        // it.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let era = self.node.catalog.look(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
         let finish = |(shard, parts): (&ShardId, &u64)| {

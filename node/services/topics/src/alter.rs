@@ -1,4 +1,4 @@
-//! Changes settings: in the catalog, then on every partition.
+//! Changes settings: first in the catalog, then on every partition.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::entity::Entity;
 use crate::{Topics, no_queue, settings};
 
 impl Topics {
-    /// Changes settings of a topic; returns all of them, as they are in force then (or would be,
-    /// where it is only checked). A setting that is both reset and set is set.
+    /// Changes a topic's settings and returns all effective settings. With `validate_only`, returns
+    /// the settings that would result. If a setting is in both `set` and `reset`, `set` wins.
     ///
     /// # Errors
-    /// No such topic, a queue, a setting that can't be, or the catalog can't be asked.
+    /// The topic does not exist or is a queue, a setting is invalid, or the catalog is unavailable.
     pub async fn alter_topic(
         &self,
         topic: &str,
@@ -30,7 +30,7 @@ impl Topics {
         let set = settings::parse(&set)?;
         let reset = settings::parse_names(&reset)?;
         let look = |topic: &Topic| {
-            let is_topic = no_queue(topic, "alter it with AlterQueue (kontiki queue alter)");
+            let is_topic = no_queue(topic, "use AlterQueue (kontiki queue alter)");
             is_topic.map(|()| (topic.topic, topic.overrides.clone()))
         };
         let (id, mut overrides) = self.node.known_topic(topic, deadline, look).await??;
@@ -44,11 +44,12 @@ impl Topics {
         Ok(settings::show(&changed.unwrap_or_else(|| overrides.effective())))
     }
 
-    /// Changes what the catalog says of a topic or queue, and tells its partitions. `None`: it was
-    /// only checked.
+    /// Changes a topic or queue in the catalog, then updates its partitions. Returns the new
+    /// settings, or `None` with `validate_only`.
     ///
     /// # Errors
-    /// There is none of that name, it has been changed since, or the catalog can't be asked.
+    /// The topic or queue does not exist or was modified concurrently, or the catalog is
+    /// unavailable.
     pub async fn change(
         &self,
         name: &str,
@@ -73,11 +74,11 @@ impl Topics {
         let (told, ()) = tokio::join!(told, node.catalog_everywhere());
         told.map_err(|error| {
             let detail = format!(
-                "{name} is changed in the catalog, but not all of its partitions know yet; they \
-                 are told in the background: {}",
+                "{name} was changed in the catalog, but some partitions are not updated yet and \
+                 will be updated in the background: {}",
                 error.detail
             );
-            // What was asked for is in the catalog: it is not "surely not done".
+            // The catalog has committed the change, so report an unknown outcome, not a failure.
             Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
         })?;
         Ok(Some(settings))

@@ -1,4 +1,4 @@
-//! Creates a topic, or gives it more partitions: in the catalog, then on the shards.
+//! Creates topics and adds partitions: first in the catalog, then on the shards.
 
 use kontiki_shards::{Asked, Code, Error, Kind, Repeat};
 use kontiki_state::Rejection;
@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use crate::entity::Entity;
 use crate::{Create, Topics, settings};
 
-/// The version that the settings of a new topic have.
+/// The settings version of a new topic.
 const FIRST_SETTINGS: u64 = 1;
 
-/// A topic that is in the catalog, and whose partitions are to be made.
+/// A topic that is in the catalog and whose partitions still have to be created.
 struct Planned {
     topic: TopicId,
     partitions: Vec<PartitionPlacement>,
@@ -39,11 +39,12 @@ impl Planned {
 }
 
 impl Topics {
-    /// Creates a topic; when it returns, any node can be asked to write to it. Returns its id (0
-    /// where it was only checked) and its number of partitions.
+    /// Creates a topic. On return, it can be written to through any node. Returns its id (0 with
+    /// `validate_only`) and its number of partitions.
     ///
     /// # Errors
-    /// It exists, a name or setting that can't be, a limit, or the catalog can't be asked.
+    /// The topic exists, the name or a setting is invalid, a limit is reached, or the catalog is
+    /// unavailable.
     pub async fn create_topic(&self, create: Create) -> Result<(u64, u32), Error> {
         let node = &self.node;
         let entity = Entity::new(create.queue.is_some());
@@ -60,7 +61,7 @@ impl Topics {
             validate_only: create.validate_only,
             queue: create.queue.clone(),
         });
-        // A second attempt could make it anew after somebody else has deleted it.
+        // Retry only if the command was not applied: otherwise it could recreate a deleted topic.
         let asked = node.propose_to_catalog(command, Repeat::IfNotDone, deadline).await;
         let planned = match asked.done() {
             Ok(Reply::Valid) => return Ok((0, partitions)),
@@ -77,7 +78,7 @@ impl Topics {
                 return Err(entity.name_in_use(&create.topic, owner, error));
             }
             Err(error) if error.kind == Kind::Unknown => {
-                // It may have been done before the leader was lost.
+                // The command may have been committed before the leader failed.
                 let found = self.created_by(request, &create.topic, deadline).await;
                 found.ok_or(error)?
             }
@@ -90,11 +91,10 @@ impl Topics {
         Ok((topic, partitions))
     }
 
-    /// Raises the number of partitions, or only checks whether that could be done; returns how many
-    /// there are then.
+    /// Increases the number of partitions to `total`, or only validates that. Returns `total`.
     ///
     /// # Errors
-    /// No such topic, a number that can't be, or the catalog can't be asked.
+    /// The topic does not exist, `total` is invalid, or the catalog is unavailable.
     pub async fn add_partitions(
         &self,
         topic: &str,
@@ -109,7 +109,8 @@ impl Topics {
         let (id, entity, before, settings_version) =
             node.known_topic(topic, deadline, look).await?;
         if total as usize == before {
-            let expected = format!("more than the {before} that {entity} {topic} has");
+            let expected =
+                format!("more than {before}, the current partition count of {entity} {topic}");
             return Err(Error::invalid("partitions", total, &expected));
         }
         let command = Command::AddPartitions { topic: id, total, validate_only };
@@ -117,7 +118,7 @@ impl Topics {
         let Asked { outcome, maybe_before } = asked;
         let reply = outcome.map_err(|error| {
             if maybe_before && error.kind == Kind::Invalid {
-                // An earlier attempt may have added them, and somebody else more since.
+                // An earlier attempt may have succeeded, and another client added more since.
                 return Error::outcome_unknown("the catalog");
             }
             entity.named(topic, error)
@@ -129,7 +130,7 @@ impl Topics {
             return Err(unexpected(topic));
         };
         if partitions.is_empty() && maybe_before {
-            // An earlier attempt has added them.
+            // An earlier attempt has already added the partitions.
             let all = node.known_topic(topic, deadline, |topic| topic.partitions.clone()).await?;
             partitions = all.into_iter().skip(before).collect();
         }
@@ -139,7 +140,7 @@ impl Topics {
         Ok(total)
     }
 
-    /// The topic that a request has made, if it is there.
+    /// Returns the topic `name` if it exists and was created by `request`.
     async fn created_by(
         &self,
         request: RequestId,
@@ -150,7 +151,7 @@ impl Topics {
         self.node.known_topic(name, deadline, ours).await.ok().flatten()
     }
 
-    /// A topic that was there before, if it has as many partitions.
+    /// Returns the existing topic if its partition count and queue settings match the request.
     async fn existing(
         &self,
         name: &str,
@@ -176,18 +177,20 @@ impl Topics {
         }
         if !same {
             error.detail = format!(
-                "queue {name} exists with other settings: choose another name, or alter it"
+                "queue {name} already exists with different settings: choose another name, or \
+                 alter the queue"
             );
             return Err(error);
         }
         error.detail = format!(
-            "topic {name} exists with {count} partitions, not {partitions}: ask for {count}, or \
-             add partitions to it"
+            "topic {name} already exists with {count} partitions, not {partitions}: request \
+             {count}, or add partitions to the topic"
         );
         Err(error)
     }
 
-    /// Makes partitions that the catalog has given out, while the other nodes hear of them.
+    /// Creates the assigned partitions on their shards, and waits for all nodes to see the catalog
+    /// change.
     async fn make_partitions(
         &self,
         name: &str,
@@ -208,11 +211,11 @@ impl Topics {
         let (made, ()) = tokio::join!(made, self.node.catalog_everywhere());
         made.map_err(|error| {
             let detail = format!(
-                "{entity} {name} is in the catalog, but not all of its partitions are made yet; \
-                 they are made in the background: {}",
+                "{entity} {name} is in the catalog, but some partitions do not exist yet and will \
+                 be created in the background: {}",
                 error.detail
             );
-            // What was asked for is in the catalog: it is not "surely not done".
+            // The catalog has committed the change, so report an unknown outcome, not a failure.
             Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
         })
     }
@@ -223,7 +226,7 @@ fn is_topic_exists(error: &Error) -> bool {
     error.code == Code(exists.code().into())
 }
 
-/// The catalog has said something that is no answer to what it was asked.
+/// Returns the error for a catalog reply that does not match the command.
 pub(crate) fn unexpected(name: &str) -> Error {
-    Error::internal(format!("{name}: the catalog's answer is that to another question"))
+    Error::internal(format!("{name}: unexpected reply from the catalog"))
 }

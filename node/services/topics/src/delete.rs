@@ -1,4 +1,4 @@
-//! Deletes a topic: its name is free at once, its rows leave in the background.
+//! Deletes a topic. Its name can be reused immediately; its rows are removed in the background.
 
 use std::time::Duration;
 
@@ -14,25 +14,24 @@ use crate::entity::Entity;
 use crate::{Topics, drain, no_queue};
 
 impl Topics {
-    /// Deletes a topic; when it returns, its name is free.
+    /// Deletes a topic. On return, its name can be reused.
     ///
     /// # Errors
-    /// No such topic, a queue, or the catalog can't be asked.
+    /// The topic does not exist or is a queue, or the catalog is unavailable.
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
         let node = &self.node;
         let deadline = node.default_deadline();
         let look = |topic: &Topic| {
-            no_queue(topic, "delete it with DeleteQueue (kontiki queue delete)")
-                .map(|()| topic.topic)
+            no_queue(topic, "use DeleteQueue (kontiki queue delete)").map(|()| topic.topic)
         };
         let id = node.known_topic(topic, deadline, look).await??;
         self.delete_of(id, topic, deadline).await
     }
 
-    /// Deletes the topic of an id, which has or had that name.
+    /// Deletes the topic or queue with this id. `topic` is its name, for error messages.
     ///
     /// # Errors
-    /// There is none of that id, or the catalog can't be asked.
+    /// No topic has this id, or the catalog is unavailable.
     pub async fn delete_of(
         &self,
         id: TopicId,
@@ -47,7 +46,7 @@ impl Topics {
         let partitions = match outcome {
             Ok(Reply::TopicDeleted { partitions }) => partitions,
             Ok(_) => return Err(unexpected(topic)),
-            // An earlier attempt has deleted it, and nothing of it is left.
+            // An earlier attempt deleted the topic, and it has been purged since.
             Err(error) if maybe_before && error.code == forgotten => Vec::new(),
             Err(error) => return Err(entity.named(topic, error)),
         };
@@ -55,16 +54,16 @@ impl Topics {
         Ok(())
     }
 
-    /// Makes partitions of a deleted topic disappear for clients that still hold on to them. One
-    /// attempt, no failures: the background work removes the rows, and comes to those that this
-    /// didn't reach.
+    /// Marks a deleted topic's partitions as deleted, for clients with stale metadata. Best effort:
+    /// the reconciler removes the rows and handles the partitions that this misses.
     async fn close_partitions(&self, partitions: Vec<PartitionPlacement>) {
         let deadline = Instant::now() + Duration::from_millis(self.node.options.topics.visible_ms);
         let closed = partitions.into_iter().map(|at| async move {
             let PartitionPlacement { partition, shard } = at;
             let command = drain::command(&self.node, partition);
             if let Err(error) = self.node.ask_partitions(shard, command, deadline).await {
-                tracing::debug!(%partition, %error, "a deleted partition is still there for now");
+                tracing::debug!(%partition, %error, "failed to close a deleted partition; the \
+                     reconciler will retry");
             }
         });
         let mut closed = iter(closed).buffer_unordered(self.node.options.topics.partitions_at_once);

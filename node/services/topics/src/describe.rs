@@ -1,4 +1,4 @@
-//! One topic as it is: settings, partitions, sizes.
+//! Describes a topic: its settings, partitions and sizes.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use crate::{
 };
 
 impl Topics {
-    /// Settings, partitions, sizes; of a queue as well.
+    /// Returns the settings, partitions and sizes of a topic or queue.
     ///
     /// # Errors
-    /// No such topic.
+    /// No topic or queue has this name.
     pub async fn describe_topic(&self, topic: &str) -> Result<Description, Error> {
         let node = &self.node;
         let deadline = node.default_deadline();
@@ -41,19 +41,19 @@ impl Topics {
         Ok(Description { topic_id: id.0, settings, is_queue, partitions })
     }
 
-    /// The settings of a topic, with those that somebody has chosen.
+    /// Returns a topic's settings, with their defaults and whether they are overridden.
     ///
     /// # Errors
-    /// No such topic, or a queue.
+    /// The topic does not exist or is a queue.
     pub async fn topic_settings(&self, topic: &str) -> Result<Vec<Setting>, Error> {
         let look = |topic: &kontiki_state::catalog::Topic| {
-            no_queue(topic, "describe it with DescribeQueue (kontiki queue describe)")
+            no_queue(topic, "use DescribeQueue (kontiki queue describe)")
                 .map(|()| settings::all(&topic.overrides))
         };
         self.node.known_topic(topic, self.node.default_deadline(), look).await?
     }
 
-    /// What is known of the sizes: shards whose leader doesn't answer are left out.
+    /// Returns the sizes of the partitions, omitting shards whose leader does not respond.
     async fn all_sizes(
         &self,
         placed: &[PartitionPlacement],
@@ -67,7 +67,7 @@ impl Topics {
             match self.known_sizes(shard, &partitions, deadline).await {
                 Ok(sizes) => partitions.into_iter().zip(sizes).collect(),
                 Err(error) => {
-                    tracing::debug!(%shard, %error, "the sizes of its partitions are not known");
+                    tracing::debug!(%shard, %error, "failed to read partition sizes");
                     Vec::new()
                 }
             }

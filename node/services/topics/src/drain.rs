@@ -1,7 +1,8 @@
-//! Deleted queues that still hand over their messages in transit, and when to give up on them.
+//! Draining: a deleted queue keeps transferring its messages in transit to their targets, until it
+//! stalls for too long.
 //!
-//! The limits count the time for which this leader has seen no progress, not the time since the
-//! deletion: an outage, or the age of a restored backup, must not use them up.
+//! The timeouts count the time during which this leader has seen no progress, not the time since
+//! the deletion, so that an outage or the age of a restored backup does not count against them.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -18,7 +19,8 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-/// The command that deletes a partition, and keeps messages in transit if the cluster can.
+/// Returns the command that deletes a partition. It drains messages in transit first if the
+/// cluster's feature level supports that.
 pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
     let limit = node.options.timers.purge_rows;
     if node.is_at(FeatureLevel::DRAINING) && !mutant::is(Mutant::DeleteDropsOutbox) {
@@ -30,12 +32,12 @@ pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
 
 /// The next step for a deleted partition.
 pub(crate) enum Next {
-    /// Its rows are gone, and it can't be created again.
+    /// The partition's rows are removed, and it cannot be created again.
     Done,
     Delete,
-    /// Messages are in transit.
+    /// Messages are still in transit.
     Wait,
-    /// This many messages have waited too long, or too many queues wait.
+    /// Discard this many messages: the drain timed out, or too many queues are draining.
     Discard(u64),
 }
 
@@ -43,10 +45,10 @@ pub(crate) enum Next {
 #[derive(Debug, Clone, Copy)]
 struct Progress {
     moving: u64,
-    /// All of its messages wait for a queue or exchange that doesn't exist.
+    /// Whether all its messages are addressed to a queue or exchange that does not exist.
     is_target_missing: bool,
     at: Instant,
-    /// Its shard has more waiting queues than its share of `drain_queues_max`.
+    /// Whether the queue is beyond its shard's share of `drain_queues_max`.
     is_excess: bool,
 }
 
@@ -54,12 +56,12 @@ struct Progress {
 #[derive(Debug, Default)]
 pub(crate) struct Drains {
     progress: Mutex<BTreeMap<(ShardId, PartitionId), Progress>>,
-    /// Messages that were given up on.
+    /// Number of messages discarded from draining queues.
     pub(crate) discarded: Counter,
 }
 
 impl Drains {
-    /// Forgets the queues of all other shards.
+    /// Stops tracking the queues of shards for which `keep` returns false.
     pub(crate) fn retain(&self, keep: impl Fn(&ShardId) -> bool) {
         self.lock().retain(|(shard, _), _| keep(shard));
     }
@@ -69,7 +71,8 @@ impl Drains {
         self.lock().contains_key(&(shard, queue))
     }
 
-    /// The waiting queues of a shard. Those beyond its share are marked to be discarded.
+    /// Returns a shard's draining queues. If they exceed the shard's share of `drain_queues_max`,
+    /// marks those stalled longest for discarding.
     pub(crate) fn poll(&self, node: &Node, shard: ShardId) -> Vec<PartitionId> {
         let shards = node.catalog.look(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
         let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
@@ -84,7 +87,8 @@ impl Drains {
         waiting.into_iter().map(|(queue, _)| queue).collect()
     }
 
-    /// Decides from the rows, so that a queue that waits costs no commands.
+    /// Returns the next step for a deleted partition. Only reads rows, so waiting costs no Raft
+    /// commands.
     pub(crate) fn next(
         &self,
         node: &Node,
@@ -122,7 +126,7 @@ impl Drains {
         Ok(Next::Discard(moving))
     }
 
-    /// Deletes a queue with its messages in transit.
+    /// Deletes a queue and discards its messages in transit.
     pub(crate) async fn discard(
         &self,
         node: &Node,
@@ -141,13 +145,13 @@ impl Drains {
             queue = name.unwrap_or_default(),
             messages,
             "discarded messages of a deleted queue: their target accepted none within \
-             broker.timers.drain_stalled_ms or was missing for broker.timers.drain_missing_ms, \
-             or more deleted queues waited than broker.timers.drain_queues_max allows"
+             broker.timers.drain_stalled_ms or was missing for broker.timers.drain_missing_ms, or \
+             more than broker.timers.drain_queues_max deleted queues were draining"
         );
         Ok(())
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(ShardId, PartitionId), Progress>> {
-        self.progress.lock().expect("nothing panics under this lock")
+        self.progress.lock().expect("the lock is not poisoned")
     }
 }

@@ -1,4 +1,4 @@
-//! Words errors for a topic or for a queue. The catalog stores both as topics, so its rejections
+//! Rewords errors to say "topic" or "queue". The catalog stores both as topics, so its rejections
 //! cannot distinguish them. Only the text changes, never the kind or the code.
 
 use std::fmt;
@@ -54,7 +54,7 @@ impl Entity {
         error
     }
 
-    /// Words the rejection of a name that is in use by `owner`, if the owner is known.
+    /// Rewords a name conflict to say whether a topic or a queue (`owner`, if known) has the name.
     pub(crate) fn name_in_use(self, name: &str, owner: Option<Self>, error: Error) -> Error {
         let detail = match owner {
             Some(owner) if owner == self => return self.relabel(error),

@@ -1,5 +1,5 @@
-//! What a queue does about classes of errors, as texts: `backoff.class.timeout` is
-//! `base=1000,factor=2,max=60000`, `reject` or `no-retry`.
+//! Parses and formats a queue's retry policy per error class. For example, the setting
+//! `backoff.class.timeout` can be `base=1000,factor=2,max=60000`, `reject` or `no-retry`.
 
 use kontiki_shards::Error;
 use kontiki_state::queue::{Backoff, QueueSettings, Retry};
@@ -7,13 +7,13 @@ use kontiki_state::settings::Unit;
 
 use crate::queue_settings::{milli, number, quantity, show_milli, wrong};
 
-/// What the names of such settings begin with; the class follows.
+/// Prefix of these settings' names, followed by the error class.
 pub(crate) const PREFIX: &str = "backoff.class.";
 
 const EXPECTED: &str = "reject, no-retry, or base=MS with any of factor, first_exponent, max=MS \
                         and jitter, such as base=1000,factor=2,max=60000";
 
-/// Sets what is done about a class; an empty text takes it away.
+/// Sets the retry policy of an error class. An empty value removes it.
 pub(crate) fn set(
     settings: &mut QueueSettings,
     name: &str,
@@ -41,7 +41,7 @@ fn parse(name: &str, value: &str) -> Result<Backoff, Error> {
         let (key, text) = part.split_once('=').unwrap_or((part, ""));
         let of = format!("{name}, {key}");
         match key {
-            _ if known.contains(&key) => return Err(wrong(&of, value, "each of its parts once")),
+            _ if known.contains(&key) => return Err(wrong(&of, value, "each key at most once")),
             "base" => *base_ms = quantity(Unit::Time, &of, text)?,
             "factor" => *factor_milli = milli(&of, text)?,
             "first_exponent" => *first_exponent = number(&of, text)?,
@@ -57,7 +57,7 @@ fn parse(name: &str, value: &str) -> Result<Backoff, Error> {
     if known.contains(&"base") { Ok(backoff) } else { Err(wrong(name, value, EXPECTED)) }
 }
 
-/// The settings of all classes.
+/// Returns the name and value of each error class's setting.
 pub(crate) fn show(settings: &QueueSettings) -> impl Iterator<Item = (String, String)> {
     settings.backoff_classes.iter().map(|(class, retry)| {
         let text = match retry {
@@ -125,7 +125,7 @@ mod tests {
         assert!(refused("factor=2").contains("expected reject, no-retry, or base=MS"));
         assert!(refused("base=1,pause=2").contains("setting backoff.class.timeout is"));
         assert!(refused("base=soon").contains("setting backoff.class.timeout, base is \"soon\""));
-        assert!(refused("base=1,base=2").contains("each of its parts once"));
+        assert!(refused("base=1,base=2").contains("each key at most once"));
         assert!(refused("base=1,jitter=70").contains("expected 0 to 1"));
     }
 }

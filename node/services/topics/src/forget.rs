@@ -1,5 +1,6 @@
-//! Removes the last rows that refer to deleted partitions: their markers, and the origin rows of
-//! the queues to which they moved messages. It finds those of earlier releases too.
+//! Removes the last rows that refer to deleted partitions: their deletion markers, and the origin
+//! rows (transfer deduplication state) in the queues that they transferred messages to. Also
+//! removes such rows left by earlier releases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +12,16 @@ use kontiki_state::partition::{Command, Phase, Reply, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 
-/// An origin row outlives its source by at least this time, and normally by at most twice that. By
-/// then every node that may lead the target knows of the purge, and refuses a repeated move.
+/// An origin row outlives its source queue by at least this time, and normally by at most twice
+/// that. By then every node that may lead the target has seen the purge, and rejects a repeated
+/// transfer.
 const ORIGIN_GRACE: Duration = Duration::from_secs(300);
 /// Rows read in one step.
 const PAGE: usize = 1_000;
 
-/// Raises a shard's creation floor to `below`, if that removes a marker. Every active partition of
-/// the shard with a lower id must exist. Returns whether no such marker is left.
+/// Raises the shard's floor (the lowest partition id that can be created) to `below`, if that
+/// removes a deletion marker. All active partitions of the shard with a lower id must already
+/// exist. Returns whether no marker below `below` is left.
 pub(crate) async fn markers(node: &Node, shard: &Shard, below: PartitionId) -> bool {
     match sound(shard, has_marker(shard, below)).await {
         None => return false,
@@ -53,9 +56,9 @@ fn has_marker(shard: &Shard, below: PartitionId) -> Result<bool, Error> {
     }
 }
 
-/// The partitions that the catalog had at one moment: 8 bytes for each.
+/// A snapshot of the catalog's partition ids. Uses 8 bytes per partition.
 struct Existing {
-    /// Ascending.
+    /// Sorted in ascending order.
     ids: Vec<PartitionId>,
     next: PartitionId,
 }
@@ -71,7 +74,8 @@ impl Existing {
     }
 }
 
-/// Removes origin rows of purged sources in the shards that this node leads. Never ends.
+/// Removes the origin rows of purged source queues from the shards that this node leads. Never
+/// returns.
 pub(crate) async fn run(node: &Arc<Node>) {
     loop {
         let earlier = node.catalog.look(Existing::of);

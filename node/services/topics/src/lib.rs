@@ -1,19 +1,19 @@
-//! Topics and queues as the catalog has them: create, change, look at, delete.
+//! Administration of topics and queues: create, alter, describe, list and delete.
 //!
-//! A change is decided by the catalog, brought to the partitions by whoever asked for it, and then
-//! waited for on all nodes. Where the asker fails in between, the background work of the leaders
-//! finishes it.
+//! The node that receives a request commits the change in the catalog, applies it to the
+//! partitions, and waits until all nodes have seen it. If that node fails midway, the shard leaders
+//! complete the change in the background.
 //!
-//! * `create`, `alter`, `delete`: the changes; `describe`, `list`: what there is
-//! * [`settings`], [`queue_settings`], `error_classes`: settings as texts
-//! * [`metadata`]: nodes, topics, partitions and who leads them
-//! * `drain`: deleted queues that still hand over messages
-//! * `entity`: words errors for a topic or for a queue
-//! * `forget`: the last rows that refer to deleted partitions
-//! * `sizes`: what is in partitions
-//! * `reconcile`: partitions become what the catalog says; `retention`: records leave
+//! * `create`, `alter`, `delete`: changes; `describe`, `list`: queries
+//! * [`settings`], [`queue_settings`], `error_classes`: parsing and formatting of settings
+//! * [`metadata`]: nodes, topics, partitions and their leaders
+//! * `drain`: deleted queues that still have messages in transit
+//! * `entity`: rewords errors to say "topic" or "queue"
+//! * `cleanup`: removes the last rows that refer to deleted partitions
+//! * `sizes`: offsets and sizes of partitions
+//! * `reconcile`: makes partitions match the catalog; `retention`: deletes old records
 
-// The futures of use cases are nested deeply.
+// The request handlers' futures are deeply nested.
 #![recursion_limit = "256"]
 
 mod alter;
@@ -50,43 +50,43 @@ pub use crate::list::Visible;
 use crate::metadata::PartitionInfo;
 pub use crate::sizes::Stored;
 
-/// Proposals under way at a time, in the background.
+/// Maximum concurrent proposals of a background task.
 const AT_ONCE: usize = 16;
 
-/// The topics and queues of a cluster, as seen from one node.
+/// The topic and queue administration service of a node.
 pub struct Topics {
     node: Arc<Node>,
     retained_batches: Counter,
     drains: drain::Drains,
 }
 
-/// A topic to be created.
+/// A request to create a topic or queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Create {
-    /// Its name.
+    /// Name of the topic or queue.
     pub topic: String,
-    /// How many partitions; 0 is 1.
+    /// Number of partitions; 0 means 1.
     pub partitions: u32,
     /// Settings by name.
     pub settings: BTreeMap<String, String>,
-    /// Only check.
+    /// Whether to validate the request without creating anything.
     pub validate_only: bool,
-    /// Succeed where it exists with as many partitions.
+    /// Whether to succeed if the topic already exists with the same number of partitions.
     pub if_not_exists: bool,
-    /// Set where it is to be a queue.
+    /// The queue settings, or `None` to create a topic.
     pub queue: Option<QueueSettings>,
 }
 
-/// A partition and what is in it.
+/// A partition's placement and size.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// Where it is.
+    /// The partition's shard, leader and replicas.
     pub info: PartitionInfo,
-    /// Offsets and size, where its leader answers.
+    /// Offsets and size, or `None` if the leader did not report them.
     pub known: Option<PartitionSize>,
 }
 
-/// What is in a partition.
+/// The offset range and size of a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PartitionSize {
     /// The oldest offset.
@@ -97,34 +97,34 @@ pub struct PartitionSize {
     pub bytes: u64,
 }
 
-/// A topic, as it is.
+/// The settings and partitions of a topic or queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// Its id.
+    /// Id of the topic.
     pub topic_id: u64,
-    /// All settings by name: those of queues, if it is one.
+    /// All settings by name; for a queue, the queue settings.
     pub settings: BTreeMap<String, String>,
-    /// Whether it is a queue.
+    /// Whether this is a queue.
     pub is_queue: bool,
-    /// Its partitions.
+    /// The partitions, in order.
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// A name in a list.
+/// An entry in a list of topics and queues.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// Its name.
+    /// Name of the topic or queue.
     pub topic: String,
-    /// Its id.
+    /// Id of the topic.
     pub topic_id: u64,
-    /// How many partitions it has.
+    /// Number of partitions.
     pub partitions: u32,
-    /// Whether it is a queue.
+    /// Whether this is a queue.
     pub is_queue: bool,
 }
 
 impl Topics {
-    /// Those that a node knows.
+    /// Creates the service.
     #[must_use]
     pub fn new(node: &Arc<Node>) -> Self {
         Self {
@@ -134,7 +134,8 @@ impl Topics {
         }
     }
 
-    /// What leaders do for partitions in the background. Ends never.
+    /// Runs reconciliation, retention and cleanup for the shards that this node leads. Never
+    /// returns.
     pub async fn run(&self) {
         tokio::join!(
             reconcile::run(&self.node, &self.drains),
@@ -143,24 +144,24 @@ impl Topics {
         );
     }
 
-    /// Answers what another node, or this one, asks about partitions that are led here.
+    /// Serves a request for the offsets and sizes of partitions that this node leads.
     ///
     /// # Errors
-    /// This node doesn't lead them, or can't say.
+    /// This node is not the leader, or cannot serve the read.
     pub async fn sizes(reading: &Reading<'_>, partitions: &[u64]) -> Result<Answer, Error> {
         sizes::serve(reading, partitions).await
     }
 
-    /// Registers its metrics.
+    /// Registers the retention and drain metrics.
     pub fn register(&self, broker: &mut Registry) {
-        let help = "Batches removed by retention, on the leaders of this node";
+        let help = "Record batches deleted by retention in the shards that this node leads";
         broker.register("retained_batches", help, self.retained_batches.clone());
-        let help = "Messages in transit that deleted queues discarded because no target took them";
+        let help =
+            "In-transit messages that deleted queues discarded because no target accepted them";
         broker.register("drain_discarded_messages", help, self.drains.discarded.clone());
     }
 
-    /// Brings a command to each of a topic's partitions, some at a time; ends with the first that
-    /// fails.
+    /// Proposes a command to each partition, with bounded concurrency. Stops at the first error.
     async fn tell_partitions(
         &self,
         entity: Entity,
@@ -182,12 +183,12 @@ impl Topics {
     }
 }
 
-/// Refuses a queue, which has ways of its own.
+/// Fails if `topic` is a queue. `advice` names the equivalent queue operation.
 fn no_queue(topic: &Topic, do_this: &str) -> Result<(), Error> {
     if topic.queue.is_none() {
         return Ok(());
     }
     let name = &topic.name;
-    let detail = format!("{name} is a queue and not a topic: {do_this}, or name a topic");
+    let detail = format!("{name} is a queue, not a topic: {do_this}");
     Err(Error::new(Kind::Invalid, Code::NOT_A_TOPIC, detail))
 }

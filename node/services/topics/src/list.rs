@@ -1,4 +1,4 @@
-//! Names of topics, page by page.
+//! Paginated listing of topics and queues.
 
 use kontiki_state::catalog::{Catalog, Topic};
 
@@ -7,12 +7,13 @@ use kontiki_shards::{Error, Seen};
 
 use crate::{Listed, Topics};
 
-/// The topics and queues that a client may see. They share one name space, but not their rules.
+/// The topics and queues that a client may describe. They share one namespace, but have separate
+/// access rules.
 #[derive(Debug, Clone)]
 pub struct Visible {
-    /// The topics.
+    /// Filter for topic names.
     pub topics: Seen,
-    /// The queues.
+    /// Filter for queue names.
     pub queues: Seen,
 }
 
@@ -29,11 +30,11 @@ impl Visible {
 }
 
 impl Topics {
-    /// Names with a prefix, after a name, at most `limit` (0 is the default); and whether more
-    /// follow.
+    /// Returns up to `limit` (0: the default) visible topics and queues whose names start with
+    /// `prefix` and sort after `after`, and whether more follow.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// `limit` is out of range, or this node's catalog is not up to date.
     pub fn list_topics(
         &self,
         prefix: &str,
@@ -44,11 +45,11 @@ impl Topics {
         self.list(prefix, after, limit, |topic| visible.has(topic).then(|| listed(topic)))
     }
 
-    /// What `show` makes of topics with a prefix, after a name, at most `limit` (0 is the default);
-    /// and whether more follow. Those of which it makes nothing are left out.
+    /// Like [`Topics::list_topics`], but maps each topic with `select` and skips those for which it
+    /// returns `None`.
     ///
     /// # Errors
-    /// A limit out of bounds, or no catalog yet.
+    /// `limit` is out of range, or this node's catalog is not up to date.
     pub fn list<T>(
         &self,
         prefix: &str,
@@ -62,7 +63,7 @@ impl Topics {
     }
 }
 
-/// Names come in the order of their bytes, so those with a prefix are together.
+/// Returns one page. Names are sorted bytewise, so those with a common prefix are adjacent.
 fn page<T>(
     catalog: &Catalog,
     prefix: &str,
@@ -70,7 +71,7 @@ fn page<T>(
     limit: usize,
     show: impl Fn(&Topic) -> Option<T>,
 ) -> (Vec<T>, bool) {
-    // The prefix itself may be a name, and is the first that has it.
+    // A name equal to the prefix sorts first, and the exclusive range below would skip it.
     let first = catalog.topic_named(prefix).filter(|_| after < prefix);
     let rest = catalog.active_topics_after(after.max(prefix));
     let matching = first.into_iter().chain(rest);

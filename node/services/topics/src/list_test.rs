@@ -1,4 +1,4 @@
-//! Tests of lists of topics.
+//! Tests of topic listing.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ fn apply(machine: &mut ShardMachine, engine: &MemoryEngine, command: Command) ->
     }
 }
 
-/// A catalog with topics of these names, the n-th of which has n partitions.
+/// Returns a catalog with the named topics. The n-th topic has n partitions.
 fn with_topics(names: &[&str]) -> ShardMachine {
     let engine = MemoryEngine::open(&Disk::new());
     let space = Space::first(ShardId::CATALOG);
@@ -122,7 +122,7 @@ fn pages_of_any_size_together_are_the_whole() {
             loop {
                 let (page, more) = names(&machine, prefix, &after, limit);
                 assert_eq!(page.len() == limit, more || seen.len() + limit == whole.len());
-                after = page.last().expect("a page that was announced has a name").clone();
+                after = page.last().expect("an announced page is not empty").clone();
                 seen.extend(page);
                 if !more {
                     break;

@@ -1,4 +1,4 @@
-//! What a client needs to talk to leaders: nodes, topics, partitions and who leads them.
+//! Cluster metadata that clients use to find leaders: nodes, topics, partitions and their leaders.
 
 use std::collections::BTreeMap;
 
@@ -10,43 +10,43 @@ use kontiki_shards::{Code, Error, Kind};
 
 use crate::{Topics, Visible};
 
-/// Which topics.
+/// Selects the topics of a metadata request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Which {
-    /// These; at most [`kontiki_shards::options::bounds::TOPICS_MAX`].
+    /// Topics by name; at most [`kontiki_shards::options::bounds::TOPICS_MAX`].
     Named(Vec<String>),
-    /// Those with these ids; as many.
+    /// Topics by id, with the same limit as for names.
     Identified(Vec<u64>),
-    /// All.
+    /// All topics.
     All,
-    /// Those after a name, by name, with so many partitions and some more: a page.
+    /// One page of topics, sorted by name.
     After {
-        /// The name.
+        /// The page starts after this name.
         name: String,
-        /// At least one topic is returned, however many it has.
+        /// The page ends with the topic that reaches this total of partitions, so it may exceed it.
         partitions_max: usize,
     },
 }
 
-/// A node.
+/// Metadata of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeInfo {
-    /// Its number.
+    /// Node id.
     pub node: u32,
-    /// Where clients reach it.
+    /// The address advertised to clients.
     pub client_address: String,
-    /// Where it stands.
+    /// The node's rack, if configured.
     pub rack: Option<String>,
 }
 
-/// A partition.
+/// Metadata of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionInfo {
-    /// Its number.
+    /// Index of the partition within its topic.
     pub partition: u32,
-    /// The shard that hosts it.
+    /// The shard that hosts the partition.
     pub shard: u32,
-    /// The node that leads it, where it is known.
+    /// Node id of the leader, if known.
     pub leader: Option<u32>,
     /// Raft term of the shard, as far as this node knows.
     pub leader_epoch: u64,
@@ -54,35 +54,35 @@ pub struct PartitionInfo {
     pub replicas: Vec<u32>,
 }
 
-/// A topic.
+/// Metadata of a topic or queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicInfo {
-    /// Its name; empty, where an id was asked for that no topic has.
+    /// Name of the topic; empty if an unknown id was requested.
     pub topic: String,
-    /// Its id and its partitions.
+    /// The topic's id and partitions, or the error for this topic.
     pub outcome: Result<(u64, Vec<PartitionInfo>), Error>,
-    /// It is a queue.
+    /// Whether this is a queue.
     pub is_queue: bool,
 }
 
-/// An answer.
+/// The response to a metadata request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Metadata {
-    /// The cluster.
+    /// Id of the cluster.
     pub cluster_id: String,
-    /// Its nodes, but for removed ones.
+    /// All nodes except removed ones.
     pub nodes: Vec<NodeInfo>,
-    /// How many replicas every partition is to have, with the nodes that there are.
+    /// The effective replication factor: the configured one, capped at the number of active nodes.
     pub replicas: u32,
-    /// The topics that were asked for.
+    /// The requested topics.
     pub topics: Vec<TopicInfo>,
-    /// Of the catalog.
+    /// Version of the catalog that this response was read from.
     pub version: u64,
-    /// More topics follow the last one of a page.
+    /// Whether more topics follow this page.
     pub more: bool,
 }
 
-/// What partitions are told of the shards that host them.
+/// Leader, term and replicas of each shard, which all partitions on that shard share.
 pub(crate) struct ShardInfos(BTreeMap<ShardId, ShardInfo>);
 
 #[derive(Debug, Clone, Default)]
@@ -93,7 +93,7 @@ struct ShardInfo {
 }
 
 impl ShardInfos {
-    /// The partitions of a topic, in the order of their numbers.
+    /// Returns the metadata of a topic's partitions, in order.
     pub(crate) fn partitions(&self, placed: &[PartitionPlacement]) -> Vec<PartitionInfo> {
         let one = |(partition, at): (u32, &PartitionPlacement)| {
             let ShardInfo { leader, term, replicas } =
@@ -105,7 +105,7 @@ impl ShardInfos {
 }
 
 impl Topics {
-    /// All shards, as this node knows them now.
+    /// Returns this node's current view of all shards.
     pub(crate) fn shard_infos(&self) -> ShardInfos {
         let placed: Vec<(ShardId, Vec<u32>)> = self.node.catalog.look(|catalog| {
             let placements = catalog.placements();
@@ -119,7 +119,7 @@ impl Topics {
     }
 }
 
-/// The nodes of voters, each once: while one is replaced, a node may have two.
+/// Returns the distinct nodes of `voters`. A node may have two voters while one is being replaced.
 fn nodes_of(voters: &[ReplicaId]) -> Vec<u32> {
     let mut nodes: Vec<u32> = voters.iter().map(|replica| replica.node().0).collect();
     nodes.sort_unstable();
@@ -142,13 +142,13 @@ fn failed(why: Error, topic: String) -> TopicInfo {
 
 fn hidden(name: &str) -> Error {
     let detail = format!(
-        "you may not describe topic {name:?}: an administrator can permit it with `kontiki rule \
-         allow`"
+        "permission denied: you may not describe topic {name:?}; an administrator can allow it \
+         with `kontiki rule allow`"
     );
     Error::new(Kind::Denied, Code::NOT_PERMITTED, detail)
 }
 
-/// The topics, and whether more follow.
+/// Returns the selected topics, and whether more follow.
 fn topics(
     catalog: &Catalog,
     is_current: bool,
@@ -180,17 +180,17 @@ fn topics(
             let one = |name: String| match catalog.topic_named(&name) {
                 Some(topic) if seen.has(topic) => topic_info(topic, shards),
                 None if seen.has_name(&name) => failed(unknown(&name), name),
-                // It is said of topics that don't exist as well.
+                // Also returned for topics that do not exist, so that existence is not revealed.
                 Some(_) | None if is_current => failed(hidden(&name), name),
                 Some(_) | None => failed(Error::not_caught_up(), name),
             };
             names.into_iter().map(one).collect()
         }
         Which::Identified(ids) => {
-            // What may not be seen isn't told from what isn't there.
+            // Hidden topics are reported as unknown, so that existence is not revealed.
             let one = |id: u64| match catalog.topic(TopicId(id)).filter(is_seen) {
                 Some(topic) if topic.is_active() => topic_info(topic, shards),
-                Some(_) | None => failed(unknown(&format!("number {id}")), String::new()),
+                Some(_) | None => failed(unknown(&format!("with id {id}")), String::new()),
             };
             ids.into_iter().map(one).collect()
         }
@@ -199,12 +199,11 @@ fn topics(
 }
 
 impl Topics {
-    /// From this node's copy of the catalog, with the nodes that clients reach, by the addresses
-    /// that
-    /// `address` gives.
+    /// Returns metadata from this node's copy of the catalog. `address` returns a node's advertised
+    /// address; nodes for which it returns `None` are omitted.
     ///
     /// # Errors
-    /// No cluster yet, or too many names.
+    /// The cluster is not bootstrapped, the catalog is stale, or too many topics are requested.
     pub fn metadata(
         &self,
         which: Which,
@@ -218,7 +217,7 @@ impl Topics {
         };
         if named > bounds::TOPICS_MAX {
             let expected = format!("at most {}", bounds::TOPICS_MAX);
-            return Err(Error::invalid("the number of topics", named, &expected));
+            return Err(Error::invalid("number of topics", named, &expected));
         }
         let shards = self.shard_infos();
         if matches!(which, Which::All | Which::After { .. }) {
@@ -247,7 +246,7 @@ impl Topics {
         })
     }
 
-    /// Where clients reach a node, by what `address` says.
+    /// Returns the advertised address of `node`, as selected by `address`.
     #[must_use]
     pub fn client_address(
         &self,
@@ -257,7 +256,7 @@ impl Topics {
         self.node.catalog.look(|catalog| address(&catalog.node(node)?.spec))
     }
 
-    /// Whether clients reach each node at an address of its own, by what `address` says.
+    /// Whether every node has its own distinct advertised address, as selected by `address`.
     #[must_use]
     pub fn are_apart(&self, address: impl Fn(&NodeSpec) -> Option<String>) -> bool {
         self.node.catalog.look(|catalog| {
@@ -273,14 +272,14 @@ impl Topics {
         })
     }
 
-    /// The cluster's id, once there is one.
+    /// Returns the cluster id, or `None` before bootstrap.
     #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         let of = |catalog: &Catalog| Some(catalog.cluster()?.cluster_id.clone());
         self.node.catalog.look(of)
     }
 
-    /// The name of the topic with this id.
+    /// Returns the name of the active topic with this id.
     #[must_use]
     pub fn name_of(&self, id: u64) -> Option<String> {
         self.node.catalog.look(|catalog| {

@@ -1,5 +1,4 @@
-//! Settings of queues as texts: what a client writes, what it is shown, and what it is told when a
-//! value can't be.
+//! Parses and formats queue settings, which clients exchange as strings.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -13,7 +12,7 @@ use kontiki_state::settings::{Settings, UNLIMITED, Unit};
 
 use crate::{error_classes as classes, settings as topics};
 
-/// Every name, in the order in which they are shown.
+/// The names of all fixed settings, in display order.
 const NAMES: [&str; 44] = [
     "attempts_counted",
     "attempts_max",
@@ -60,7 +59,7 @@ const NAMES: [&str; 44] = [
     "single_active_consumer",
     "time_to_live_ms",
 ];
-/// The name of a label is this and its key.
+/// Prefix of label settings, followed by the label's key.
 const LABEL: &str = "label.";
 
 const OVERFLOW: [(&str, Overflow); 4] = [
@@ -84,19 +83,19 @@ const COUNTED: [(&str, Counter); 2] =
 const ORDER: [(&str, PriorityOrder); 2] =
     [("strict", PriorityOrder::Strict), ("weighted", PriorityOrder::Weighted)];
 
-/// Characters of a value that an error repeats.
+/// Maximum characters of a value quoted in an error.
 const SHOWN_MAX: usize = 64;
 
-/// Whether it is the name of a setting of queues.
+/// Whether `name` is a queue setting.
 #[must_use]
 pub fn is_known(name: &str) -> bool {
     NAMES.contains(&name) || name.starts_with(classes::PREFIX) || name.starts_with(LABEL)
 }
 
-/// Sets one setting. `None`: back to its default, which is that of `defaults`.
+/// Sets one setting. `None` resets it to its value in `defaults`.
 ///
 /// # Errors
-/// It can't have that value, and what it may be.
+/// The name is unknown or the value is invalid. The error lists what is accepted.
 pub fn set(
     settings: &mut QueueSettings,
     name: &str,
@@ -158,11 +157,11 @@ pub fn set(
 
 fn unknown(name: &str) -> Error {
     let expected = format!("one of {}, {}NAME, {LABEL}KEY", NAMES.join(", "), classes::PREFIX);
-    Error::invalid("the name of a setting", shown(name), &expected)
+    Error::invalid("setting name", shown(name), &expected)
 }
 
-/// Sets one of those that say how long a message waits after a failure. Whoever chooses the base
-/// chooses all of them: it neither grows nor has a maximum then, unless that is chosen as well.
+/// Sets one of the `backoff_*` settings. Setting the base on a queue with the default backoff makes
+/// the backoff constant: growth and a maximum apply only if they are set too.
 fn set_backoff(
     backoff: &mut Backoff,
     name: &str,
@@ -200,7 +199,7 @@ fn set_backoff(
     Ok(())
 }
 
-/// Sets what concerns consumers and the queue's own life; false: the name is another one.
+/// Sets a consumer, circuit breaker or lifecycle setting. Returns false for any other name.
 fn set_life(settings: &mut QueueSettings, name: &str, value: &str) -> Result<bool, Error> {
     let mut breaker = settings.breaker.unwrap_or_default();
     match name {
@@ -227,12 +226,12 @@ fn set_life(settings: &mut QueueSettings, name: &str, value: &str) -> Result<boo
         "single_active_consumer" => settings.single_active_consumer = word(name, value, &BOOL)?,
         _ => return Ok(false),
     }
-    // What is as without one is none: settings that do the same are equal.
+    // Normalize a default breaker to `None`, so that equivalent settings compare equal.
     settings.breaker = (breaker != Breaker::default()).then_some(breaker);
     Ok(true)
 }
 
-/// All settings by name.
+/// Returns all queue settings as strings, by name.
 #[must_use]
 pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
     let QueueSettings { backoff, .. } = settings;
@@ -282,20 +281,20 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
         "retention_ms" => settings.retention_ms.to_string(),
         "single_active_consumer" => settings.single_active_consumer.to_string(),
         "time_to_live_ms" => settings.time_to_live_ms.to_string(),
-        _ => unreachable!("a name that is not listed"),
+        _ => unreachable!("every name in NAMES has a match arm"),
     };
     let named = NAMES.iter().map(|name| ((*name).to_owned(), one(name)));
     let labels = settings.labels.iter().map(|(key, text)| (format!("{LABEL}{key}"), text.clone()));
     named.chain(classes::show(settings)).chain(labels).collect()
 }
 
-/// Settings that topics have, and queues as well.
+/// Whether `name` is a topic setting that also applies to queues.
 #[must_use]
 pub fn is_of_topic(name: &str) -> bool {
     matches!(name, "message_bytes_max" | "durability") && !is_known(name)
 }
 
-/// All settings of a queue by name.
+/// Returns all settings of a queue by name, including the topic settings that apply to it.
 #[must_use]
 pub fn show_all(settings: &Settings, queue: &QueueSettings) -> BTreeMap<String, String> {
     let mut all = show(queue);
@@ -303,12 +302,12 @@ pub fn show_all(settings: &Settings, queue: &QueueSettings) -> BTreeMap<String, 
     all
 }
 
-/// Nothing is no name.
+/// Maps an empty string to `None`.
 fn named(value: &str) -> Option<String> {
     (!value.is_empty()).then(|| value.to_owned())
 }
 
-/// A whole number; where the name says that it counts milliseconds or bytes, also one with a unit.
+/// Parses an integer. Settings in milliseconds or bytes, as shown by their name, may have a unit.
 pub(crate) fn number<T>(name: &str, value: &str) -> Result<T, Error>
 where
     T: FromStr + TryFrom<i64>,
@@ -316,19 +315,19 @@ where
     if let Some(unit) = Unit::of(name) {
         return quantity(unit, name, value);
     }
-    value.parse().map_err(|_| wrong(name, value, "a whole number within its bounds"))
+    value.parse().map_err(|_| wrong(name, value, "an integer within the allowed range"))
 }
 
-/// A number of milliseconds or bytes, or one with a unit.
+/// Parses milliseconds or bytes, with an optional unit.
 pub(crate) fn quantity<T: TryFrom<i64>>(unit: Unit, name: &str, value: &str) -> Result<T, Error> {
     let parsed = unit.parse(value).and_then(|number| T::try_from(number).ok());
     parsed.ok_or_else(|| {
-        let expected = format!("a whole number within its bounds ({})", unit.examples());
+        let expected = format!("an integer within the allowed range ({})", unit.examples());
         wrong(name, value, &expected)
     })
 }
 
-/// A number with up to three decimals, in thousandths.
+/// Parses a number with up to three decimals into thousandths.
 pub(crate) fn milli(name: &str, value: &str) -> Result<u32, Error> {
     let expected = "a number with at most three decimals, such as 1.5";
     let (whole, rest) = value.split_once('.').unwrap_or((value, ""));
@@ -352,7 +351,7 @@ fn word<T: Copy>(name: &str, value: &str, words: &[(&str, T)]) -> Result<T, Erro
 
 fn word_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
     let found = words.iter().find(|(_, known)| *known == value);
-    found.map(|(word, _)| (*word).to_owned()).expect("every value has a word")
+    found.map(|(word, _)| (*word).to_owned()).expect("the table lists every value")
 }
 
 pub(crate) fn wrong(name: &str, value: &str, expected: &str) -> Error {
@@ -422,7 +421,7 @@ mod tests {
         }
         assert_eq!(show(&read), show(&defaults));
         let none = (read.breaker, read.consumer_timeout_ms, read.expires_ms);
-        assert_eq!(none, (None, None, None), "what does the same is equal");
+        assert_eq!(none, (None, None, None), "default values are normalized to None");
     }
 
     #[test]

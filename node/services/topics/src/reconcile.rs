@@ -1,9 +1,9 @@
-//! Brings the partitions of the shards that this node leads to what the catalog says: makes those
-//! that are missing, tells them of changed settings, and removes those of deleted topics. And the
-//! shards themselves to the cluster's feature level.
+//! Reconciles the shards that this node leads with the catalog: creates missing partitions, updates
+//! their settings, removes the partitions of deleted topics, and raises each shard to the cluster's
+//! feature level.
 //!
-//! Whoever creates or changes a topic does this too; what is done here is what was interrupted.
-//! Memory: some 40 bytes for each partition that this node leads.
+//! The request that creates or changes a topic normally does this itself; the reconciler completes
+//! interrupted changes. Memory: about 40 bytes per partition that this node leads.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use kontiki_shards::{Error, Node, leads, sound};
 use crate::drain::{self, Drains, Next};
 use crate::{AT_ONCE, forget};
 
-/// How often everything is compared although nothing seems to have changed.
+/// Interval between full comparisons, which run even if no change was seen.
 const ALL_AGAIN: Duration = Duration::from_secs(300);
 
 pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
@@ -34,26 +34,26 @@ pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
     }
 }
 
-/// What was found to be as it should.
+/// Caches which partitions are known to match the catalog.
 #[derive(Debug, Default)]
 struct Reconciler {
-    /// The catalog's version at the last comparison, if that found nothing left to do but to poll
-    /// draining queues. While `terms` stay, only topics that have changed since are compared.
+    /// The catalog version at the last comparison, if that left nothing to do except polling
+    /// draining queues. While `terms` is unchanged, only topics changed since then are compared.
     settled: Option<CatalogVersion>,
     terms: BTreeMap<ShardId, u64>,
-    /// Settings version by partition.
+    /// The confirmed settings version of each partition, by shard.
     known: HashMap<ShardId, HashMap<PartitionId, u64>>,
     /// Shards that have no markers of deleted partitions to remove.
     unmarked: BTreeSet<ShardId>,
     all_again: Option<Instant>,
 }
 
-/// Something that the catalog says about a partition.
+/// The state that a partition should have according to the catalog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Wanted {
-    /// It exists, with settings of this version.
+    /// The partition exists, with settings of this version.
     Live { settings_version: u64 },
-    /// Nothing is left of it.
+    /// All rows of the partition are removed.
     Gone,
 }
 
@@ -76,7 +76,8 @@ impl Reconciler {
             self.unmarked.clear();
             self.settled = None;
         }
-        // What another leader may have changed is looked at anew.
+        // Drop the cached state of shards whose term changed: another leader may have modified
+        // them.
         let is_same = |id: &ShardId| terms.get(id).is_some_and(|t| self.terms.get(id) == Some(t));
         self.known.retain(|id, _| is_same(id));
         self.unmarked.retain(is_same);
@@ -111,8 +112,8 @@ impl Reconciler {
         self.settled = settled.then_some(version);
     }
 
-    /// The lowest id that may still have to be created. Active partitions that are not among
-    /// `items` are known to exist.
+    /// Returns the lowest partition id that may still have to be created. Active partitions that
+    /// are not in `items` are known to exist.
     fn first_missing(&self, shard: ShardId, items: &[Item]) -> Option<PartitionId> {
         let exists =
             |id: &PartitionId| self.known.get(&shard).is_some_and(|it| it.contains_key(id));
@@ -120,7 +121,7 @@ impl Reconciler {
         live.map(|item| item.partition).filter(|id| !exists(id)).min()
     }
 
-    /// Brings partitions of a shard to what they should be; returns whether each is, or drains.
+    /// Reconciles partitions of one shard. Returns whether each is now up to date or draining.
     async fn bring(
         &mut self,
         node: &Arc<Node>,
@@ -158,7 +159,7 @@ impl Reconciler {
         let mut reports = reports.buffer_unordered(AT_ONCE);
         while let Some((topic, reported)) = reports.next().await {
             if let Err(error) = reported {
-                tracing::debug!(%topic, %error, "a purged topic is reported later");
+                tracing::debug!(%topic, %error, "failed to report purged partitions; will retry");
                 settled = false;
             }
         }
@@ -166,7 +167,7 @@ impl Reconciler {
     }
 }
 
-/// Has a shard follow the cluster's feature level; returns whether it does.
+/// Raises a shard to the cluster's feature level. Returns whether the shard is at that level.
 async fn follow(node: &Arc<Node>, shard: &Shard) -> bool {
     let Some(level) = node.shard_level() else { return true };
     let (view, space) = shard.view();
@@ -178,14 +179,16 @@ async fn follow(node: &Arc<Node>, shard: &Shard) -> bool {
         Some(_) => {
             let done = node.ask_in_time(shard.id(), partition::Command::Follow { level }).await;
             if let Err(error) = &done {
-                tracing::debug!(shard = %shard.id(), %error, "it follows the feature level later");
+                tracing::debug!(shard = %shard.id(), %error, "failed to raise the feature level; \
+                     will retry");
             }
             done.is_ok()
         }
     }
 }
 
-/// The work for each shard of `known` that follows from the catalog's changes after a version.
+/// Returns, for each shard in `known`, the partitions to reconcile because of catalog changes after
+/// `since`.
 fn unsettled(
     catalog: &Catalog,
     since: Option<CatalogVersion>,
@@ -215,7 +218,7 @@ fn unsettled(
     items
 }
 
-/// The items of deleted queues, found without a scan of all topics.
+/// Returns the items for draining queues, without scanning all topics.
 fn draining(catalog: &Catalog, queues: &[PartitionId]) -> Vec<Item> {
     let item = |&partition: &PartitionId| {
         Some(Item { topic: catalog.partition(partition)?.topic, partition, wanted: Wanted::Gone })
@@ -223,7 +226,7 @@ fn draining(catalog: &Catalog, queues: &[PartitionId]) -> Vec<Item> {
     queues.iter().filter_map(item).collect()
 }
 
-/// Returns whether the partition is now what it should be.
+/// Reconciles one partition. Returns whether it now matches the catalog.
 async fn bring_one(node: &Arc<Node>, shard: &Shard, drains: &Drains, item: Item) -> bool {
     let done = match item.wanted {
         Wanted::Live { settings_version } => make(node, shard, item, settings_version).await,
@@ -231,7 +234,7 @@ async fn bring_one(node: &Arc<Node>, shard: &Shard, drains: &Drains, item: Item)
     };
     done.unwrap_or_else(|error| {
         let (shard, partition) = (shard.id(), item.partition);
-        tracing::debug!(%shard, %partition, %error, "a partition is brought in order later");
+        tracing::debug!(%shard, %partition, %error, "failed to reconcile a partition; will retry");
         false
     })
 }
@@ -252,7 +255,7 @@ async fn make(
     let partition = item.partition;
     let command = match found {
         Some(state) if !state.is_live() => {
-            tracing::warn!(%partition, "is deleted, but its topic isn't");
+            tracing::warn!(%partition, "partition is deleted, but its topic is still active");
             return Ok(true);
         }
         Some(state) if state.settings_version >= settings_version => return Ok(true),
@@ -271,7 +274,7 @@ async fn make(
     node.ask_in_time(shard.id(), command).await.map(|_| true)
 }
 
-/// The settings of a topic, if they still have this version.
+/// Returns the settings of a topic if they still have this version.
 fn settings(
     node: &Arc<Node>,
     topic: TopicId,
@@ -286,7 +289,8 @@ fn settings(
     })
 }
 
-/// Removes a partition's rows, some at a time, once it has no messages in transit.
+/// Removes a partition's rows in batches, once it has no messages in transit. Returns whether all
+/// are removed.
 async fn purge(
     node: &Arc<Node>,
     shard: &Shard,
@@ -305,7 +309,9 @@ async fn purge(
             return Ok(false);
         }
         let partition::Reply::PartitionDeleted { remaining } = reply else {
-            return Err(Error::internal(format!("a purge was answered with {reply:?}")));
+            return Err(Error::internal(format!(
+                "unexpected reply to a partition purge: {reply:?}"
+            )));
         };
         if remaining == 0 {
             return Ok(true);

@@ -1,9 +1,9 @@
-//! Goes round the partitions: removes what retention no longer keeps, and sees which shards have
-//! producers to forget.
+//! Sweeps the partitions that this node leads: deletes records beyond their retention, and expires
+//! idle producers.
 //!
-//! A round takes at most [`ROUND`], however many partitions there are, and one look is two short
-//! reads of rows. It follows the catalog, so deleted partitions cost nothing.
-//! Memory: some 40 bytes for each partition that this node leads.
+//! A sweep takes at most [`ROUND`] regardless of the number of partitions, and checking a partition
+//! takes two short row reads. It iterates over the catalog, so deleted partitions cost nothing.
+//! Memory: about 40 bytes per partition that this node leads.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -21,9 +21,9 @@ use kontiki_shards::{Node, leads, sound};
 
 use crate::AT_ONCE;
 
-/// The longest time in which every partition is looked at once.
+/// Maximum duration of one sweep over all partitions.
 const ROUND: Duration = Duration::from_secs(60);
-/// How often old markers of deleted partitions are removed, in a cluster that is below
+/// Interval between removals of old partition deletion markers, in a cluster below
 /// [`FeatureLevel::FORGET_DELETED`].
 const MARKERS_EVERY: Duration = Duration::from_secs(3_600);
 
@@ -35,14 +35,14 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let mut expire_at = Instant::now() + expiry;
     let mut markers_at = Instant::now() + MARKERS_EVERY;
     loop {
-        // Where expiry is asked for more often than retention, partitions are looked at as often.
+        // Sweep at the shorter of the two intervals, because the sweep also tracks producer expiry.
         tokio::time::sleep(tick.min(expiry)).await;
         let shards = node.led();
         sweep.producers.retain(|id, _| shards.iter().any(|shard| shard.id() == *id));
         let hosted = |shard: &Shard| node.catalog.look(|c| c.partitions_on(shard.id())) as usize;
         let all: usize = shards.iter().map(hosted).sum();
         let mut quota = quota(all, options.partitions_at_once, tick.min(expiry));
-        // To the end, and at most once more from the beginning.
+        // Scan to the last partition, and wrap around at most once.
         let mut ends_left: u8 = if sweep.next == PartitionId(0) { 1 } else { 2 };
         while quota > 0 && ends_left > 0 && !shards.is_empty() {
             let page = quota.min(options.partitions_at_once);
@@ -69,7 +69,7 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     }
 }
 
-/// The next partitions of active topics on some shards, at most `limit`.
+/// Returns up to `limit` partitions of active topics on `shards`, starting at `first`.
 fn active(
     catalog: &Catalog,
     shards: &[Shard],
@@ -84,17 +84,17 @@ fn active(
     found.take(limit).collect()
 }
 
-/// How many partitions to look at in one tick, so that a round doesn't take too long.
+/// Returns how many partitions to check per tick to finish a sweep within [`ROUND`].
 fn quota(partitions: usize, at_once: usize, tick: Duration) -> usize {
     let ticks = ROUND.as_millis() / tick.as_millis().max(1);
     let ticks = usize::try_from(ticks).unwrap_or(usize::MAX).max(1);
     partitions.div_ceil(ticks).max(at_once).max(1)
 }
 
-/// A shard whose time is further ahead of that of the cluster has had a wrong clock.
+/// A shard whose time is further ahead of the cluster time than this has had a wrong clock.
 const AHEAD_MS: i64 = 60_000;
 
-/// When a partition has something to forget at the earliest, by the settings of a version.
+/// The earliest time at which a producer of a partition can expire, under one settings version.
 #[derive(Debug, Clone, Copy)]
 struct Due {
     settings_version: u64,
@@ -103,15 +103,15 @@ struct Due {
 
 #[derive(Debug, Default)]
 struct Sweep {
-    /// Batches that were removed.
+    /// Number of batches deleted by retention.
     retained: Counter,
-    /// The partition with which the round continues.
+    /// The partition at which the sweep continues.
     next: PartitionId,
     producers: HashMap<ShardId, HashMap<PartitionId, Due>>,
 }
 
 impl Sweep {
-    /// Applies retention to some partitions.
+    /// Applies retention to the given partitions.
     async fn look(&mut self, node: &Arc<Node>, partitions: Vec<(PartitionId, Shard)>) {
         let mut due = Vec::new();
         for (id, shard) in partitions {
@@ -143,7 +143,7 @@ impl Sweep {
         read::retention_due(view.as_ref(), space, id, &state, now_ms)
     }
 
-    /// Notes when a partition has a producer to forget.
+    /// Records the earliest time at which a producer of the partition can expire.
     fn note(
         &mut self,
         shard: &Shard,
@@ -153,7 +153,7 @@ impl Sweep {
     ) -> Result<(), kontiki_storage::Error> {
         let known = self.producers.entry(shard.id()).or_default();
         let settings_version = state.settings_version;
-        // A producer that appends later is forgotten later.
+        // Later appends only postpone expiry, so a cached future time is still a valid lower bound.
         let is_valid = |due: &Due| due.settings_version == settings_version && due.at_ms > now_ms;
         if known.get(&id).is_some_and(is_valid) {
             return Ok(());
@@ -168,19 +168,20 @@ impl Sweep {
         Ok(())
     }
 
-    /// Drops the notes of deleted partitions and those that are due; returns whether any were due.
+    /// Drops the expiry entries that are due or belong to purged partitions. Returns whether any
+    /// were due.
     fn take_due(&mut self, node: &Node, shard: &Shard) -> bool {
         let now_ms = shard.time_ms();
         let Some(known) = self.producers.get_mut(&shard.id()) else { return false };
         node.catalog.look(|catalog| known.retain(|id, _| !catalog.is_purged(*id)));
         let before = known.len();
-        // Those that are due are looked at anew in the next round.
+        // The next sweep recomputes the dropped entries.
         known.retain(|_, due| due.at_ms > now_ms);
         known.len() < before
     }
 }
 
-/// Forgets a shard's idle producers and old markers.
+/// Removes a shard's idle producers and old deletion markers.
 async fn expire(node: &Node, shard: &Shard) {
     let limit = node.options.timers.expiry_producers;
     while leads(shard) {
@@ -189,14 +190,15 @@ async fn expire(node: &Node, shard: &Shard) {
             Ok(partition::Reply::Expired { more: true, .. }) => {}
             Ok(_) => return,
             Err(error) => {
-                tracing::debug!(shard = %shard.id(), %error, "producers are kept for now");
+                tracing::debug!(shard = %shard.id(), %error, "failed to expire producers; will \
+                     retry");
                 return;
             }
         }
     }
 }
 
-/// Removes what retention no longer keeps.
+/// Deletes a partition's records that are beyond its retention.
 async fn retain(node: &Arc<Node>, shard: &Shard, partition: PartitionId, retained: &Counter) {
     let limit = node.options.timers.retention_batches;
     while leads(shard) {
@@ -211,26 +213,27 @@ async fn retain(node: &Arc<Node>, shard: &Shard, partition: PartitionId, retaine
                 }
             }
             Ok(other) => {
-                tracing::warn!(%partition, ?other, "retention was answered with something else");
+                tracing::warn!(%partition, ?other, "unexpected reply to a retention command");
                 return;
             }
             Err(error) => {
-                tracing::debug!(%partition, %error, "records are kept for now");
+                tracing::debug!(%partition, %error, "failed to apply retention; will retry");
                 return;
             }
         }
     }
 }
 
-/// The time by which records are old, if the shard's own is ahead and would delete new records: the
-/// wall clocks have stepped back, or a former release let a clock that was ahead decide.
+/// Returns the time to use for retention if the shard's own time is ahead and would delete recent
+/// records. This happens after the wall clocks step back, or if an earlier release took the time
+/// from a fast clock.
 fn earlier_time_ms(shard_ms: i64, cluster_ms: i64, skew_ms: i64) -> Option<i64> {
     let is_ahead = skew_ms < 0 || shard_ms > cluster_ms.saturating_add(AHEAD_MS);
     is_ahead.then_some(cluster_ms.saturating_add(skew_ms.min(0)))
 }
 
-/// Retention goes by the stamp of its command. Where that is ahead, old records are found here and
-/// deleted by their offset.
+/// Returns the retention command. `Retain` uses the command's own timestamp; if the shard's time is
+/// ahead, this function finds the expired records itself and deletes them by offset.
 fn to_retain(
     node: &Node,
     shard: &Shard,

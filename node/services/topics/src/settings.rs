@@ -1,5 +1,5 @@
-//! Settings as texts: what a client writes, what it is shown, and what it is told when a value
-//! can't be. The bounds are those of the domain; a test compares them.
+//! Parses and formats topic settings, which clients exchange as strings. The bounds duplicate those
+//! of the state machine; a test checks that they agree.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use kontiki_state::settings::{
     TimestampType, UNLIMITED, Unit,
 };
 
-/// Characters of a value or name that an error repeats.
+/// Maximum characters of a value or name quoted in an error.
 const SHOWN_MAX: usize = 64;
 
 const DURABILITY: [(&str, Durability); 3] = [
@@ -31,23 +31,23 @@ const COMPRESSION: [(&str, CompressionPolicy); 6] = [
 const TIMESTAMP_TYPE: [(&str, TimestampType); 2] =
     [("create-time", TimestampType::Create), ("log-append-time", TimestampType::Append)];
 
-/// The policies that compact are known to the domain but not offered.
+/// The state machine defines compacting policies too, but they are not supported.
 const CLEANUP_POLICY: [(&str, CleanupPolicy); 1] = [("delete", CleanupPolicy::Delete)];
 
 /// A setting of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
-    /// Its name.
+    /// Name of the setting.
     pub name: &'static str,
-    /// What is in force.
+    /// The effective value.
     pub value: String,
-    /// What is in force where nobody has chosen anything.
+    /// The default value.
     pub default: String,
-    /// Somebody has chosen it for this topic.
+    /// Whether the value was set explicitly for this topic.
     pub is_chosen: bool,
 }
 
-/// All settings of a topic for which these are chosen.
+/// Returns all settings of a topic with the given overrides.
 pub(crate) fn all(chosen: &Overrides) -> Vec<Setting> {
     let (settings, defaults) = (chosen.effective(), Settings::default());
     let one = |name: SettingName| Setting {
@@ -59,18 +59,18 @@ pub(crate) fn all(chosen: &Overrides) -> Vec<Setting> {
     SettingName::ALL.into_iter().map(one).collect()
 }
 
-/// All settings of a topic that would be created with these.
+/// Returns all settings that a topic created with the given overrides would have.
 ///
 /// # Errors
-/// The first that is unknown or can't have its value, and what it may be.
+/// Returns the first unknown name or invalid value, with what is accepted.
 pub fn with(chosen: &BTreeMap<String, String>) -> Result<Vec<Setting>, Error> {
     parse(chosen).map(|chosen| all(&chosen))
 }
 
-/// Reads settings by name.
+/// Parses settings from names and values.
 ///
 /// # Errors
-/// The first that is unknown or can't have its value, and what it may be.
+/// Returns the first unknown name or invalid value, with what is accepted.
 pub fn parse(settings: &BTreeMap<String, String>) -> Result<Overrides, Error> {
     check_count(settings.len())?;
     let mut overrides = Overrides::default();
@@ -81,16 +81,16 @@ pub fn parse(settings: &BTreeMap<String, String>) -> Result<Overrides, Error> {
     Ok(overrides)
 }
 
-/// Reads names of settings.
+/// Parses setting names.
 ///
 /// # Errors
-/// The first that is unknown, and those that there are.
+/// Returns the first unknown name, with the list of valid names.
 pub fn parse_names(names: &[String]) -> Result<Vec<SettingName>, Error> {
     check_count(names.len())?;
     names.iter().map(|name| parse_name(name)).collect()
 }
 
-/// All settings by name.
+/// Returns all settings as strings, by name.
 #[must_use]
 pub fn show(settings: &Settings) -> BTreeMap<String, String> {
     let shown = SettingName::ALL.into_iter();
@@ -102,7 +102,7 @@ fn check_count(count: usize) -> Result<(), Error> {
         return Ok(());
     }
     let expected = format!("at most {}", bounds::SETTINGS_MAX);
-    Err(Error::invalid("the number of settings", count, &expected))
+    Err(Error::invalid("number of settings", count, &expected))
 }
 
 fn parse_name(text: &str) -> Result<SettingName, Error> {
@@ -110,7 +110,7 @@ fn parse_name(text: &str) -> Result<SettingName, Error> {
     found.ok_or_else(|| {
         let known: Vec<&str> = SettingName::ALL.iter().map(|name| name.as_str()).collect();
         let expected = format!("one of {}", known.join(", "));
-        Error::invalid("the name of a setting", quoted(text), &expected)
+        Error::invalid("setting name", quoted(text), &expected)
     })
 }
 
@@ -181,7 +181,7 @@ fn number(name: SettingName, text: &str, low: i64, high: i64) -> Result<i64, Err
 }
 
 fn small(value: i64) -> u32 {
-    u32::try_from(value).expect("its bounds are within a u32")
+    u32::try_from(value).expect("the setting's range fits into a u32")
 }
 
 fn word<T: Copy>(name: SettingName, text: &str, words: &[(&str, T)]) -> Result<T, Error> {
@@ -194,7 +194,7 @@ fn word<T: Copy>(name: SettingName, text: &str, words: &[(&str, T)]) -> Result<T
 
 fn word_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
     let found = words.iter().find(|(_, known)| *known == value);
-    found.map(|(word, _)| (*word).to_owned()).expect("every value has a word")
+    found.map(|(word, _)| (*word).to_owned()).expect("the table lists every value")
 }
 
 fn wrong(name: SettingName, value: &str, expected: &str) -> Error {

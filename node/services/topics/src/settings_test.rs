@@ -1,4 +1,4 @@
-//! Tests of settings as texts.
+//! Tests of parsing and formatting topic settings.
 
 use super::*;
 use kontiki_shards::{Code, Kind};
@@ -8,7 +8,7 @@ fn one(name: &str, value: &str) -> Result<Settings, Error> {
     parse(&settings).map(|overrides| overrides.effective())
 }
 
-/// For each setting: values that it may have, and values that it may not, with what is said.
+/// For each setting: name, valid values, invalid values, and the expectation in the error message.
 const TABLE: [(&str, &[&str], &[&str], &str); 11] = [
     (
         "retention_ms",
@@ -77,12 +77,10 @@ fn every_setting_takes_what_it_may_be_and_shows_it_again() {
 fn a_value_that_cant_be_is_named_with_what_may_be() {
     for (name, _, bad, expected) in TABLE {
         for value in bad {
-            let error = one(name, value).expect_err("it can't be");
+            let error = one(name, value).expect_err("the value is invalid");
             let unit = Unit::of(name).map(|unit| format!(" ({})", unit.examples()));
             let unit = unit.unwrap_or_default();
-            let said = format!(
-                "setting {name} is {value:?}, expected {expected}{unit}: correct it and ask again"
-            );
+            let said = format!("setting {name} is {value:?}, expected {expected}{unit}");
             assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD), "{error}");
             assert_eq!(error.detail, said);
         }
@@ -94,12 +92,11 @@ fn times_and_sizes_may_have_units() {
     assert_eq!(one("retention_ms", "7d").unwrap().retention_ms, 604_800_000);
     assert_eq!(one("retention_bytes", "1.5GiB").unwrap().retention_bytes, 1_610_612_736);
     assert_eq!(one("message_bytes_max", "2MiB").unwrap().message_bytes_max, 2_097_152);
-    assert!(one("message_bytes_max", "65MiB").is_err(), "the bounds are those of the number");
-    assert!(one("producers_max", "50s").is_err(), "it counts neither");
+    assert!(one("message_bytes_max", "65MiB").is_err(), "bounds apply to the converted value");
+    assert!(one("producers_max", "50s").is_err(), "a count has no unit");
 }
 
-/// What is refused just outside of the bounds here is refused by the domain too, and the other way
-/// round: so both know the same bounds.
+/// The parser and the state machine must accept and reject the same values at the boundaries.
 #[test]
 fn the_bounds_are_those_of_the_domain() {
     let valid = |change: fn(&mut Settings, i64), value: i64| {
@@ -149,19 +146,19 @@ fn all_settings_survive_as_texts() {
         timestamp_behind_ms_max: Some(9),
     };
     for name in SettingName::ALL {
-        assert!(chosen.is_set(name), "{name} is not chosen");
+        assert!(chosen.is_set(name), "{name} is not overridden");
     }
     let shown = show(&chosen.effective());
     assert_eq!(shown.len(), SettingName::ALL.len());
     assert_eq!(parse(&shown), Ok(chosen));
-    let defaults = parse(&show(&Settings::default())).expect("the defaults can be written");
+    let defaults = parse(&show(&Settings::default())).expect("the defaults parse");
     assert_eq!(defaults.effective(), Settings::default());
 }
 
 #[test]
 fn what_is_chosen_is_told_from_the_defaults() {
     let chosen = BTreeMap::from([("retention_ms".to_owned(), "1d".to_owned())]);
-    let settings = with(&chosen).expect("it can be");
+    let settings = with(&chosen).expect("the setting is valid");
     assert_eq!(settings.len(), SettingName::ALL.len());
     let retention = Setting {
         name: "retention_ms",

@@ -1,4 +1,4 @@
-//! What is in the partitions of a shard.
+//! Reads the offsets and sizes of partitions.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,11 @@ use tokio::time::Instant;
 use crate::{PartitionSize, Topics};
 
 impl Topics {
-    /// Where partitions of a shard begin and end, and their sizes; one answer for each.
+    /// Reads the offset range and size of partitions of one shard. Returns one result per
+    /// partition.
     ///
     /// # Errors
-    /// Their leader can't be asked.
+    /// The shard's leader is unavailable.
     pub async fn read_sizes(
         &self,
         shard: ShardId,
@@ -32,7 +33,7 @@ impl Topics {
         Ok(parts.into_iter().map(Result::from).collect())
     }
 
-    /// The same; `None` for one that isn't there (yet, or any more).
+    /// Like [`Topics::read_sizes`], with `None` for a partition that does not exist.
     pub(crate) async fn known_sizes(
         &self,
         shard: ShardId,
@@ -49,17 +50,17 @@ impl Topics {
     }
 }
 
-/// What a node has of a topic.
+/// The sizes of a topic's partitions that have a replica on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored {
     /// The topic's name.
     pub topic: String,
-    /// Numbers of partitions, with the bytes of their batches.
+    /// Index and stored bytes of each partition.
     pub partitions: Vec<(u32, u64)>,
 }
 
 impl Topics {
-    /// What this node has of all topics that are seen, by name. Queues are left out.
+    /// Returns the local sizes of all topics that pass `filter`, sorted by name. Excludes queues.
     pub async fn stored_here(&self, seen: &Seen) -> Vec<Stored> {
         let is_wanted = |topic: &&Topic| topic.queue.is_none() && seen.has(&topic.name);
         let placed: Vec<(String, Vec<PartitionPlacement>)> = self.node.catalog.look(|catalog| {
@@ -84,14 +85,14 @@ impl Topics {
             if !partitions.is_empty() {
                 all.push(Stored { topic, partitions });
             }
-            // There may be many.
+            // Yield between topics, because there may be many.
             tokio::task::yield_now().await;
         }
         all
     }
 }
 
-/// Answers as the leader of the partitions.
+/// Serves a size request on the partitions' leader.
 pub(crate) async fn serve(reading: &Reading<'_>, ids: &[u64]) -> Result<Answer, Error> {
     let states = reading.states(ids).await?;
     let size = |state: PartitionState| Size {

@@ -1,5 +1,5 @@
-//! A successful login, and whether it is still valid: connections and calls outlast the check that
-//! admitted them.
+//! Successful logins and their revalidation: connections and requests outlive the initial
+//! authentication.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, Weak};
@@ -14,7 +14,7 @@ use crate::credential::Credential;
 use crate::grants::Grants;
 use crate::usage::Usage;
 
-/// A user, their rights, and the credential that authenticated them.
+/// An identity and the credential that authenticated it.
 pub(crate) struct Login {
     pub(crate) known: Arc<Known>,
     pub(crate) credential: Arc<Credential>,
@@ -22,7 +22,8 @@ pub(crate) struct Login {
     verified: AtomicU64,
 }
 
-/// The owner of a [`Usage`]. Nobody else of the same name uses up a file administrator's limits.
+/// The owner of a [`Usage`]. File administrators are separate, so that a user with the same name
+/// cannot use up their quota.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) enum Account {
     User(Arc<str>),
@@ -30,7 +31,8 @@ pub(super) enum Account {
 }
 
 impl Door {
-    /// Logs in the owner of a verified credential, unless it has expired or was revoked since.
+    /// Logs in the owner of a verified credential, unless the credential has since expired or been
+    /// revoked.
     pub(super) fn log_in(
         &self,
         name: &str,
@@ -43,14 +45,14 @@ impl Door {
         self.look_up(name, told_roles, credential)
     }
 
-    /// The same, regardless of expiry.
+    /// Creates a login unless the credential was revoked. Does not check expiry.
     fn look_up(
         &self,
         name: &str,
         told_roles: &[String],
         credential: Arc<Credential>,
     ) -> Result<Arc<Login>, Error> {
-        // Read first: a change during the lookup then causes another one.
+        // Read the epoch first, so that a change during the lookup triggers revalidation.
         let verified = AtomicU64::new(self.epoch());
         if let Some(reason) = credential.revocation(name, &self.secrets(), &self.access()) {
             return Err(refused(reason));
@@ -62,16 +64,17 @@ impl Door {
         Ok(Arc::new(Login { known, credential, verified }))
     }
 
-    /// The client with its current rights, for connections that stay open. Expiry is left to the
-    /// caller, since some protocols can replace a token: see [`Entry::until`](super::Entry).
+    /// Returns the client with its current permissions, for long-lived connections. The caller
+    /// checks expiry, because some protocols can replace a token: see
+    /// [`Entry::until`](super::Entry).
     ///
     /// # Errors
-    /// The user is locked or deleted, or the credential was deleted or replaced.
+    /// The user is disabled or deleted, or the credential was deleted or replaced.
     pub fn renew(&self, client: &Client) -> Result<Client, Error> {
         let Some(old) = &client.login else { return Ok(client.clone()) };
         let name = old.known.principal.name();
         let new = self.look_up(name, &old.known.told_roles, Arc::clone(&old.credential))?;
-        // Rules that name a user outlast them, and another user may get the name.
+        // A user that was deleted and recreated under the same name is a different user.
         if old.known.created_ms.is_some_and(|created| new.known.created_ms != Some(created)) {
             return Err(refused(format!("user {name:?} was deleted")));
         }
@@ -110,7 +113,7 @@ impl Door {
         while self.is_current(client) {
             match client.login.as_ref().and_then(|login| self.time_left(&login.credential)) {
                 Some(left) => drop(tokio::time::timeout(left, epoch.changed()).await),
-                None => epoch.changed().await.expect("this door holds the sender"),
+                None => epoch.changed().await.expect("the authenticator holds the sender"),
             }
         }
     }
@@ -124,18 +127,19 @@ impl Door {
                 Ok(renewed) => client = renewed,
                 Err(error) => return error,
             }
-            epoch.changed().await.expect("this door holds the sender");
+            epoch.changed().await.expect("the authenticator holds the sender");
         }
     }
 
-    /// Time until a token expires, by the majority's wall clocks.
+    /// Returns the time until a token expires, by the wall clocks of a majority of the nodes.
     pub(super) fn time_left(&self, credential: &Credential) -> Option<Duration> {
         let end = Duration::from_secs(credential.expires_s()?);
         let now_ms = u64::try_from(self.0.node.wall_ms()).unwrap_or_default();
         Some(end.saturating_sub(Duration::from_millis(now_ms)))
     }
 
-    /// Reads nothing from the catalog, so no user, role or rule can restrict them.
+    /// Returns the identity of a file administrator. It does not depend on the catalog, so no user,
+    /// role or rule can restrict it.
     fn file_administrator(&self, name: &str) -> Arc<Known> {
         let name: Arc<str> = name.into();
         Arc::new(Known {
@@ -148,12 +152,12 @@ impl Door {
         })
     }
 
-    /// The current rights of a user.
+    /// Returns the current identity of a user, from the cache if possible.
     fn find(&self, name: &str, told_roles: &[String]) -> Result<Arc<Known>, Error> {
         let key = (name.to_owned(), told_roles.to_vec());
         let epoch = self.epoch();
         let cached = self.0.known.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-        // A new epoch wakes its watchers before the cache is cleared.
+        // Compare epochs, because a new epoch wakes its watchers before the cache is cleared.
         if let Some((_, known)) = cached.filter(|(cached_in, _)| *cached_in == epoch) {
             return Ok(known);
         }
@@ -161,7 +165,7 @@ impl Door {
         let user = access.user(name);
         if user.is_some_and(|user| user.disabled) {
             return Err(refused(format!(
-                "user {name:?} is locked: an administrator can enable it"
+                "user {name:?} is disabled: an administrator can enable it"
             )));
         }
         let mut roles = user.map(|user| user.roles.clone()).unwrap_or_default();
@@ -189,7 +193,7 @@ impl Door {
         Ok(known)
     }
 
-    /// The limits of users who have none of their own.
+    /// Returns the quota of users that have none of their own.
     pub(crate) fn default_quota(&self) -> Quota {
         let options = &self.0.options;
         Quota {
@@ -199,7 +203,8 @@ impl Door {
         }
     }
 
-    /// One for each account, however often it is looked up.
+    /// Returns the account's shared usage tracker, updated to `quota`. Creates none for an
+    /// unlimited quota.
     fn usage(&self, account: Account, quota: Quota) -> Option<Arc<Usage>> {
         let mut usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(usage) = usages.get(&account).and_then(Weak::upgrade) {

@@ -1,4 +1,4 @@
-//! Lets in the owner of an access key who has signed a request, and doesn't send the secret.
+//! Authenticates requests signed with an access key. The client does not send the secret.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,11 +15,12 @@ impl Door {
         let _ = self.noted::<()>(Err(refused("invalid signature")), id, from);
     }
 
-    /// Lets in the owner of the key `id` if `verify` accepts its secret. Failures cause no pause:
-    /// secrets are random, and too long to guess.
+    /// Authenticates the owner of access key `id` if `verify` accepts its secret. Failures cause no
+    /// backoff, because secrets are random and too long to guess.
     ///
     /// # Errors
-    /// Denied, with code `NOT_AUTHENTICATED`; unavailable while this node may not know the key yet.
+    /// `Denied` with code `NOT_AUTHENTICATED`, or `Unavailable` if this node's catalog may be
+    /// stale.
     pub fn enter_signed(
         &self,
         id: &str,
@@ -33,13 +34,14 @@ impl Door {
             Some((user, true)) => {
                 self.log_in(&user.name, &[], Arc::new(Credential::AccessKey { id: id.to_owned() }))
             }
-            Some((_, false)) => Err(refused(format!("the signature of key {id:?} is wrong"))),
+            Some((_, false)) => Err(refused(format!("invalid signature for access key {id:?}"))),
             None if !self.is_sure() => Err(Error::not_caught_up()),
             None => Err(refused(format!(
-                "there is no access key {id:?}: an administrator can make one with `kontiki user`"
+                "access key {id:?} does not exist: an administrator can create one with `kontiki \
+                 user create-key`"
             ))),
         };
-        // Every request is signed: only refusals count as logins.
+        // Every request is signed, so only failures are counted as logins.
         let login = found.or_else(|error| self.noted(Err(error), id, from))?;
         Ok(self.entry(login, from).client)
     }
