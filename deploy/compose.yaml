@@ -1,10 +1,11 @@
-# Three nodes on one machine, with Prometheus, Grafana and an OpenTelemetry collector, to try them:
+# A local three-node cluster for evaluation, with Prometheus, Grafana and an OpenTelemetry
+# collector:
 #
 #   docker compose -f deploy/compose.yaml up --build
 #
-# Only this machine reaches the ports, and there are no users. `kontiki` and the clients of Kafka, SQS and
-# AMQP find the nodes at their default ports; Grafana is at http://localhost:3000,
-# Prometheus at http://localhost:9090.
+# Ports are bound to localhost, and authentication is disabled. The `kontiki` CLI and Kafka, SQS and
+# AMQP clients can connect on their default ports. Grafana is at http://localhost:3000, Prometheus
+# at http://localhost:9090.
 name: kontiki
 
 x-node: &node
@@ -16,7 +17,7 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # Longer than server.stop_timeout_ms.
+  # Must be longer than server.stop_timeout_ms.
   stop_grace_period: 45s
 
 x-settings: &settings
@@ -25,7 +26,7 @@ x-settings: &settings
   KONTIKI_HTTP_LISTEN: 0.0.0.0:9642
   KONTIKI_INITIAL_MEMBERS: 1=one:9641,2=two:9641,3=three:9641
   KONTIKI_INSECURE: "true"
-  # Clients on this machine are told where the nodes are for them.
+  # Separate listeners for clients on the host, which advertise the published ports.
   KONTIKI_LISTEN__HOST__ADDRESS: 0.0.0.0:9650
   KONTIKI_LISTEN__HOST_KAFKA__PROTOCOL: kafka
   KONTIKI_LISTEN__HOST_KAFKA__ADDRESS: 0.0.0.0:9093
@@ -101,7 +102,7 @@ services:
       - ./grafana/dashboards:/var/lib/grafana/dashboards:ro
       - grafana:/var/lib/grafana
 
-  # Shows the traces that it gets in its log; add an exporter to keep them.
+  # Logs the traces that it receives. Add an exporter to store them.
   collector:
     image: otel/opentelemetry-collector:0.164.0
     restart: unless-stopped

@@ -170,7 +170,7 @@ def variables() -> list[Json]:
             "type": "textbox",
             "name": "runbooks",
             "label": "Runbooks",
-            "description": f"Where your team reads the pages of {runbooks}",
+            "description": f"Base URL at which your team hosts {runbooks}",
             "query": runbooks,
             "current": {"text": runbooks, "value": runbooks},
         },

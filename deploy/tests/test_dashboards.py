@@ -36,7 +36,7 @@ VARIABLES = {
 PATIENCE_S = 180
 
 pytestmark = pytest.mark.skipif(
-    not shutil.which("prometheus"), reason="there is no prometheus"
+    not shutil.which("prometheus"), reason="prometheus is not installed"
 )
 
 

@@ -63,7 +63,7 @@ def test_the_package_has_what_a_machine_needs(
 
 
 @pytest.mark.skipif(
-    not shutil.which("systemd-analyze"), reason="there is no systemd-analyze"
+    not shutil.which("systemd-analyze"), reason="systemd-analyze is not installed"
 )
 def test_the_unit_is_valid_and_confined(tmp_path: Path) -> None:
     unit = (DEPLOY / "systemd/kontiki.service").read_text()

@@ -33,7 +33,7 @@ BOARDS: dict[str, Object] = {
     for path in sorted((GRAFANA / "dashboards").glob("*.json"))
 }
 needs_promtool = pytest.mark.skipif(
-    not shutil.which("promtool"), reason="there is no promtool"
+    not shutil.which("promtool"), reason="promtool is not installed"
 )
 
 

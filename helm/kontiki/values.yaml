@@ -1,55 +1,57 @@
-# The manual is docs/kubernetes.md. What isn't here can be set with `settings` (the nodes) and `podSpec`
-# (their pods).
+# See docs/kubernetes.md. For options that are not listed here, use `settings` (node configuration)
+# and `podSpec` (pod fields).
 
-# Nodes: 1, 3, 5 or 7. `helm upgrade` moves data to new nodes, and off nodes before they go.
+# Number of nodes: 1, 3, 5 or 7. `helm upgrade` moves data to added nodes, and off nodes before it
+# removes them.
 replicas: 3
 
 image:
   repository: kontiki
-  # Default: the chart's appVersion.
+  # Image tag. Default: the chart's appVersion.
   tag: ""
-  # sha256:...; in place of the tag.
+  # Image digest (sha256:...). Overrides the tag.
   digest: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets.
+  # Names of image pull Secrets.
   pullSecrets: []
 
-# Name of all objects. Default: the release's name, with "kontiki" in it.
+# Base name of all objects. Default: the release name, with "-kontiki" appended unless it already
+# contains "kontiki".
 fullnameOverride: ""
 
-# Settings of the nodes, as `kontiki config print` shows them: SECTION.NAME: VALUE. Times and sizes may
-# have units. A change restarts one node after the other.
+# Node settings in the form SECTION.NAME: VALUE, as listed by `kontiki config print`. Durations and
+# sizes accept units. A change triggers a rolling restart.
 settings: {}
-#  cluster.shards: 8             # can't change after the installation
+#  cluster.shards: 8             # cannot be changed after installation
 #  telemetry.otlp_endpoint: http://collector.monitoring:4317
 
-# Encryption of all ports.
+# TLS for all ports.
 tls:
   enabled: true
-  # Connections in plain text: refused; accepted or preferred while a running release is changed over, see
-  # the manual.
+  # Policy for plaintext connections. Use "preferred", then "accepted", only while migrating a
+  # running release to TLS (see docs/kubernetes.md); otherwise "refused".
   plainText: refused
-  # A Secret with tls.crt, tls.key and ca.crt.
+  # Name of an existing Secret with tls.crt, tls.key and ca.crt.
   secretName: ""
-  # Or an issuer of cert-manager, such as {kind: ClusterIssuer, name: internal}.
+  # A cert-manager issuer, instead of secretName. Example: {kind: ClusterIssuer, name: internal}.
+  # If neither is set, the chart generates a CA and a certificate, and keeps them across upgrades.
   issuerRef: {}
-  # With neither of them, the chart makes an authority and a certificate, and keeps them.
-  # More names for the certificate. Those of the Services are in it.
+  # Additional DNS names for the certificate. The names of the Services are always included.
   dnsNames: []
 
-# Users and rights. With encryption, an upgrade can switch them on.
+# Authentication and authorization. If TLS is enabled, an upgrade can turn them on.
 access:
   enabled: true
-  # A Secret with username, password, administrator (username:password) and peer-secret. Default: the
-  # chart makes one, and keeps it.
+  # Name of an existing Secret with username, password, administrator (username:password) and
+  # peer-secret. Default: the chart generates a Secret and keeps it across upgrades.
   secretName: ""
 
 persistence:
-  # Of each node. To enlarge it later, see the manual.
+  # Volume size per node. To increase it later, see docs/kubernetes.md.
   size: 10Gi
-  # Default: the cluster's default class.
+  # Storage class of the volumes. Default: the Kubernetes cluster's default class.
   storageClass: null
-  # `helm uninstall` deletes the volumes too. Kubernetes 1.27 and later.
+  # Whether `helm uninstall` also deletes the volumes. Requires Kubernetes 1.27 or later.
   deleteWithRelease: false
 
 resources:
@@ -59,59 +61,64 @@ resources:
   limits:
     memory: 1Gi
 
-# How long a node that should stop waits for shards that aren't healthy: another one may be catching up.
+# Maximum time that a terminating node waits for all shards to become healthy, for example while
+# another node catches up.
 stopWaitSeconds: 60
-# An upgrade fails before it changes anything while a node or a replica is missing.
+# Whether an upgrade fails, before changing anything, if a node or replica is missing.
 upgradeOnlyIfHealthy: false
 
 scheduling:
-  # Pods on one machine: avoid them where possible (preferred), or never start one there (required).
+  # Pod anti-affinity: avoid running two nodes on one machine (preferred), or forbid it (required).
   spread: preferred
-  # The label of pods that says in which zone they run; replicas are spread over zones. Kubernetes 1.35
-  # and later set it.
+  # Pod label that contains the availability zone; shard replicas are spread across zones.
+  # Kubernetes 1.35 and later set this label.
   zoneLabel: topology.kubernetes.io/zone
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
 
-# For clients and the page, inside of the cluster.
+# Service for clients and the console inside the Kubernetes cluster.
 service:
   type: ClusterIP
   annotations: {}
 
-# For clients outside of the cluster: an address for each node, NAME-0.DOMAIN:PORT and so on.
+# Access from outside the Kubernetes cluster. Each node gets its own address: NAME-0.DOMAIN:PORT and
+# so on.
 external:
   enabled: false
   domain: ""
   port: 9650
-  # The same for Kafka clients.
+  # External port for Kafka clients.
   kafkaPort: 9092
-  # Further protocols, each at its usual port: any of sqs, amqp and management.
+  # Additional protocols to expose, each on its default port: any of sqs, amqp and management.
   protocols: []
-  # LoadBalancer, or ClusterIP behind a proxy of your own that passes TCP on.
+  # Service type: LoadBalancer, or ClusterIP behind your own TCP proxy.
   type: LoadBalancer
   annotations: {}
 
 networkPolicy:
-  # Only nodes reach the port of nodes.
+  # Whether to create a NetworkPolicy. The policy allows only Kontiki nodes to reach the peer port.
   enabled: true
-  # Who may reach the ports for clients and for the page: NetworkPolicyPeers. Default: everybody.
+  # NetworkPolicyPeers that may reach the client ports and the HTTP port (console and metrics).
+  # Default: all sources.
   clients: []
-  # Prometheus and the collector of traces, as NetworkPolicyPeers: they reach the page, and nodes reach them.
+  # NetworkPolicyPeers for Prometheus and the trace collector. They may reach the HTTP port, and
+  # nodes may connect to them.
   monitoring: []
-  # Nodes connect only to each other, to DNS and to `monitoring`.
+  # Whether nodes may connect only to each other, to DNS and to the `monitoring` peers.
   restrictEgress: false
 
 monitoring:
-  # For the Prometheus operator: a ServiceMonitor.
+  # Whether to create a ServiceMonitor, alert rules and dashboards. Requires the Prometheus
+  # Operator.
   enabled: false
-  # More labels for it, such as {release: prometheus}.
+  # Additional labels for the monitoring objects, such as {release: prometheus}.
   labels: {}
 
 podAnnotations: {}
 podLabels: {}
-# Whatever Kubernetes has and isn't above, for the nodes' pods and their container. Lists, such as `volumes`
-# or `env`, are added to the chart's.
+# Additional Kubernetes fields for the node pods and their container. Lists, such as `volumes` or
+# `env`, are appended to the chart's lists.
 podSpec: {}
 containerSpec: {}
 serviceAccount:

@@ -1,10 +1,10 @@
-"""The chart on a real cluster: nodes are upgraded, evicted, deleted and scaled while
-records are written and read; at the end every record must be there once.
+"""Tests the chart on a real cluster: upgrades, evicts, deletes and scales nodes while
+records are produced and consumed. Every record must be consumed exactly once.
 
     python helm/tests/cluster.py --image NAME:TAG [--own-secrets] [--set NAME=VALUE ...]
 
-kubectl and helm are used as they are set up. It makes the namespace kontiki-test, and
-deletes it at the end. It needs room for five nodes with a volume each, and ten minutes.
+Uses the current kubectl and helm configuration. Creates the namespace kontiki-test and
+deletes it at the end. Needs capacity for five nodes and volumes. Takes ten minutes.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def wait_until(what: str, done: Callable[[], bool], seconds: int = 300) -> None:
         )
         if crashing or time.monotonic() > end:
             log = kubectl("logs", "kontiki-0", "--previous", check=False)
-            raise SystemExit(f"waited in vain until {what}\n{log[-2000:]}")
+            raise SystemExit(f"failed while waiting until {what}\n{log[-2000:]}")
         time.sleep(0.5)
 
 
@@ -156,16 +156,16 @@ class Load:
         def ended() -> bool:
             return all(phase(name) in ["Succeeded", "Failed"] for name in self.names)
 
-        wait_until("all is written", ended)
+        wait_until("all records are produced", ended)
         for name in self.names:
             if phase(name) != "Succeeded":
-                raise SystemExit("records were not written: " + kubectl("logs", name))
+                raise SystemExit("producer failed: " + kubectl("logs", name))
 
         def read() -> list[str]:
             log = kubectl("logs", "consumer", "--timestamps")
             return [line for line in log.splitlines() if line.split()[1:2]]
 
-        wait_until("all is read", lambda: len(read()) >= self.lines, 30)
+        wait_until("all records are consumed", lambda: len(read()) >= self.lines, 30)
         seen: dict[int, tuple[float, float]] = {}
         for line in read():
             moment, number, *rest = line.split()
@@ -174,10 +174,10 @@ class Load:
             (written,) = rest
             when = datetime.fromisoformat(moment[:26] + "+00:00").timestamp()
             if int(number) in seen:
-                raise SystemExit(f"line {number} is there twice")
+                raise SystemExit(f"line {number} was consumed twice")
             seen[int(number)] = (float(written), when - float(written))
         if set(seen) != set(range(1, self.lines + 1)):
-            raise SystemExit(f"{self.lines} lines were written, {len(seen)} are there")
+            raise SystemExit(f"produced {self.lines} lines, but consumed {len(seen)}")
         return seen
 
 
@@ -260,7 +260,7 @@ class OwnSecrets:
 
         def taken() -> bool:
             logs = (kubectl("logs", name) for name in names)
-            return all("a new certificate is in force" in log for log in logs)
+            return all("reloaded TLS certificate" in log for log in logs)
 
         wait_until("all nodes have the new certificate", taken)
 
@@ -270,18 +270,18 @@ def parse_arguments() -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
     parser.add_argument(
-        "--image", required=True, help="an image that the cluster can pull or has"
+        "--image", required=True, help="Image to test; must be available to the cluster"
     )
     parser.add_argument(
-        "--set", action="append", default=[], help="a value of the chart"
+        "--set", action="append", default=[], help="Set a chart value (NAME=VALUE)"
     )
     parser.add_argument(
-        "--keep", action="store_true", help="don't delete the namespace"
+        "--keep", action="store_true", help="Keep the namespace after the test"
     )
     parser.add_argument(
         "--own-secrets",
         action="store_true",
-        help="give the chart its Secrets, and renew the certificate; needs openssl 3",
+        help="Use external Secrets and renew the certificate (requires OpenSSL 3)",
     )
     return parser.parse_args()
 
@@ -299,39 +299,39 @@ def main() -> None:
     own = OwnSecrets() if arguments.own_secrets else None
     values += own.VALUES if own else []
     steps = Steps()
-    with steps.step("installed, and three nodes are ready"):
+    with steps.step("install and wait for three nodes"):
         helm("install")
         wait_until("three nodes are ready", lambda: ready() == 3)
     with steps.step("helm test"):
         run("helm", "test", "kontiki", "-n", SPACE)
     load = Load()
-    with steps.step("nothing happens"):
+    with steps.step("steady state"):
         time.sleep(10)
     if own:
-        with steps.step("the certificate is renewed"):
+        with steps.step("renew the certificate"):
             own.renew()
-    with steps.step("upgraded, one node after the other"):
+    with steps.step("rolling upgrade"):
         helm("upgrade", "podAnnotations.changed=yes")
         wait_healthy(3)
-    with steps.step("a node is evicted, a second one isn't"):
+    with steps.step("evict one node; second eviction is blocked"):
         if not evict("kontiki-1"):
-            raise SystemExit("the disruption budget lets no node go")
+            raise SystemExit("the disruption budget blocked the first eviction")
         if evict("kontiki-2"):
-            raise SystemExit("the disruption budget lets two nodes go at a time")
-        wait_until("the node has gone", lambda: ready() < 3)
+            raise SystemExit("the disruption budget allowed two concurrent evictions")
+        wait_until("the evicted node has stopped", lambda: ready() < 3)
         wait_healthy(3)
-    with steps.step("all nodes are deleted at once"):
+    with steps.step("delete all pods at once"):
         kubectl("delete", "pods", "-l", "app.kubernetes.io/component=node")
         wait_healthy(3)
     for before, after in [(3, 5), (5, 3), (3, 5)]:
-        with steps.step(f"{before} nodes become {after}"):
+        with steps.step(f"scale from {before} to {after} nodes"):
             helm("upgrade", "podAnnotations.changed=yes", f"replicas={after}")
             wait_healthy(after)
     steps.table(load.finish())
     if not arguments.keep:
         run("helm", "uninstall", "kontiki", "-n", SPACE)
         run("kubectl", "delete", "namespace", SPACE)
-    print(f"\n{load.lines} records were written, and each of them was read once")
+    print(f"\nProduced {load.lines} records and consumed each exactly once")
 
 
 if __name__ == "__main__":

@@ -1,20 +1,22 @@
 title: Clients
-about: What do clients ask for, what is refused, and why?
+about: Client requests, connections and memory use, with the reasons for rejections.
 panels:
   - title: Requests
     unit: reqps
-    about: The most frequent requests. A sudden change means that a program behaves differently.
+    about: Rate of the 10 most frequent request types. A sudden change indicates a change in client behavior.
     queries: {"{{verb}}": 'topk(10, sum by (verb) (rate(kontiki_broker_requests_total{@}[@])))'}
-  - title: Requests that were not done
+  - title: Unsuccessful requests
     unit: reqps
     empty: None
-    about: By outcome. Good is close to 0. docs/errors.md says what each means and what clients should do.
+    about: >-
+      Unsuccessful requests by outcome. Should be close to 0. docs/errors.md describes each outcome and how
+      clients should handle it.
     queries: {"{{outcome}}": 'sum by (outcome) (rate(kontiki_broker_requests_total{@, outcome!="ok"}[@]))'}
     runbook: failing-requests
-  - title: Failing requests
+  - title: Server error rate
     unit: percentunit
     empty: None
-    about: Requests that failed through no fault of the client, by node. Good is below 1%.
+    about: Share of requests that failed with a server-side error, by node. Should be below 1%.
     queries:
       "{{instance}}": >-
         sum by (instance) (rate(kontiki_broker_requests_total{@, outcome=~"unavailable|unknown|internal"}[@]))
@@ -24,7 +26,9 @@ panels:
   - title: Throttled requests
     unit: percentunit
     empty: None
-    about: Requests that were refused because of a limit. Good is 0. Raise the limit, or slow the client down.
+    about: >-
+      Share of requests rejected because a limit was reached. Should be 0. Raise the limit or reduce the
+      client's request rate.
     queries:
       "{{verb}}": >-
         sum by (verb) (rate(kontiki_broker_requests_total{@, outcome="throttled"}[@]))
@@ -34,60 +38,70 @@ panels:
   - title: Denied requests and logins
     unit: reqps
     empty: None
-    about: Requests that no rule permits, and logins with a wrong password or token. Good is 0. The audit log has them.
+    about: >-
+      Requests that no access rule allows, and logins with an invalid password or token. Should be 0. See the
+      audit log for details.
     queries:
       "{{verb}}": 'sum by (verb) (rate(kontiki_broker_requests_total{@, outcome="denied"}[@]))'
       login: 'sum(rate(kontiki_access_logins_total{@, outcome="refused"}[@]))'
     red: 0.1
     runbook: denied-access
-  - title: Missing in the audit log
+  - title: Dropped audit log entries
     unit: cps
-    about: Refused logins and requests that were too many to be written down. Good is 0. Find out where they come from.
+    about: >-
+      Denied logins and requests that were not logged because they exceeded the audit log's rate limit. Should
+      be 0. Identify their source.
     queries: {"{{instance}}": 'rate(kontiki_access_audit_dropped_total{@}[@])'}
     runbook: denied-access
   - title: Connections
     unit: short
-    about: Open connections of each listener. A sudden fall means that clients or the network have failed.
+    about: Open connections per listener. A sudden drop indicates a client or network failure.
     queries: {"{{listener}}": 'sum by (listener) (kontiki_connections{@})'}
   - title: New connections
     unit: cps
-    about: Good is close to 0. Otherwise a client connects for each request; it should keep its connection.
+    about: >-
+      Accepted connections per second. Should be close to 0. A high rate indicates a client that connects for
+      each request instead of reusing its connection.
     queries: {"{{listener}}": 'sum by (listener) (rate(kontiki_connections_accepted_total{@}[@]))'}
-  - title: Refused connections
+  - title: Rejected connections
     unit: cps
     empty: None
-    about: Good is 0. Raise connections_max of the listener, give the node more memory, or add nodes.
+    about: >-
+      Connections closed on arrival, per listener. Should be 0. Raise the listener's connections_max, add
+      memory, or add nodes.
     queries: {"{{listener}}": 'sum by (listener) (rate(kontiki_connections_refused_total{@}[@]))'}
     runbook: client-memory
-  - title: Memory for clients
+  - title: Client memory usage
     unit: percentunit
-    about: How much of what a node may hold for clients is in use. From 50% on, producers are slowed down.
+    about: Share of each node's client memory limit in use. Producers are throttled above 50%.
     queries:
       "{{instance}}": 'kontiki_broker_client_memory_bytes{@} / kontiki_broker_client_memory_limit_bytes{@}'
     red: 0.5
     runbook: client-memory
-  - title: Refused because memory is short
+  - title: Client memory rejections
     unit: cps
-    about: Good is 0. Calls that are ended belong to clients that don't read their answers.
+    about: >-
+      Requests, streams and connections rejected because client memory is low, and calls terminated because
+      the client did not read its responses. Should be 0.
     queries:
-      refused: 'sum(rate(kontiki_broker_client_memory_refused_total{@}[@]))'
-      ended: 'sum(rate(kontiki_broker_client_memory_unread_ended_total{@}[@]))'
+      rejected: 'sum(rate(kontiki_broker_client_memory_refused_total{@}[@]))'
+      terminated: 'sum(rate(kontiki_broker_client_memory_unread_ended_total{@}[@]))'
     runbook: client-memory
-  - title: Bytes of records
+  - title: Record throughput
     unit: binBps
-    about: Record batches of topics, from clients and to them. Compare it with what the network can do.
+    about: Bytes of record batches produced to and fetched from topics. Compare with the network bandwidth.
     queries:
-      from clients: 'sum(rate(kontiki_broker_produced_bytes_total{@}[@]))'
-      to clients: 'sum(rate(kontiki_broker_fetched_bytes_total{@}[@]))'
-  - title: Time to write records
+      produced: 'sum(rate(kontiki_broker_produced_bytes_total{@}[@]))'
+      fetched: 'sum(rate(kontiki_broker_fetched_bytes_total{@}[@]))'
+  - title: Produce latency (p99)
     unit: s
-    about: 99 of 100 produce requests to a node are faster. If one node is slower than the others, look at its disk.
+    about: 99th percentile of produce request latency, by node. If one node is slower than the others, check its disk.
     queries:
       "{{instance}}": >-
         histogram_quantile(0.99, sum by (le, instance) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))
     red: 0.25
     runbook: slow-writes
-  - title: Fetches that wait
+  - title: Pending fetches
     unit: short
-    about: Consumers that wait for new records. Many are normal, and cost little.
+    about: Fetch requests that are waiting for new records. A high number is normal and inexpensive.
     queries: {"{{instance}}": 'kontiki_broker_fetch_waiting{@}'}

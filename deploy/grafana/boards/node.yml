@@ -1,78 +1,84 @@
 title: Nodes
-about: How does each node do? Choose one at the top, or compare them.
+about: Status and resource usage per node. Select one node at the top, or compare several.
 panels:
-  - title: Answers Prometheus
+  - title: Up
     unit: bool_yes_no
-    about: Good is yes. If not, the node is down, or Prometheus can't reach its HTTP port.
+    about: Whether Prometheus can scrape the node. If not, the node is down or its HTTP port is unreachable.
     queries: {"{{instance}}": 'up{@}'}
     runbook: node-down
   - title: Ready
     unit: bool_yes_no
-    about: Whether the node serves clients. Good is yes, but for the minute after a start. /readyz says why not.
+    about: >-
+      Whether the node is serving clients. A node may be unready for a minute after it starts. /readyz reports
+      the reason.
     queries: {"{{instance}}": 'kontiki_node_ready{@}'}
     runbook: node-not-ready
   - title: Unreachable nodes
     unit: s
-    about: For how long the chosen nodes can't reach another one. Good is 0.
+    about: Time for which a node has been unreachable from the selected nodes. Should be 0.
     queries: {"node {{node}}": 'min by (node) (kontiki_cluster_node_unreachable_seconds{@})'}
     red: 300
     runbook: node-down
-  - title: Releases
+  - title: Versions
     unit: short
-    about: Nodes that run each release. Good is one release, but for the time of an upgrade.
+    about: Number of nodes running each version. There should be only one version, except during an upgrade.
     queries: {"{{version}}": 'count by (version) (kontiki_build_info{@})'}
     runbook: mixed-versions
-  - title: Processor time
+  - title: CPU usage
     unit: short
-    about: Processors that a node uses. Good is below what it has. Otherwise add nodes or processors.
+    about: CPU cores used by each node. If usage approaches the available cores, add nodes or CPUs.
     queries: {"{{instance}}": 'rate(kontiki_process_cpu_seconds_total{@}[@])'}
   - title: Memory
     unit: bytes
-    about: Resident memory. Good is a flat line below the limit of the node.
+    about: Resident memory of each node. Should be stable and below the node's memory limit.
     queries: {"{{instance}}": 'kontiki_process_resident_bytes{@}'}
   - title: Open files
     unit: percentunit
-    about: How many of the files that may be open are. Good is below 80%. Raise the limit (ulimit -n, LimitNOFILE).
+    about: Open files as a share of the limit. Should be below 80%; otherwise raise the limit (ulimit -n, LimitNOFILE).
     queries: {"{{instance}}": 'kontiki_process_open_files{@} / kontiki_process_open_files_limit{@}'}
     red: 0.8
   - title: Threads
     unit: short
-    about: Good is a flat line. server.worker_threads sets how many work for clients.
+    about: Threads per node. Should be stable. server.worker_threads sets the number of threads that serve clients.
     queries: {"{{instance}}": 'kontiki_process_threads{@}'}
   - title: Panics
     unit: short
-    about: Tasks that have panicked since the node started. Good is 0. Each is a fault of the release.
+    about: Tasks that have panicked since the node started. Should be 0. Every panic is a bug in Kontiki.
     queries: {"{{instance}}": 'kontiki_process_panics_total{@}'}
     red: 1
     runbook: panic
   - title: Requests
     unit: reqps
-    about: Good is an even load. If one node has most of it, give clients the addresses of all nodes.
+    about: >-
+      Request rate per node. Should be balanced. If one node receives most requests, configure clients with
+      the addresses of all nodes.
     queries: {"{{instance}}": 'sum by (instance) (rate(kontiki_broker_requests_total{@}[@]))'}
   - title: Connections
     unit: short
-    about: Open connections of clients, nodes and pages.
+    about: Open client, peer and HTTP connections per node.
     queries: {"{{instance}}": 'sum by (instance) (kontiki_connections{@})'}
   - title: Replicas
     unit: short
-    about: "Replicas on each node. Good is an even number; if it isn't: kontiki cluster rebalance."
+    about: Replicas per node. If they are unevenly distributed, run `kontiki cluster rebalance`.
     queries: {"{{instance}}": 'kontiki_raft_replicas{@}'}
-  - title: Used disk space
+  - title: Disk usage
     unit: percentunit
-    about: Of the disk with the data directory. Good is below 85%.
+    about: Used share of the disk that contains the data directory. Should be below 85%.
     queries: {"{{instance}}": '1 - kontiki_storage_free_bytes{@} / kontiki_storage_total_bytes{@}'}
     red: 0.85
     runbook: disk-space
-  - title: Time to write and sync
+  - title: Disk sync latency (p99)
     unit: s
-    about: 99 of 100 group commits are faster. One node that is slower than the others has a slow disk.
+    about: >-
+      99th percentile of the time to write and sync a group commit. A node that is slower than the others has
+      a slow disk.
     queries:
       "{{instance}}": >-
         histogram_quantile(0.99, sum by (le, instance) (rate(kontiki_raft_commit_seconds_bucket{@}[@])))
     red: 0.25
     runbook: slow-writes
-  - title: Clock
+  - title: Clock offset
     unit: s
-    about: How far the clock is ahead of the time of the cluster. Good is below a second.
+    about: Time by which the node's clock is ahead of cluster time. Should be less than 1 second.
     queries: {"{{instance}}": 'kontiki_raft_clock_offset_seconds{@}'}
     runbook: clock

@@ -1,47 +1,49 @@
 title: Overview
-about: Is the cluster healthy, and do clients get what they ask for?
+about: Cluster health, client traffic and resource usage.
 panels:
   - title: Nodes down
     kind: stat
     unit: short
-    about: Nodes that no other node can reach. Good is 0. Start them again, or repair their network.
+    about: Nodes that are unreachable from all other nodes. Should be 0. Restart them or repair the network.
     queries: {nodes: 'count(min by (node) (kontiki_cluster_node_unreachable_seconds{@}) > 0) or vector(0)'}
     red: 1
     runbook: node-down
   - title: Nodes not ready
     kind: stat
     unit: short
-    about: Nodes that run and don't serve clients. Good is 0, but for the minute after a start. /readyz says why.
+    about: >-
+      Nodes that are running but not serving clients. Should be 0, except for a minute after a node starts.
+      /readyz reports the reason.
     queries: {nodes: 'count(kontiki_node_ready{@} == 0) or vector(0)'}
     red: 1
     runbook: node-not-ready
   - title: Shards without leader
     kind: stat
     unit: short
-    about: Shards whose data can't be read or written. Good is 0. Start the nodes that are missing.
+    about: Shards that have no leader and cannot be read or written. Should be 0. Start the nodes that are down.
     queries: {shards: 'min(kontiki_cluster_shards_without_leader{@} and kontiki_cluster_shards{@} > 0)'}
     red: 1
     runbook: shards-without-leader
   - title: Shards at risk
     kind: stat
     unit: short
-    about: Shards that stop if one more node fails. Good is 0. Stop no node before it is 0 again.
+    about: Shards that will lose quorum if one more node fails. Do not stop any node until this is 0.
     queries: {shards: 'max(kontiki_cluster_shards_at_risk{@})'}
     red: 1
     runbook: missing-replicas
-  - title: Fullest disk
+  - title: Highest disk usage
     kind: stat
     unit: percentunit
-    about: Used space of the fullest disk. Good is below 85%. Delete data or enlarge the disk.
+    about: Used share of the fullest disk. Should be below 85%; otherwise delete data or enlarge the disk.
     queries: {used: 'max(1 - kontiki_storage_free_bytes{@} / kontiki_storage_total_bytes{@})'}
     red: 0.85
     runbook: disk-space
-  - title: Failing requests
+  - title: Server error rate
     kind: stat
     unit: percentunit
-    about: Requests that failed through no fault of the client. Good is below 1%. See the dashboard Clients.
+    about: Share of requests that failed with a server-side error. Should be below 1%. See the Clients dashboard.
     queries:
-      failing: >-
+      errors: >-
         (sum(rate(kontiki_broker_requests_total{@, outcome=~"unavailable|unknown|internal"}[@])) or vector(0))
         / sum(rate(kontiki_broker_requests_total{@}[@]))
     red: 0.05
@@ -50,71 +52,77 @@ panels:
     kind: table
     unit: none
     empty: None
-    about: Alerts that fire now, if this Prometheus has the rules. Good is none. Each has a runbook.
+    about: Kontiki alerts that are currently firing, if this Prometheus has loaded the rules. Each alert has a runbook.
     queries:
       "": 'sum by (alertname, severity) (ALERTS{alertname=~"Kontiki.+", alertstate="firing", namespace=~"$namespace"})'
   - title: Requests
     unit: reqps
-    about: Answered requests of clients, by outcome. Good is mostly ok. docs/errors.md explains the others.
+    about: Completed client requests by outcome. Most should be ok. docs/errors.md describes the other outcomes.
     queries: {"{{outcome}}": 'sum by (outcome) (rate(kontiki_broker_requests_total{@}[@]))'}
-  - title: Time to write records
+  - title: Produce latency
     unit: s
-    about: From a produce request to its answer. Good is some milliseconds. If it rises, look at Raft and storage.
+    about: >-
+      Time from a produce request to its response, normally a few milliseconds. If it rises, see the Raft and
+      storage dashboard.
     queries:
-      half of them: 'histogram_quantile(0.5, sum by (le) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))'
-      99 of 100: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))'
+      p50: 'histogram_quantile(0.5, sum by (le) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))'
+      p99: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))'
     red: 0.25
     runbook: slow-writes
-  - title: Records of topics
+  - title: Topic throughput
     unit: recps
-    about: Records written to topics and read from them. A sudden zero means that a program has stopped.
+    about: Records written to and read from topics. A sudden drop to 0 indicates that a client has stopped.
     queries:
       written: 'sum(rate(kontiki_broker_produced_records_total{@}[@]))'
       read: 'sum(rate(kontiki_topic_fetched_records_total{@}[@]))'
-  - title: Messages of queues
+  - title: Queue throughput
     unit: mps
-    about: Good is when as many are acknowledged as are sent. Otherwise the queues grow, or messages come again.
+    about: >-
+      Message rates of all queues. The three rates should match; otherwise queues are growing or messages are
+      being redelivered.
     queries:
       sent: 'sum(rate(kontiki_broker_queue_sent_total{@}[@]))'
       delivered: 'sum(rate(kontiki_broker_queue_delivered_total{@}[@]))'
       acknowledged: 'sum(rate(kontiki_broker_queue_acknowledged_total{@}[@]))'
-  - title: Messages in queues
+  - title: Queue depth
     unit: short
-    about: In the longest queues. Good is a number that doesn't grow. Otherwise start more consumers.
+    about: Messages in the longest queues, by state. If the number keeps growing, add consumers.
     queries:
       available: 'sum(kontiki_broker_queue_available{@})'
-      with consumers: 'sum(kontiki_broker_queue_leased{@})'
+      leased: 'sum(kontiki_broker_queue_leased{@})'
       scheduled: 'sum(kontiki_broker_queue_scheduled{@})'
     runbook: waiting-messages
-  - title: Oldest messages
+  - title: Oldest message age
     unit: s
-    about: Queues with the oldest messages. Good is what your application can wait for. Look at their consumers.
+    about: >-
+      Age of the oldest message, for the 5 queues with the oldest messages. If it exceeds the delay that your
+      application tolerates, check the consumers.
     queries: {"{{queue}}": 'topk(5, max by (queue) (kontiki_broker_queue_oldest_seconds{@}))'}
     red: 3600
     runbook: waiting-messages
-  - title: Dead letters
+  - title: Dead-lettered messages
     unit: mps
     empty: None
-    about: Messages that were moved to dead-letter queues, by the queue that they come from. Good is 0.
+    about: Messages moved to dead-letter queues, by source queue. Should be 0.
     queries: {"{{queue}}": 'topk(5, sum by (queue) (rate(kontiki_broker_queue_dead_letters_total{@}[@])))'}
     runbook: dead-letters
-  - title: Subscriptions behind
+  - title: Subscription lag (time)
     unit: s
-    about: Age of the oldest record that a durable subscription hasn't acknowledged. Good is seconds.
+    about: Age of the oldest record that a durable subscription has not acknowledged. Should be a few seconds at most.
     queries:
       "{{subscription}}": 'topk(5, max by (subscription) (kontiki_broker_subscription_behind_seconds{@}))'
     red: 3600
     runbook: consumers-behind
-  - title: Processor time
+  - title: CPU usage
     unit: short
-    about: Processors that each node uses. Good is below what it has. Otherwise add nodes or processors.
+    about: CPU cores used by each node. If usage approaches the available cores, add nodes or CPUs.
     queries: {"{{instance}}": 'rate(kontiki_process_cpu_seconds_total{@}[@])'}
   - title: Memory
     unit: bytes
-    about: Resident memory of each node. Good is a flat line below its limit.
+    about: Resident memory of each node. Should be stable and below the node's memory limit.
     queries: {"{{instance}}": 'kontiki_process_resident_bytes{@}'}
   - title: Free disk space
     unit: bytes
-    about: On the disk of the data directory. Below 512 MiB, a node takes no new records.
+    about: Free space on the disk that contains the data directory. Below 512 MiB, a node rejects new records.
     queries: {"{{instance}}": 'kontiki_storage_free_bytes{@}'}
     runbook: disk-space

@@ -1,95 +1,117 @@
 title: Queues
-about: Do consumers keep up, and what happens to messages that fail? Queues are the longest of each node.
+about: Queue backlog, consumers and failed messages. Each node reports only its longest queues.
 panels:
-  - title: Available
+  - title: Available messages
     unit: short
-    about: Messages that can be received. Good is a number that doesn't grow. Otherwise start more consumers.
+    about: Messages that consumers can receive. If the number keeps growing, add consumers.
     queries: {"{{queue}}": 'topk(10, max by (queue) (kontiki_broker_queue_available{@}))'}
     runbook: waiting-messages
-  - title: With consumers
+  - title: Leased messages
     unit: short
-    about: Messages that consumers have received and not settled. If it stays high, consumers are slow or hang.
+    about: >-
+      Messages that consumers have received but not yet acknowledged, released or rejected. If the number
+      stays high, consumers are slow or stuck.
     queries: {"{{queue}}": 'topk(10, max by (queue) (kontiki_broker_queue_leased{@}))'}
     runbook: waiting-messages
-  - title: Scheduled
+  - title: Scheduled messages
     unit: short
-    about: Messages that wait for a time, because they are delayed or have failed. Compare it with Failed messages.
+    about: >-
+      Messages that become available later, because of a delivery delay or a retry backoff. Compare with the
+      Failed messages panel.
     queries: {"{{queue}}": 'topk(10, max by (queue) (kontiki_broker_queue_scheduled{@}))'}
-  - title: Oldest message
+  - title: Oldest message age
     unit: s
-    about: Good is what your application can wait for. Old messages are normal in dead-letter queues.
+    about: >-
+      Age of the oldest message in each queue. Should be within the delay that your application tolerates. Old
+      messages are normal in dead-letter queues.
     queries: {"{{queue}}": 'topk(10, max by (queue) (kontiki_broker_queue_oldest_seconds{@}))'}
     red: 3600
     runbook: waiting-messages
   - title: Consumers
     unit: short
-    about: Good is at least one for each queue but dead-letter queues. If it falls to 0, start them again.
+    about: >-
+      Consumers per queue. Every queue except dead-letter queues should have at least one. If the number drops
+      to 0, restart the consumers.
     queries: {"{{queue}}": 'max by (queue) (kontiki_broker_queue_consumers{@})'}
     runbook: waiting-messages
   - title: Open circuit breakers
     unit: none
     empty: None
-    about: "Queues that deliver nothing or little because too many messages fail. 2: open, 3: half-open. Good is none."
+    about: >-
+      Queues whose delivery is paused or limited because too many messages fail (2: open, 3: half-open).
+      Should be empty.
     queries: {"{{queue}}": 'max by (queue) (kontiki_broker_queue_breaker{@}) > 1'}
     runbook: waiting-messages
   - title: Sent, delivered, acknowledged
     unit: mps
-    about: Good is when all three are the same. More deliveries than acknowledgements mean that messages come again.
+    about: >-
+      Message rates of all queues. The three rates should match. More deliveries than acknowledgments indicate
+      redeliveries.
     queries:
       sent: 'sum(rate(kontiki_broker_queue_sent_total{@}[@]))'
       delivered: 'sum(rate(kontiki_broker_queue_delivered_total{@}[@]))'
       acknowledged: 'sum(rate(kontiki_broker_queue_acknowledged_total{@}[@]))'
   - title: Failed messages
     unit: mps
-    about: Messages that consumers gave back or rejected. Good is close to 0. The consumers' logs say why.
+    about: >-
+      Messages that consumers reported as failed, rejected or released. Should be close to 0. Check the
+      consumer logs for the cause.
     queries:
       failed: 'sum(rate(kontiki_broker_queue_failed_total{@}[@]))'
       rejected: 'sum(rate(kontiki_broker_queue_rejected_total{@}[@]))'
-      given back: 'sum(rate(kontiki_broker_queue_released_total{@}[@]))'
+      released: 'sum(rate(kontiki_broker_queue_released_total{@}[@]))'
     runbook: dead-letters
   - title: Leases
     unit: cps
     about: >-
-      Leases that end by themselves mean that consumers crash, or need more time: raise lease_ms. Good is 0, but for
-      extensions.
+      Leases that expired, were settled after expiry, or were extended. Only extensions are normal. Expired
+      leases indicate that consumers crash or need more time; raise lease_ms.
     queries:
-      ended by themselves: 'sum(rate(kontiki_broker_queue_leases_ended_total{@}[@]))'
-      settled too late: 'sum(rate(kontiki_broker_queue_settled_late_total{@}[@]))'
+      expired: 'sum(rate(kontiki_broker_queue_leases_ended_total{@}[@]))'
+      settled after expiry: 'sum(rate(kontiki_broker_queue_settled_late_total{@}[@]))'
       extended: 'sum(rate(kontiki_broker_queue_extended_total{@}[@]))'
-  - title: Dead letters
+  - title: Dead-lettered messages
     unit: mps
     empty: None
-    about: Messages that were moved to a dead-letter queue, by the queue that they come from. Good is 0.
+    about: Messages moved to dead-letter queues, by source queue. Should be 0.
     queries: {"{{queue}}": 'topk(10, sum by (queue) (rate(kontiki_broker_queue_dead_letters_total{@}[@])))'}
     runbook: dead-letters
   - title: Redrives
     unit: mps
-    about: Messages that an operator moves back. Those that came back found their target full or deleted.
+    about: >-
+      Messages that an operator moved with a redrive. A message returns to its source queue if the target
+      queue is full or deleted.
     queries:
       moved: 'sum(rate(kontiki_broker_queue_redriven_total{@}[@]))'
-      came back: 'sum(rate(kontiki_broker_queue_came_back_total{@}[@]))'
+      returned: 'sum(rate(kontiki_broker_queue_came_back_total{@}[@]))'
     runbook: dead-letters
   - title: Dropped dead letters
     unit: mps
-    about: Dead letters that are lost. Good is 0. Correct the exchange, or the circle of dead-letter queues.
+    about: >-
+      Dead-lettered messages that were lost because they were unroutable or in a cycle. Should be 0. Fix the
+      dead-letter exchange or the cycle of dead-letter queues.
     queries:
-      no queue gets them: 'sum(rate(kontiki_broker_unroutable_dead_letters_total{@}[@]))'
-      went round in a circle: 'sum(rate(kontiki_broker_queue_went_round_total{@}[@]))'
+      unroutable: 'sum(rate(kontiki_broker_unroutable_dead_letters_total{@}[@]))'
+      dead-letter cycle: 'sum(rate(kontiki_broker_queue_went_round_total{@}[@]))'
     runbook: dead-letters
   - title: Published to exchanges
     unit: mps
-    about: Good is no message without a queue, and none that a queue refuses. Otherwise look at bindings and limits.
+    about: >-
+      Messages published to exchanges. None should be unroutable or rejected by a queue; otherwise check the
+      bindings and queue limits.
     queries:
       published: 'sum(rate(kontiki_broker_published_messages_total{@}[@]))'
-      no queue gets them: 'sum(rate(kontiki_broker_unroutable_messages_total{@}[@]))'
-      refused by a queue: 'sum(rate(kontiki_broker_publish_failures_total{@}[@]))'
+      unroutable: 'sum(rate(kontiki_broker_unroutable_messages_total{@}[@]))'
+      rejected by a queue: 'sum(rate(kontiki_broker_publish_failures_total{@}[@]))'
   - title: Duplicates
     unit: mps
-    about: Messages that were sent before, and are therefore stored once. Some are normal after failures.
+    about: Messages that were sent more than once and stored only once. Some duplicates are normal after failures.
     queries: {messages: 'sum(rate(kontiki_broker_queue_duplicates_total{@}[@]))'}
-  - title: Filters that fail
+  - title: Filter errors
     unit: mps
-    about: Messages on which a filter could not be evaluated, and which therefore don't match. Good is 0. Correct it.
+    about: >-
+      Messages on which a filter could not be evaluated; they are treated as not matching. Should be 0;
+      otherwise fix the filter.
     queries:
       bindings: 'sum(rate(kontiki_broker_binding_filter_errors_total{@}[@]))'
       redrives: 'sum(rate(kontiki_broker_queue_filter_errors_total{@}[@]))'

@@ -1,121 +1,135 @@
 title: Raft and storage
-about: Are all replicas there, and are disks and network fast enough?
+about: Replica health, replication latency and disk performance.
 panels:
   - title: Shards
     kind: stat
     unit: short
-    about: All shards, with the catalog. The number never changes.
+    about: Number of shards (Raft groups), including the catalog. The number never changes.
     queries: {shards: 'max(kontiki_cluster_shards{@})'}
   - title: Without leader
     kind: stat
     unit: short
-    about: Shards whose data can't be read or written. Good is 0. Start the nodes that are missing.
+    about: Shards that have no leader and cannot be read or written. Should be 0. Start the nodes that are down.
     queries: {shards: 'min(kontiki_cluster_shards_without_leader{@} and kontiki_cluster_shards{@} > 0)'}
     red: 1
     runbook: shards-without-leader
   - title: Without quorum
     kind: stat
     unit: short
-    about: Those of them that can't elect a leader, because too few of their nodes are there. Good is 0.
+    about: Shards that cannot elect a leader because too few of their nodes are reachable. Should be 0.
     queries: {shards: 'min(kontiki_cluster_shards_without_quorum{@} and kontiki_cluster_shards{@} > 0)'}
     red: 1
     runbook: shards-without-leader
   - title: Under-replicated
     kind: stat
     unit: short
-    about: Shards with replicas that are missing or behind. Good is 0, but for the minutes after a restart.
+    about: Shards with missing or lagging replicas. Should be 0, except for a few minutes after a restart.
     queries: {shards: 'max(kontiki_cluster_shards_under_replicated{@})'}
     red: 1
     runbook: missing-replicas
   - title: Moving
     kind: stat
     unit: short
-    about: Shards on their way to other nodes, after a node has come or is leaving. It falls to 0 by itself.
+    about: Shards being moved to other nodes because a node was added or is being removed. Returns to 0 automatically.
     queries: {shards: 'max(kontiki_cluster_shards_moving{@})'}
   - title: Failed replicas
     kind: stat
     unit: short
-    about: Replicas with damaged data, which are copied from the other nodes. Good is 0. Check the disk.
+    about: Replicas with corrupt data, which are rebuilt from the other nodes. Should be 0; otherwise check the disk.
     queries: {replicas: 'sum(kontiki_raft_failed_replicas{@})'}
     red: 1
     runbook: missing-replicas
   - title: Leaders
     unit: short
-    about: "Shards that each node leads. Good is an even number; if it isn't: kontiki cluster rebalance."
+    about: Shards led by each node. If they are unevenly distributed, run `kontiki cluster rebalance`.
     queries: {"{{instance}}": 'kontiki_raft_leaders{@}'}
   - title: Elections
     unit: short
-    about: Elections since the point before, with leaderships that were handed over. Good is 0, but for restarts.
+    about: Elections won by each node per interval, including leadership transfers. Should be 0, except during restarts.
     queries: {"{{instance}}": 'increase(kontiki_raft_elections_won_total{@}[@])'}
     runbook: unstable-leaders
-  - title: Entries behind
+  - title: Replication lag
     unit: short
-    about: Log entries that the slowest replica of a shard lacks. Good is close to 0. If it grows, a node is too slow.
+    about: >-
+      Log entries by which the slowest replica of each shard trails its leader. Should be close to 0. If the
+      lag grows, a node is too slow.
     queries: {"shard {{shard}}": 'topk(10, max by (shard) (kontiki_shard_behind_entries{@}))'}
     runbook: missing-replicas
-  - title: Time to replicate
+  - title: Replication latency
     unit: s
-    about: Until a quorum has an entry and it is applied. Good is some milliseconds.
+    about: Time until an entry is stored by a quorum and applied, normally a few milliseconds.
     queries:
-      half of them: 'histogram_quantile(0.5, sum by (le) (rate(kontiki_raft_replicate_seconds_bucket{@}[@])))'
-      99 of 100: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_raft_replicate_seconds_bucket{@}[@])))'
+      p50: 'histogram_quantile(0.5, sum by (le) (rate(kontiki_raft_replicate_seconds_bucket{@}[@])))'
+      p99: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_raft_replicate_seconds_bucket{@}[@])))'
     red: 0.25
     runbook: slow-writes
-  - title: Time to write and sync
+  - title: Disk sync latency (p99)
     unit: s
-    about: 99 of 100 group commits of a node are faster. One node that is slower than the others has a slow disk.
+    about: >-
+      99th percentile of the time to write and sync a group commit. A node that is slower than the others has
+      a slow disk.
     queries:
       "{{instance}}": >-
         histogram_quantile(0.99, sum by (le, instance) (rate(kontiki_raft_commit_seconds_bucket{@}[@])))
     red: 0.25
     runbook: slow-writes
-  - title: Operations in a sync
+  - title: Operations per sync
     unit: short
-    about: Log operations that share one sync. It rises with the load, which is good.
+    about: Average number of log operations that share one disk sync. It is expected to rise with load.
     queries:
       "{{instance}}": >-
         rate(kontiki_raft_commit_operations_sum{@}[@]) / rate(kontiki_raft_commit_operations_count{@}[@])
-  - title: Commands that wait
+  - title: Pending commands
     unit: bytes
-    about: Commands that wait to be replicated or are under way. If it stays high, disks or network are too slow.
+    about: >-
+      Bytes of Raft commands that are queued or being replicated. If the value stays high, the disks or the
+      network are too slow.
     queries: {"{{instance}}": 'kontiki_raft_waiting_bytes{@}'}
     runbook: slow-writes
-  - title: Clocks
+  - title: Clock offset
     unit: s
-    about: How far each clock is ahead of the time of the cluster. Good is below a second. Run an NTP service.
+    about: >-
+      Time by which each node's clock is ahead of cluster time. Should be less than 1 second. Run an NTP
+      service on every node.
     queries: {"{{instance}}": 'kontiki_raft_clock_offset_seconds{@}'}
     runbook: clock
   - title: Free disk space
     unit: bytes
-    about: On the disk of the data directory. Below 512 MiB, a node takes no new records.
+    about: Free space on the disk that contains the data directory. Below 512 MiB, a node rejects new records.
     queries: {"{{instance}}": 'kontiki_storage_free_bytes{@}'}
     runbook: disk-space
-  - title: Data
+  - title: Stored data
     unit: bytes
-    about: What is stored on all nodes. Payloads are records and messages; rows are everything else.
+    about: >-
+      Bytes on disk across all nodes. Payloads are records and messages; rows are all other data, stored in
+      RocksDB.
     queries:
       payloads: 'sum(kontiki_storage_segments_disk_bytes{@})'
       rows: 'sum(kontiki_storage_rows_disk_bytes{@})'
     runbook: disk-space
-  - title: Written to disk
+  - title: Disk write throughput
     unit: binBps
-    about: By all nodes. If it nears what the disks can do, writes become slow. Compaction follows the load later.
+    about: >-
+      Bytes written across all nodes. Writes slow down as this approaches the disks' bandwidth. Compaction I/O
+      follows the load with a delay.
     queries:
       payloads: 'sum(rate(kontiki_storage_segments_appended_bytes_total{@}[@]))'
-      log of rows: 'sum(rate(kontiki_storage_rows_wal_bytes_total{@}[@]))'
-      compaction of rows: 'sum(rate(kontiki_storage_rows_compaction_bytes_total{@}[@]))'
-      compaction of payloads: 'sum(rate(kontiki_raft_compacted_bytes_total{@}[@]))'
+      row WAL: 'sum(rate(kontiki_storage_rows_wal_bytes_total{@}[@]))'
+      row compaction: 'sum(rate(kontiki_storage_rows_compaction_bytes_total{@}[@]))'
+      payload compaction: 'sum(rate(kontiki_raft_compacted_bytes_total{@}[@]))'
     runbook: slow-writes
   - title: Syncs
     unit: ops
-    about: Syncs of each node. Under load, they come one after the other, so their number shows how fast the disk is.
+    about: >-
+      Disk syncs per second on each node. Under load, syncs run back to back, so the rate reflects the speed
+      of the disk.
     queries:
       "{{instance}}": >-
         rate(kontiki_storage_rows_syncs_total{@}[@]) + rate(kontiki_storage_segments_syncs_total{@}[@])
-  - title: Memory of storage
+  - title: Storage memory
     unit: bytes
-    about: On all nodes. It has limits of its own, so it reaches a plateau.
+    about: Memory used by the storage layer across all nodes. It has its own limits, so usage levels off.
     queries:
-      recent entries: 'sum(kontiki_raft_tail_bytes{@})'
-      rows not yet in files: 'sum(kontiki_storage_rows_memory_bytes{@})'
-      cache of rows: 'sum(kontiki_storage_rows_cache_bytes{@})'
+      recent log entries: 'sum(kontiki_raft_tail_bytes{@})'
+      row memtables: 'sum(kontiki_storage_rows_memory_bytes{@})'
+      row block cache: 'sum(kontiki_storage_rows_cache_bytes{@})'

@@ -1,105 +1,127 @@
 title: Topics and subscriptions
-about: Which topics are busy, and do subscriptions and consumer groups keep up? Topics are the 100 busiest.
+about: Topic throughput, and lag of subscriptions and consumer groups. Only the 100 busiest topics are reported.
 panels:
   - title: Records written
     unit: recps
-    about: The busiest topics. A sudden zero means that a producer has stopped.
+    about: Records written to the busiest topics. A sudden drop to 0 indicates that a producer has stopped.
     queries: {"{{topic}}": 'topk(10, sum by (topic) (rate(kontiki_topic_produced_records_total{@}[@])))'}
   - title: Bytes written
     unit: binBps
-    about: The busiest topics. Times the retention, this is the disk space that each replica needs.
+    about: >-
+      Bytes written to the busiest topics. Multiply by the retention time to estimate the disk space that each
+      replica needs.
     queries: {"{{topic}}": 'topk(10, sum by (topic) (rate(kontiki_topic_produced_bytes_total{@}[@])))'}
     runbook: disk-space
-  - title: Records in a batch
+  - title: Records per batch
     unit: short
-    about: Records that producers send together. More make writing cheaper; raise the producers' linger time if it is 1.
+    about: >-
+      Average number of records per produced batch. Larger batches are cheaper to write. If the average is 1,
+      raise the producers' linger time.
     queries:
       records: >-
         sum(rate(kontiki_broker_produced_records_total{@}[@])) / sum(rate(kontiki_broker_produced_batches_total{@}[@]))
   - title: Records read
     unit: recps
-    about: The busiest topics. Each reader counts. A sudden zero means that a consumer has stopped.
+    about: >-
+      Records read from the busiest topics, summed over all consumers. A sudden drop to 0 indicates that a
+      consumer has stopped.
     queries: {"{{topic}}": 'topk(10, sum by (topic) (rate(kontiki_topic_fetched_records_total{@}[@])))'}
   - title: Bytes read
     unit: binBps
-    about: The busiest topics. Each reader counts. If the network is the limit, filter in subscriptions.
+    about: >-
+      Bytes read from the busiest topics, summed over all consumers. If the network is the bottleneck, use
+      subscription filters.
     queries: {"{{topic}}": 'topk(10, sum by (topic) (rate(kontiki_topic_fetched_bytes_total{@}[@])))'}
   - title: Batches removed by retention
     unit: cps
-    about: Normal is a steady rate. A jump follows a shorter retention; readers that were behind miss these records.
+    about: >-
+      Record batches deleted by retention, normally at a steady rate. Reducing the retention causes a spike,
+      and lagging consumers miss the deleted records.
     queries: {"{{instance}}": 'rate(kontiki_broker_retained_batches_total{@}[@])'}
-  - title: Time to write
+  - title: Produce latency
     unit: s
-    about: From a produce request to its answer. Good is some milliseconds. If it rises, look at Raft and storage.
+    about: >-
+      Time from a produce request to its response, normally a few milliseconds. If it rises, see the Raft and
+      storage dashboard.
     queries:
-      half of them: 'histogram_quantile(0.5, sum by (le) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))'
-      99 of 100: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))'
+      p50: 'histogram_quantile(0.5, sum by (le) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))'
+      p99: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_broker_produce_seconds_bucket{@}[@])))'
     red: 0.25
     runbook: slow-writes
-  - title: Time to read
+  - title: Fetch latency
     unit: s
     empty: No requests
     about: >-
-      From a fetch request to its answer. It includes the wait for new records, so a quiet topic has long times. Consumers
-      that read over a stream send no requests.
+      Time from a fetch request to its response. Includes the wait for new records, so idle topics show high
+      values. Streaming consumers send no fetch requests.
     queries:
-      half of them: 'histogram_quantile(0.5, sum by (le) (rate(kontiki_broker_fetch_seconds_bucket{@}[@])))'
-      99 of 100: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_broker_fetch_seconds_bucket{@}[@])))'
-  - title: Refused or failed
+      p50: 'histogram_quantile(0.5, sum by (le) (rate(kontiki_broker_fetch_seconds_bucket{@}[@])))'
+      p99: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_broker_fetch_seconds_bucket{@}[@])))'
+  - title: Produce and fetch errors
     unit: cps
-    about: Partitions of requests that were refused or failed. Good is 0. The dashboard Clients shows the reasons.
+    about: >-
+      Per-partition rejections and failures in produce and fetch requests. Should be 0. The Clients dashboard
+      shows the reasons.
     queries:
-      write: 'sum(rate(kontiki_broker_produce_failures_total{@}[@]))'
-      read: 'sum(rate(kontiki_broker_fetch_failures_total{@}[@]))'
+      produce: 'sum(rate(kontiki_broker_produce_failures_total{@}[@]))'
+      fetch: 'sum(rate(kontiki_broker_fetch_failures_total{@}[@]))'
     runbook: failing-requests
-  - title: Subscriptions behind, in time
+  - title: Subscription lag (time)
     unit: s
-    about: Age of the oldest record that a durable subscription hasn't acknowledged. Good is seconds.
+    about: Age of the oldest record that a durable subscription has not acknowledged. Should be a few seconds at most.
     queries:
       "{{subscription}}": 'topk(10, max by (subscription) (kontiki_broker_subscription_behind_seconds{@}))'
     red: 3600
     runbook: consumers-behind
-  - title: Subscriptions behind, in records
+  - title: Subscription lag (records)
     unit: short
-    about: Records that a durable subscription hasn't acknowledged. Good is a number that doesn't grow.
+    about: Records that a durable subscription has not acknowledged. Should not keep growing.
     queries:
       "{{subscription}}": 'topk(10, sum by (subscription) (kontiki_broker_subscription_behind_records{@}))'
     runbook: consumers-behind
   - title: Open subscriptions
     unit: short
-    about: Subscriptions with a connected consumer. If it falls, consumers have stopped.
+    about: Subscriptions with a connected consumer. A drop indicates that consumers have stopped.
     queries: {"{{instance}}": 'kontiki_broker_subscriptions_open{@}'}
-  - title: Groups behind, in time
+  - title: Consumer group lag (time)
     unit: s
-    about: Age of the oldest record that a consumer group hasn't committed. Good is seconds.
+    about: Age of the oldest record that a consumer group has not committed. Should be a few seconds at most.
     queries: {"{{group}}": 'topk(10, max by (group) (kontiki_broker_group_behind_seconds{@}))'}
     red: 3600
     runbook: consumers-behind
-  - title: Groups behind, in records
+  - title: Consumer group lag (records)
     unit: short
-    about: Records that a consumer group hasn't committed. Good is a number that doesn't grow.
+    about: Records that a consumer group has not committed. Should not keep growing.
     queries: {"{{group}}": 'topk(10, max by (group) (kontiki_broker_group_behind_records{@}))'}
     runbook: consumers-behind
-  - title: Changes of groups
+  - title: Consumer group changes
     unit: cps
-    about: Members that come and go, and new assignments. Good is 0 between deployments; if it stays up, members keep failing.
+    about: >-
+      Member joins, member departures and new partition assignments. Should be 0 between deployments. A
+      sustained rate indicates that members keep failing.
     queries: {changes: 'sum(rate(kontiki_broker_group_changes_total{@}[@]))'}
     runbook: consumers-behind
-  - title: Records for subscriptions
+  - title: Subscription records
     unit: recps
-    about: What filters let through and leave out. If most is left out, a narrower pattern saves processor time.
+    about: >-
+      Records that subscriptions delivered, matched or filtered out. If most records are filtered out, a
+      narrower topic pattern saves CPU.
     queries:
       delivered: 'sum(rate(kontiki_broker_subscription_delivered_total{@}[@]))'
-      matching: 'sum(rate(kontiki_broker_subscription_matched_total{@}[@]))'
-      left out: 'sum(rate(kontiki_broker_subscription_unmatched_total{@}[@]))'
-  - title: Filters that fail
+      matched: 'sum(rate(kontiki_broker_subscription_matched_total{@}[@]))'
+      filtered out: 'sum(rate(kontiki_broker_subscription_unmatched_total{@}[@]))'
+  - title: Filter errors
     unit: recps
-    about: Records on which a filter could not be evaluated, and which therefore don't match. Good is 0. Correct the filter.
+    about: >-
+      Records on which a filter could not be evaluated; they are treated as not matching. Should be 0;
+      otherwise fix the filter.
     queries: {records: 'sum(rate(kontiki_broker_subscription_filter_errors_total{@}[@]))'}
-  - title: Trouble with consumers
+  - title: Subscription errors
     unit: cps
-    about: Good is 0. Take-overs mean that two consumers use one subscription.
+    about: >-
+      Failed position commits and consumer takeovers. Should be 0. Takeovers indicate that two consumers are
+      using the same subscription.
     queries:
-      positions not saved: 'sum(rate(kontiki_broker_subscription_commit_failures_total{@}[@]))'
-      taken over: 'sum(rate(kontiki_broker_subscription_taken_over_total{@}[@]))'
+      commit failures: 'sum(rate(kontiki_broker_subscription_commit_failures_total{@}[@]))'
+      takeovers: 'sum(rate(kontiki_broker_subscription_taken_over_total{@}[@]))'
     runbook: consumers-behind

@@ -1,14 +1,14 @@
-# Alerts. Each has a page in docs/runbooks and a test in deploy/prometheus/tests.
+# Alerting rules. Each alert has a runbook in docs/runbooks and a test in deploy/prometheus/tests.
 #
-# severity: `critical` - clients are affected, or will be within hours; `warning` - within a day;
-# `info` - when there is time.
+# Severity: `critical` - clients are affected, or will be within hours; `warning` - investigate
+# within a day; `info` - not urgent.
 #
-# A rolling restart fires nothing: each node is away for less than 5 minutes, and the whole restart of
-# seven nodes takes less than 15.
+# A rolling restart fires no alert: each node is down for less than 5 minutes, and restarting seven
+# nodes takes less than 15 minutes.
 #
-# Each node reports the cluster as it sees it. `min` asks whether all nodes agree, so that a single node
-# that is cut off doesn't alarm for the others. `without (instance, pod)` keeps the labels that tell
-# clusters apart.
+# Each node reports its own view of the cluster. `min` requires all nodes to agree, so that one
+# isolated node does not fire alerts about the others. `without (instance, pod)` keeps the labels
+# that distinguish clusters.
 groups:
   - name: kontiki-cluster
     rules:
@@ -17,7 +17,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: No node of Kontiki answers Prometheus
+          summary: Prometheus cannot scrape any Kontiki node
           runbook_url: docs/runbooks/node-down.md
 
       - alert: KontikiNodeDown
@@ -25,7 +25,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No other node can reach node {{ $labels.node }}
+          summary: Node {{ $labels.node }} is unreachable from all other nodes
           runbook_url: docs/runbooks/node-down.md
 
       - alert: KontikiNodeNotReady
@@ -33,10 +33,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ or $labels.pod $labels.instance }} runs, but isn't ready
+          summary: Node {{ or $labels.pod $labels.instance }} is running but not ready
           runbook_url: docs/runbooks/node-not-ready.md
 
-      # An election takes a second or two. A node that has just started may not know any shards yet.
+      # An election takes one or two seconds. A node that has just started may report no shards yet.
       - alert: KontikiShardsWithoutLeader
         expr: |
           min without (instance, pod) (
@@ -45,7 +45,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} shards have no leader: their data can't be read or written"
+          summary: "{{ $value }} shards have no leader and cannot be read or written"
           runbook_url: docs/runbooks/shards-without-leader.md
 
       - alert: KontikiShardsAtRisk
@@ -53,10 +53,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} shards stop if one more node fails"
+          summary: "{{ $value }} shards will lose quorum if one more node fails"
           runbook_url: docs/runbooks/missing-replicas.md
 
-      # KontikiNodeDown speaks for replicas on nodes that are away.
+      # Replicas on unreachable nodes are covered by KontikiNodeDown.
       - alert: KontikiShardsUnderReplicated
         expr: |
           max without (instance, pod) (
@@ -65,18 +65,20 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} shards lack replicas that are caught up, though all nodes are there"
+          summary: "{{ $value }} shards are under-replicated although all nodes are reachable"
           runbook_url: docs/runbooks/missing-replicas.md
 
-      # A replica is rebuilt within seconds, but a disk that returns wrong data once does so again.
+      # A replica is rebuilt within seconds, but a disk that has returned corrupt data is likely to
+      # do so again.
       - alert: KontikiReplicaFailed
         expr: increase(kontiki_raft_damaged_replicas_total[15m]) > 0 or kontiki_raft_failed_replicas > 0
         labels: {severity: warning}
         annotations:
-          summary: Node {{ or $labels.pod $labels.instance }} has found damaged data
+          summary: Node {{ or $labels.pod $labels.instance }} has detected corrupt data
           runbook_url: docs/runbooks/missing-replicas.md
 
-      # A rolling restart moves each shard up to three times, and the balancing after it as often.
+      # A rolling restart changes each shard's leader up to three times, and the subsequent leader
+      # balancing up to three more.
       - alert: KontikiLeadersUnstable
         expr: |
           sum without (instance, pod) (increase(kontiki_raft_elections_won_total[15m]))
@@ -84,16 +86,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Shards change their leaders again and again
+          summary: Shard leaders are changing frequently
           runbook_url: docs/runbooks/unstable-leaders.md
 
-      # As raft.clocks_apart_ms_max, from which the log names the node.
+      # The threshold matches raft.clocks_apart_ms_max, above which the offset is logged.
       - alert: KontikiClockOff
         expr: abs(kontiki_raft_clock_offset_seconds) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The clock of node {{ or $labels.pod $labels.instance }} is wrong
+          summary: The clock of node {{ or $labels.pod $labels.instance }} differs from cluster time by more than 1 second
           runbook_url: docs/runbooks/clock.md
 
       - alert: KontikiVersionsMixed
@@ -101,14 +103,14 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: Nodes run {{ $value }} different releases
+          summary: Nodes are running {{ $value }} different versions
           runbook_url: docs/runbooks/mixed-versions.md
 
       - alert: KontikiPanicked
         expr: increase(kontiki_process_panics_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: A task of node {{ or $labels.pod $labels.instance }} has panicked
+          summary: A task on node {{ or $labels.pod $labels.instance }} has panicked
           runbook_url: docs/runbooks/panic.md
 
   - name: kontiki-storage
@@ -118,10 +120,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ or $labels.pod $labels.instance }} has {{ $value | humanizePercentage }} of its disk left
+          summary: Node {{ or $labels.pod $labels.instance }} has {{ $value | humanizePercentage }} free disk space left
           runbook_url: docs/runbooks/disk-space.md
 
-      # Below 512 MiB (raft.free_bytes_propose_min), a node takes no new records.
+      # Below 512 MiB of free space (raft.free_bytes_propose_min), a node rejects new records.
       - alert: KontikiDiskFullSoon
         expr: |
           predict_linear(kontiki_storage_free_bytes[6h], 4 * 3600) < 512 * 1024 * 1024
@@ -132,7 +134,8 @@ groups:
           summary: The disk of node {{ or $labels.pod $labels.instance }} will be full within 4 hours
           runbook_url: docs/runbooks/disk-space.md
 
-      # A quorum on ordinary disks takes some milliseconds. Only a stalled disk names a node.
+      # Replication to a quorum normally takes a few milliseconds. The alert names a node only if
+      # its disk is stalled.
       - alert: KontikiWritesSlow
         expr: |
           histogram_quantile(0.99,
@@ -144,12 +147,12 @@ groups:
         annotations:
           summary: >-
             {{ with or $labels.pod $labels.instance }}The disk of node {{ . }} is stalled{{ else -}}
-            One write in a hundred takes longer than {{ $value | humanizeDuration }}{{ end }}
+            p99 write latency is {{ $value | humanizeDuration }}{{ end }}
           runbook_url: docs/runbooks/slow-writes.md
 
   - name: kontiki-clients
     rules:
-      # Clients repeat single failures, such as those of a restart, without anybody noticing.
+      # Clients transparently retry isolated failures, such as those during a restart.
       - alert: KontikiRequestsFailing
         expr: |
           sum without (instance, pod, protocol, verb, outcome) (
@@ -160,7 +163,7 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of all requests fail"
+          summary: "{{ $value | humanizePercentage }} of requests are failing"
           runbook_url: docs/runbooks/failing-requests.md
 
       - alert: KontikiRequestsThrottled
@@ -173,11 +176,11 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of all requests are refused because of a limit"
+          summary: "{{ $value | humanizePercentage }} of requests are being throttled"
           runbook_url: docs/runbooks/throttled-requests.md
 
-      # Six a minute are more than one person's typing errors. Entries are missing in the audit log only
-      # after more than 100 refusals in a second.
+      # Six failures per minute is more than one user's typos. The audit log drops entries only
+      # above 100 denials per second.
       - alert: KontikiAccessDenied
         expr: |
           sum without (instance, pod, protocol, verb, outcome) (
@@ -190,16 +193,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Clients keep trying what they may not do
+          summary: Clients are repeatedly failing authentication or authorization
           runbook_url: docs/runbooks/denied-access.md
 
-      # Producers are refused from half of the memory on, new connections from three quarters.
+      # Producers are rejected above 50% of the client memory limit, new connections above 75%.
       - alert: KontikiClientMemoryShort
         expr: rate(kontiki_broker_client_memory_refused_total[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ or $labels.pod $labels.instance }} refuses clients, because memory is short
+          summary: Node {{ or $labels.pod $labels.instance }} is rejecting clients because it is low on client memory
           runbook_url: docs/runbooks/client-memory.md
 
       - alert: KontikiCertificateExpiring
@@ -220,8 +223,8 @@ groups:
 
   - name: kontiki-queues
     rules:
-      # Old messages are normal in dead-letter queues, which have no consumers, and where most messages
-      # are delayed.
+      # Old messages are normal in dead-letter queues, which have no consumers, and in queues where
+      # most messages are scheduled.
       - alert: KontikiQueueOld
         expr: |
           max without (instance, pod) (
@@ -232,10 +235,11 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Messages in queue {{ $labels.queue }} wait for {{ $value | humanizeDuration }}
+          summary: The oldest message in queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old
           runbook_url: docs/runbooks/waiting-messages.md
 
-      # A queue that had consumers within the last day. Others, such as dead-letter queues, need none.
+      # Only for queues that had consumers within the last day. Other queues, such as dead-letter
+      # queues, need no consumers.
       - alert: KontikiQueueWithoutConsumers
         expr: |
           max without (instance, pod) (kontiki_broker_queue_available) > 0
@@ -244,16 +248,16 @@ groups:
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: Queue {{ $labels.queue }} has messages, and no consumers any more
+          summary: Queue {{ $labels.queue }} has messages but no longer has consumers
           runbook_url: docs/runbooks/waiting-messages.md
 
-      # For longer than 15 minutes: not for a single message.
+      # Fires only if dead-lettering continues for more than 15 minutes, not for a single message.
       - alert: KontikiDeadLetters
         expr: sum without (instance, pod) (increase(kontiki_broker_queue_dead_letters_total[15m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Messages of queue {{ $labels.queue }} keep failing and become dead letters
+          summary: Messages in queue {{ $labels.queue }} are being dead-lettered continuously
           runbook_url: docs/runbooks/dead-letters.md
 
       - alert: KontikiConsumersBehind

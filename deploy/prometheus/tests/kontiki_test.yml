@@ -1,7 +1,7 @@
 # promtool test rules deploy/prometheus/tests/kontiki_test.yml
 #
-# Each alert fires for what is broken, and not for what is just below its threshold: `good`, or a time
-# that is too short.
+# Each alert must fire for a failure, and must not fire just below its threshold (the `good` series)
+# or before its `for` duration has elapsed.
 rule_files: [../rules/kontiki.yml]
 evaluation_interval: 1m
 tests:
@@ -17,10 +17,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kontiki, namespace: bad}
             exp_annotations: &down
-              summary: No node of Kontiki answers Prometheus
+              summary: Prometheus cannot scrape any Kontiki node
               runbook_url: docs/runbooks/node-down.md
 
-  # All targets are gone.
+  # No scrape targets exist.
   - interval: 1m
     input_series: [{series: 'up{job="other"}', values: 1x20}]
     alert_rule_test:
@@ -28,7 +28,7 @@ tests:
         alertname: KontikiDown
         exp_alerts: [{exp_labels: {severity: critical, job: kontiki}, exp_annotations: *down}]
 
-  # Node 3 is cut off: it can't reach 1 and 2, which reach each other.
+  # Node 3 is isolated: it cannot reach nodes 1 and 2, which can reach each other.
   - interval: 1m
     input_series:
       - {series: 'kontiki_cluster_node_unreachable_seconds{instance="a", node="2"}', values: 0x20}
@@ -44,7 +44,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: 3}
             exp_annotations:
-              summary: No other node can reach node 3
+              summary: Node 3 is unreachable from all other nodes
               runbook_url: docs/runbooks/node-down.md
 
   - interval: 1m
@@ -59,14 +59,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, pod: kontiki-0}
             exp_annotations:
-              summary: Node kontiki-0 runs, but isn't ready
+              summary: Node kontiki-0 is running but not ready
               runbook_url: docs/runbooks/node-not-ready.md
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
-              summary: Node b runs, but isn't ready
+              summary: Node b is running but not ready
               runbook_url: docs/runbooks/node-not-ready.md
 
-  # In `bad`, one node has just started and knows nothing. In `good`, one node is cut off.
+  # In `bad`, one node has just started and reports no shards. In `good`, one node is isolated.
   - interval: 1m
     input_series:
       - {series: 'kontiki_cluster_shards{namespace="bad", instance="a"}', values: 5x20}
@@ -84,7 +84,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: bad}
             exp_annotations:
-              summary: "2 shards have no leader: their data can't be read or written"
+              summary: "2 shards have no leader and cannot be read or written"
               runbook_url: docs/runbooks/shards-without-leader.md
 
   - interval: 1m
@@ -99,10 +99,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
-              summary: 5 shards stop if one more node fails
+              summary: 5 shards will lose quorum if one more node fails
               runbook_url: docs/runbooks/missing-replicas.md
 
-  # In `good`, a node is away.
+  # In `good`, a node is unreachable.
   - interval: 1m
     input_series:
       - {series: 'kontiki_cluster_shards_under_replicated{namespace="bad"}', values: 3x40}
@@ -116,7 +116,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
-              summary: 3 shards lack replicas that are caught up, though all nodes are there
+              summary: 3 shards are under-replicated although all nodes are reachable
               runbook_url: docs/runbooks/missing-replicas.md
 
   - interval: 1m
@@ -133,16 +133,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: Node a has found damaged data
+              summary: Node a has detected corrupt data
               runbook_url: docs/runbooks/missing-replicas.md
           - &waits
             exp_labels: {severity: warning, instance: c}
             exp_annotations:
-              summary: Node c has found damaged data
+              summary: Node c has detected corrupt data
               runbook_url: docs/runbooks/missing-replicas.md
       - {eval_time: 30m, alertname: KontikiReplicaFailed, exp_alerts: [*waits]}
 
-  # 45 elections in 15 minutes, and 30.
+  # Elections in 15 minutes: 45 in `bad`, 30 in `good`.
   - interval: 1m
     input_series:
       - {series: 'kontiki_cluster_shards{namespace="bad"}', values: 5x40}
@@ -157,7 +157,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
-              summary: Shards change their leaders again and again
+              summary: Shard leaders are changing frequently
               runbook_url: docs/runbooks/unstable-leaders.md
 
   - interval: 1m
@@ -170,7 +170,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: The clock of node a is wrong
+              summary: The clock of node a differs from cluster time by more than 1 second
               runbook_url: docs/runbooks/clock.md
 
   - interval: 1m
@@ -186,7 +186,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, namespace: bad}
             exp_annotations:
-              summary: Nodes run 2 different releases
+              summary: Nodes are running 2 different versions
               runbook_url: docs/runbooks/mixed-versions.md
 
   - interval: 1m
@@ -199,7 +199,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: A task of node a has panicked
+              summary: A task on node a has panicked
               runbook_url: docs/runbooks/panic.md
 
   - interval: 1m
@@ -214,7 +214,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: Node a has 14% of its disk left
+              summary: Node a has 14% free disk space left
               runbook_url: docs/runbooks/disk-space.md
 
   # 40 of 100 GB are free. In four hours, `a` would write 36 GB, and `b` 24 GB.
@@ -247,7 +247,7 @@ tests:
               summary: The disk of node a is stalled
               runbook_url: docs/runbooks/slow-writes.md
 
-  # Of 1,000 writes, 20 take longer than 0.2 s, and 5.
+  # Writes slower than 0.2 s, per 1,000: 20 in `bad`, 5 in `good`.
   - interval: 1m
     input_series:
       - {series: 'kontiki_raft_replicate_seconds_bucket{namespace="bad", le="0.2"}', values: 0+980x20}
@@ -262,10 +262,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
-              summary: One write in a hundred takes longer than 300ms
+              summary: p99 write latency is 300ms
               runbook_url: docs/runbooks/slow-writes.md
 
-  # One request in ten fails, and one in 25.
+  # Failed requests: 10% in `bad`, 4% in `good`.
   - interval: 1m
     input_series:
       - {series: 'kontiki_broker_requests_total{namespace="bad", verb="send", outcome="ok"}', values: 0+90x20}
@@ -280,7 +280,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: bad}
             exp_annotations:
-              summary: 10% of all requests fail
+              summary: 10% of requests are failing
               runbook_url: docs/runbooks/failing-requests.md
 
   - interval: 1m
@@ -295,10 +295,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
-              summary: 10% of all requests are refused because of a limit
+              summary: 10% of requests are being throttled
               runbook_url: docs/runbooks/throttled-requests.md
 
-  # Seven a minute, five a minute, seven refused logins a minute, and so many that the audit log leaves some out.
+  # Per minute: 7 denied requests in `bad`, 5 in `good`, and 7 failed logins in `guessed`. In
+  # `worse`, the audit log drops entries.
   - interval: 1m
     input_series:
       - {series: 'kontiki_broker_requests_total{namespace="bad", outcome="denied"}', values: 0+7x40}
@@ -316,7 +317,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations: &denied
-              summary: Clients keep trying what they may not do
+              summary: Clients are repeatedly failing authentication or authorization
               runbook_url: docs/runbooks/denied-access.md
           - {exp_labels: {severity: warning, namespace: guessed}, exp_annotations: *denied}
           - {exp_labels: {severity: warning, namespace: worse}, exp_annotations: *denied}
@@ -331,10 +332,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: Node a refuses clients, because memory is short
+              summary: Node a is rejecting clients because it is low on client memory
               runbook_url: docs/runbooks/client-memory.md
 
-  # In 13, 15, 2 and 4 days. The time is 0 at first.
+  # The certificates in the next two tests expire in 13, 15, 2 and 4 days. Test time starts at 0.
   - interval: 1m
     input_series:
       - {series: 'kontiki_tls_certificate_expires_seconds{instance="a"}', values: 1123200x70}
@@ -390,7 +391,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
-              summary: Messages in queue jobs wait for 2h 0m 0s
+              summary: The oldest message in queue jobs is 2h 0m 0s old
               runbook_url: docs/runbooks/waiting-messages.md
 
   - interval: 1m
@@ -408,7 +409,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, queue: jobs}
             exp_annotations:
-              summary: Queue jobs has messages, and no consumers any more
+              summary: Queue jobs has messages but no longer has consumers
               runbook_url: docs/runbooks/waiting-messages.md
 
   # In `once`, a single message fails.
@@ -422,7 +423,7 @@ tests:
         exp_alerts: &dead
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
-              summary: Messages of queue jobs keep failing and become dead letters
+              summary: Messages in queue jobs are being dead-lettered continuously
               runbook_url: docs/runbooks/dead-letters.md
       - {eval_time: 20m, alertname: KontikiDeadLetters, exp_alerts: *dead}
 
@@ -431,7 +432,7 @@ tests:
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="a", subscription="audit"}', values: 0x20}
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="b", subscription="audit"}', values: 5400x20}
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="b", subscription="good"}', values: 3500x20}
-      # Its coordinator moves.
+      # The group's coordinator moves to another node.
       - {series: 'kontiki_broker_group_behind_seconds{instance="a", group="billing"}', values: 7200x9 stale}
       - {series: 'kontiki_broker_group_behind_seconds{instance="b", group="billing"}', values: _x10 7200x10}
       - {series: 'kontiki_broker_group_behind_seconds{instance="b", group="good"}', values: 3500x20}
@@ -449,8 +450,8 @@ tests:
               summary: Group billing is 2h 0m 0s behind
               runbook_url: docs/runbooks/consumers-behind.md
 
-  # A rolling restart of three nodes, each away for 3 minutes and not ready for another one, fires
-  # nothing. The health between two restarts is missed by every scrape.
+  # A rolling restart of three nodes, each down for 3 minutes and not ready for 1 more, fires no
+  # alert. No scrape observes the healthy state between two restarts.
   - interval: 1m
     input_series:
       - {series: 'up{job="kontiki", instance="a"}', values: 1x4 0x2 1x50}

@@ -1,12 +1,13 @@
-{{/* The ports of SQS, AMQP and the management API in a node. Their clients are never told the addresses
-of other nodes, so one listener serves all who reach it. */}}
+{{/* Container ports for SQS, AMQP and the management API. These protocols never advertise the
+addresses of other nodes, so one listener serves all clients. */}}
 {{- define "kontiki.gateways" -}}
 sqs: 9324
 amqp: {{ ternary 5671 5672 (eq (include "kontiki.tls.plain" .) "refused") }}
 management: 15672
 {{- end }}
 
-{{/* Those for clients outside, which the network policy tells apart by port. */}}
+{{/* Gateway ports for external clients. They are separate because the NetworkPolicy identifies
+external traffic by port. */}}
 {{- define "kontiki.gateways.outside" -}}
 {{- $ports := dict "sqs" 9325 "amqp" 5673 "management" 15673 }}
 {{- range .Values.external.protocols }}
@@ -14,8 +15,8 @@ management: 15672
 {{- end }}
 {{- end }}
 
-{{/* The ports of a Service that lead to them: list ROOT NAMES PREFIX. While a release is changed over to
-TLS, AMQP has both of its ports. */}}
+{{/* Service ports for the gateways. Arguments: list ROOT NAMES PREFIX. During a migration to TLS,
+both AMQP ports are exposed. */}}
 {{- define "kontiki.gateways.service" -}}
 {{- $root := index . 0 }}
 {{- $prefix := index . 2 }}

@@ -1,4 +1,5 @@
-{{/* The spec of a job that runs commands one after the other: dict "root" . "containers" (list ...). */}}
+{{/* Spec of a Job that runs commands in sequence. Arguments: dict "root" . "containers" (list
+...). */}}
 {{- define "kontiki.job" -}}
 backoffLimit: 3
 template:
@@ -11,7 +12,7 @@ template:
     {{- include "kontiki.commands" . | nindent 4 }}
 {{- end }}
 
-{{/* The spec of a pod that does so. */}}
+{{/* Spec of a pod that runs commands in sequence. */}}
 {{- define "kontiki.commands" -}}
 {{- $root := .root }}
 {{- include "kontiki.pod" $root }}

@@ -1,28 +1,32 @@
-{{/* The name of all objects. StatefulSets put 11 characters behind theirs, into a label of 63. */}}
+{{/* Base name of all objects. At most 52 characters: a StatefulSet appends 11 to form a label
+value, which is limited to 63. */}}
 {{- define "kontiki.name" -}}
 {{- $name := .Release.Name -}}
 {{- if not (contains "kontiki" $name) }}{{ $name = printf "%s-kontiki" $name }}{{ end -}}
 {{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
 {{- end }}
 
-{{/* The Service that gives each node a name. */}}
+{{/* Name of the headless Service that provides a DNS name for each node. */}}
 {{- define "kontiki.nodes" -}}
 {{ include "kontiki.name" . }}-nodes
 {{- end }}
 
-{{/* What the nodes' names end in. Resolved with the search list of pods, whatever the cluster's domain. */}}
+{{/* DNS suffix of the nodes. Resolved through the pod's search list, so it works with any cluster
+domain. */}}
 {{- define "kontiki.domain" -}}
 {{ include "kontiki.nodes" . }}.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* Labels that never change: selectors and templates of volumes can't. */}}
+{{/* Selector labels. They must never change, because selectors and volume claim templates are
+immutable. */}}
 {{- define "kontiki.selector" -}}
 app.kubernetes.io/name: kontiki
 app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/component: node
 {{- end }}
 
-{{/* Labels of objects, but not of pods: these would restart with every new chart. */}}
+{{/* Labels for all objects except the node pods, which would otherwise restart with every chart
+version. */}}
 {{- define "kontiki.labels" -}}
 app.kubernetes.io/name: kontiki
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -40,13 +44,15 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end }}
 
-{{/* Connections in plain text. With --reuse-values, an older release's values come without it. */}}
+{{/* Policy for plaintext connections. Needs a default, because tls.plainText is unset after
+--reuse-values from an older release. */}}
 {{- define "kontiki.tls.plain" -}}
 {{ ternary (.Values.tls.plainText | default "refused") "only" .Values.tls.enabled }}
 {{- end }}
 
-{{/* Whether nodes have secrets: a login for `kontiki`, and one that they prove themselves by. Not only
-with users: these can then be switched on while nodes restart one after the other. */}}
+{{/* Whether the access Secret is mounted: credentials for the `kontiki` CLI, and the secret that
+authenticates peers. Also mounted with TLS alone, so that a rolling restart can enable
+authentication later. */}}
 {{- define "kontiki.access.mounted" -}}
 {{ if or .Values.access.enabled .Values.tls.enabled }}yes{{ end }}
 {{- end }}

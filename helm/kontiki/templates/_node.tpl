@@ -1,4 +1,5 @@
-{{/* A map with changes: list BASE CHANGES. Lists are put behind each other, the rest is replaced. */}}
+{{/* Merges overrides into a map. Arguments: list BASE CHANGES. Lists are concatenated, maps are
+merged, and other values are replaced. */}}
 {{- define "kontiki.patched" -}}
 {{- $base := index . 0 }}
 {{- range $key, $value := index . 1 }}
@@ -13,10 +14,11 @@
 {{- toYaml $base }}
 {{- end }}
 
-{{/* The pod of a node. Nothing in it may depend on the number of replicas. */}}
+{{/* Pod spec of a node. Must not depend on the number of replicas, or scaling would restart all
+pods. */}}
 {{- define "kontiki.node" -}}
 {{- include "kontiki.pod" . }}
-# The wait, then server.stop_timeout_ms (30 s), with a reserve.
+# stopWaitSeconds, plus server.stop_timeout_ms (30 s), plus a margin.
 terminationGracePeriodSeconds: {{ add (int .Values.stopWaitSeconds) 60 }}
 affinity:
   podAntiAffinity:
@@ -91,7 +93,7 @@ env:
   - name: KONTIKI_INSECURE
     value: "true"
   {{- end }}
-  # For `kubectl exec` and for the hook below.
+  # Used by the CLI in `kubectl exec` and in the preStop hook.
   - name: KONTIKI_BOOTSTRAP
     value: {{ $own }}:9640
   {{- include "kontiki.client.env" . | nindent 2 }}
@@ -118,8 +120,8 @@ ports:
     containerPort: {{ $port }}
   {{- end }}
   {{- end }}
-# It answers from the first moment on, also while a large data directory is opened; it never depends on
-# other nodes.
+# /livez responds from process start, even while a large data directory is being opened, and never
+# depends on other nodes.
 livenessProbe:
   httpGet:
     path: /livez
@@ -140,9 +142,9 @@ readinessProbe:
 lifecycle:
   preStop:
     exec:
-      # Where another node is missing or catching up, the loss of this one could stop a shard. Says what
-      # it waits for, and gives up long before the grace period ends. The node itself hands over its
-      # leaderships when it is told to stop.
+      # If another node is down or catching up, stopping this node could cost a shard its quorum.
+      # The command reports the problems that it waits on, and times out well before the grace
+      # period ends. The node transfers its leaderships itself when it receives SIGTERM.
       command: [kontiki, cluster, health, --wait, "{{ int .Values.stopWaitSeconds }}s", --timeout, "5"]
 resources: {{- toYaml .Values.resources | nindent 2 }}
 volumeMounts:

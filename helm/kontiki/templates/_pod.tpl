@@ -1,7 +1,7 @@
-{{/* What all pods have in common: nodes, jobs, tests. */}}
+{{/* Pod spec fields shared by nodes, jobs and tests. */}}
 {{- define "kontiki.pod" -}}
 automountServiceAccountToken: false
-# Variables such as KONTIKI_PORT would be taken for settings.
+# Service link variables such as KONTIKI_PORT would be parsed as settings.
 enableServiceLinks: false
 serviceAccountName: {{ include "kontiki.name" . }}
 {{- with .Values.image.pullSecrets }}
@@ -39,7 +39,8 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{/* So that `kontiki` connects as the administrator, in any of the pods. */}}
+{{/* Environment variables with which the `kontiki` CLI connects as the administrator in any
+pod. */}}
 {{- define "kontiki.client.env" -}}
 {{- if .Values.tls.enabled }}
 - name: KONTIKI_TLS_CA
@@ -56,7 +57,8 @@ securityContext:
 {{- end }}
 {{- end }}
 
-{{/* Whole folders: a file mounted by itself is not replaced when its Secret changes. */}}
+{{/* Secrets are mounted as directories: a file mounted with subPath is not updated when its Secret
+changes. */}}
 {{- define "kontiki.secrets.mounts" -}}
 {{- if .Values.tls.enabled }}
 - name: tls
@@ -85,7 +87,8 @@ securityContext:
 {{- end }}
 {{- end }}
 
-{{/* A container that runs one command of a client: dict "root" . "name" ... "args" (list ...). */}}
+{{/* A container that runs one CLI command. Arguments: dict "root" . "name" ... "args" (list
+...). */}}
 {{- define "kontiki.command" -}}
 - name: {{ .name }}
   {{- include "kontiki.container" .root | nindent 2 }}

@@ -1,7 +1,7 @@
-{{/* kontiki.toml: what the chart sets, and the values' settings, which win. After 5 -> 3 -> 5 nodes, the
-last two have their old numbers and volumes: cluster.rejoin lets them in again. Kafka clients go where they are
-told to: those that come through `kubectl port-forward`, which ends at the loopback address, are told to stay
-there. */}}
+{{/* Contents of kontiki.toml: the chart's settings, overridden by .Values.settings. After scaling 5
+-> 3 -> 5, the last two nodes have their old ids and volumes; cluster.rejoin lets them rejoin. Kafka
+clients connect to the advertised address, so the loopback listener, which `kubectl port-forward`
+reaches, advertises localhost. */}}
 {{- define "kontiki.settings" -}}
 {{- $settings := dict
   "node.data_dir" "/var/lib/kontiki"

@@ -8,7 +8,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
   annotations:
-    # Stays as long as the volumes do: the administrator is stored in them.
+    # Kept on uninstall, like the volumes, whose data contains the administrator account.
     helm.sh/resource-policy: keep
 type: Opaque
 data:

@@ -17,7 +17,8 @@ spec:
     size: 256
     rotationPolicy: Always
 {{- else }}
-{{- /* Made once. A new certificate comes only where the names have changed or its Secret was deleted. */}}
+{{- /* Generated once. The certificate is reissued only if its DNS names change or its Secret is
+deleted. */}}
 {{- $name := include "kontiki.tls.secret" . }}
 {{- $keeper := printf "%s-authority" (include "kontiki.name" .) }}
 {{- $days := 3650 }}
@@ -62,7 +63,8 @@ data: {{- toYaml $data | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{- /* The names of the Services and of every node there may ever be: scaling needs no new certificate. */}}
+{{- /* DNS names of the Services, and wildcards for all nodes, so that scaling needs no new
+certificate. */}}
 {{- define "kontiki.tls.names" -}}
 {{- $name := include "kontiki.name" . }}
 {{- $space := .Release.Namespace }}

@@ -9,8 +9,8 @@ metadata:
   name: {{ $name }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
 data:
-  # Who founds the cluster; later, whom a node without data asks to let it in. Not in the template of
-  # the pods: scaling would restart all of them.
+  # The nodes that bootstrap the cluster; later, the nodes that an empty node contacts to join. Kept
+  # out of the pod template so that scaling does not restart all pods.
   members: {{ $members | join "," | quote }}
   kontiki.toml: |
     {{- include "kontiki.settings" . | trim | nindent 4 }}

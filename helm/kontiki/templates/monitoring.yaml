@@ -28,7 +28,7 @@ spec:
             name: {{ include "kontiki.tls.secret" . }}
             key: ca.crt
       {{- end }}
-{{- /* Rules and dashboards, where the chart is packed with them. */}}
+{{- /* Alert rules and dashboards, if they are packaged with the chart. */}}
 {{- range $path, $_ := .Files.Glob "rules/*.yml" }}
 ---
 apiVersion: monitoring.coreos.com/v1

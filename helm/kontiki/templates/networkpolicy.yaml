@@ -30,7 +30,7 @@ spec:
         - podSelector:
             matchLabels: {{- include "kontiki.selector" . | nindent 14 }}
     - ports:
-        {{- /* Both ports of AMQP: pods have either one while a release is changed over to TLS. */}}
+        {{- /* Allow both AMQP ports: during a migration to TLS, a pod may listen on either. */}}
         {{- range list 9640 9642 9092 9324 5671 5672 15672 }}
         - port: {{ . }}
           protocol: TCP

@@ -1,4 +1,5 @@
-{{- /* Before nodes go: their data moves to those that stay. If that fails, nothing has been changed yet. */}}
+{{- /* Before scaling in, moves data to the remaining nodes. If this job fails, the upgrade stops
+before any object is changed. */}}
 {{- $name := include "kontiki.name" . }}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) | int }}
 {{- if gt $running (int .Values.replicas) }}

@@ -1,4 +1,4 @@
-{{- /* After nodes have come: they get their share of the data. */}}
+{{- /* After scaling out, rebalances shards onto the new nodes. */}}
 {{- $name := include "kontiki.name" . }}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) | int }}
 {{- if and $running (lt $running (int .Values.replicas)) }}

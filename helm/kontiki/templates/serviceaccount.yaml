@@ -1,4 +1,4 @@
-# Without any rights, and without a token in the pods.
+# This account has no permissions, and its token is not mounted in the pods.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,6 +1,6 @@
 {{- $name := include "kontiki.name" . }}
 {{- $gateways := include "kontiki.gateways" . | fromYaml | keys | sortAlpha }}
-# For clients: any node serves them.
+# Client Service. Any node can serve any client.
 apiVersion: v1
 kind: Service
 metadata:
@@ -27,7 +27,8 @@ spec:
       protocol: TCP
       targetPort: page
 ---
-# A name for each node. Nodes find each other before any of them is ready.
+# Headless Service that provides a DNS name for each node. Nodes must resolve each other before any
+# of them is ready.
 apiVersion: v1
 kind: Service
 metadata:

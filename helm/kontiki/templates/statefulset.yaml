@@ -10,12 +10,12 @@ metadata:
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ include "kontiki.nodes" . }}
-  # One after the other, a node would wait for others that start only once it is ready.
+  # OrderedReady would deadlock: the first node needs its peers to become ready.
   podManagementPolicy: Parallel
   {{- if .Values.persistence.deleteWithRelease }}
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Delete
-    # `kubectl scale` moves no data off the nodes that it stops.
+    # Keep the volumes: `kubectl scale` does not move data off the nodes that it stops.
     whenScaled: Retain
   {{- end }}
   updateStrategy:
@@ -30,8 +30,8 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        # Not of members and certificates: the one is asked for at each start, the others are loaded
-        # again when they change.
+        # This checksum restarts the pods when settings change. It excludes the member list, which
+        # is read at each start, and certificates, which are reloaded when they change.
         kontiki/settings: {{ include "kontiki.settings" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}

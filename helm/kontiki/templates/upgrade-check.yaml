@@ -1,4 +1,5 @@
-{{- /* Before anything is changed, and before data moves off nodes that will go. */}}
+{{- /* Checks cluster health before an upgrade changes anything, and before the scale-in job moves
+data. */}}
 {{- if .Values.upgradeOnlyIfHealthy }}
 {{- $args := list "cluster" "health" "--wait" "30s" }}
 apiVersion: batch/v1
